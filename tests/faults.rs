@@ -116,5 +116,6 @@ mod faults {
     mod untrusted_text;
     mod upgraded_limit;
     mod upgrades;
+    mod user_files;
     mod users;
 }

@@ -81,6 +81,7 @@ mod topology;
 #[cfg(test)]
 mod tests;
 
+pub use acl::declared::UserDeclaration;
 pub use acl::{
     Access, allows_on_some_keys, allows_request, allows_subscriptions, authentication, check_local,
     check_queued, check_rules, hash_password,

@@ -19,6 +19,7 @@ use super::{
 const FAMILIES: &[&[Command]] = &[
     connection::COMMANDS,
     acl::COMMANDS,
+    acl::declared::COMMANDS,
     introspection::COMMANDS,
     clients::COMMANDS,
     server::COMMANDS,

@@ -77,13 +77,26 @@ pub fn check_ends(secret: &[u8], source: &str, is_new_cluster: bool) -> Result<(
 
 /// Reads a secret from a file of one line. Warns if other users of the machine can read the file.
 fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
-    let failure = |error| Failure::io(format!("cannot read {}: {error}", path.display()));
+    let failure = |error| cannot_read(path, &error);
     let file = File::open(path).map_err(failure)?;
     if file.metadata().map_err(failure)?.permissions().mode() & 0o007 != 0 {
         warn!("{0} is accessible to other users of this machine; run: chmod 600 {0}", path.display());
     }
+    read_secret(file, path)
+}
+
+/// Reads a password from a file that was read before, and so does not repeat the warnings.
+pub fn read_again(path: &Path) -> Result<Vec<u8>, Failure> {
+    read_secret(File::open(path).map_err(|error| cannot_read(path, &error))?, path)
+}
+
+fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::io(format!("cannot read {}: {error}", path.display()))
+}
+
+fn read_secret(file: File, path: &Path) -> Result<Vec<u8>, Failure> {
     let mut secret = Vec::new();
-    file.take(SECRET_BYTES_MAX + 1).read_to_end(&mut secret).map_err(failure)?;
+    file.take(SECRET_BYTES_MAX + 1).read_to_end(&mut secret).map_err(|error| cannot_read(path, &error))?;
     if secret.len() as u64 > SECRET_BYTES_MAX {
         let message = format!("{} has more than {SECRET_BYTES_MAX} bytes", path.display());
         return Err(Failure::usage(message));

@@ -23,6 +23,8 @@ pub enum Requester {
     CacheCheck,
     /// This node, which resets a lost password.
     PasswordReset,
+    /// This node, which declares the password or the users in its files.
+    Declaration,
 }
 
 impl Requester {

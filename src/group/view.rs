@@ -41,6 +41,8 @@ pub struct Shared {
     pub first_password: Option<FirstPassword>,
     /// Whether this node was removed from its cluster.
     pub is_removed: bool,
+    /// Whether this node has yet to catch up, or to connect with the other members, after its start.
+    pub is_starting: bool,
     /// Whether this node is shutting down.
     pub is_shutting_down: bool,
     /// Whether this process has just continued after a pause.
@@ -78,6 +80,7 @@ impl Shared {
             is_protected: true,
             first_password: None,
             is_removed: false,
+            is_starting: true,
             is_shutting_down: false,
             is_resuming: false,
             cut_off_since: None,
@@ -274,6 +277,11 @@ impl ClusterView<'_> {
     /// Whether neither this node nor its leader has stopped using its store.
     pub fn has_usable_data(&self) -> bool {
         self.status().leader.into_iter().chain([self.id()]).all(|node| self.group.is_serving(node))
+    }
+
+    /// See [`Shared::is_starting`].
+    pub fn is_starting(&self) -> bool {
+        self.shared.is_starting
     }
 
     /// Whether this node is shutting down.

@@ -57,6 +57,11 @@ impl Node {
         self.accept(now, ConnectionKind::Http, Caller { address: "", is_local })
     }
 
+    /// Lets a client of the HTTP port that was just accepted ask only for `/livez` and `/readyz`.
+    pub fn limit_to_probes(&mut self, connection: ConnectionId) {
+        self.ports.monitor.limit_to_probes(connection);
+    }
+
     /// A client of the etcd port has connected. `is_local` says whether the client is on this machine.
     pub fn accept_etcd(&mut self, is_local: bool) -> ConnectionId {
         self.accept(self.pause.last_turn, ConnectionKind::Etcd, Caller { address: "", is_local })

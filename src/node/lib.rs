@@ -15,11 +15,13 @@
 //! 3. wait for the next event, or until [`Node::deadline`].
 
 mod connections;
+mod declaration;
 mod failover;
 mod isolation;
 mod leader_history;
 mod ports;
 mod process_pause;
+mod restarts;
 mod shutdown;
 pub mod turn;
 
@@ -44,10 +46,12 @@ use quorate_redis::Limits;
 use quorate_replica::Replica;
 use quorate_store::{MemoryLimit, NodeVersions, PasswordHash, Store, SupportedVersions};
 
+use crate::declaration::Declaration;
 use crate::isolation::Isolation;
 use crate::leader_history::LeaderHistory;
 pub use crate::ports::Ports;
 use crate::process_pause::PauseDetector;
+use crate::restarts::Start;
 use crate::shutdown::Shutdown;
 
 /// Everything that a node needs to start.
@@ -110,6 +114,8 @@ pub struct Node {
     clock_check: ClockCheck,
     leaders: LeaderHistory,
     isolation: Isolation,
+    declaration: Declaration,
+    start: Start,
     /// `None` until the node is told to shut down.
     shutdown: Option<Shutdown>,
 }
@@ -163,6 +169,8 @@ impl Node {
             clock_check: ClockCheck::default(),
             leaders: LeaderHistory::default(),
             isolation,
+            declaration: Declaration::default(),
+            start: Start::default(),
             shutdown: None,
         };
         node.peers.identities.versions = NodeVersions { supported: setup.versions, active };

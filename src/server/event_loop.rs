@@ -26,6 +26,7 @@ use quorate_raft::NodeId;
 use quorate_runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events, await_readable};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{MemberIdentity, NodeFiles};
+use quorate_store::Value;
 
 use super::allocator::Pages;
 use super::declared::{self, Declaration};
@@ -39,6 +40,7 @@ use super::listeners::{Caller, Listeners};
 use super::log_handle::LogHandle;
 use super::report::Report;
 use super::service_manager::ServiceState;
+use super::shutdown_wait::ShutdownWait;
 use super::spin::SpinPolicy;
 use super::test_steps::TestSteps;
 
@@ -121,6 +123,11 @@ pub(super) struct LoopState {
     has_log_reports: bool,
     /// What the node must still set because its configuration declares it.
     declaration: Option<Declaration>,
+    /// To the thread that watches the files with the password and the users.
+    to_user_files: Option<MailboxSender<Value>>,
+    shutdown_wait: ShutdownWait,
+    /// The setting `http-tls-only`.
+    http_tls_only: bool,
     /// Whether `on_ready` was called.
     is_ready: bool,
     /// Whether the loop ends after this turn, without a shutdown.
@@ -166,8 +173,16 @@ impl LoopState {
         self.declaration.as_ref().is_some_and(Declaration::holds_clients)
     }
 
-    pub(super) fn new(declaration: Option<Declaration>) -> LoopState {
+    pub(super) fn new(
+        declaration: Option<Declaration>,
+        to_user_files: Option<MailboxSender<Value>>,
+        shutdown_wait: Span,
+        http_tls_only: bool,
+    ) -> LoopState {
         LoopState {
+            to_user_files,
+            shutdown_wait: ShutdownWait::new(shutdown_wait),
+            http_tls_only,
             declaration,
             connections: IdMap::default(),
             handshakes: Handshakes::default(),
@@ -228,7 +243,8 @@ impl EventLoop {
             }
             if let Some(purpose) = self.node.group.integrity.due_restart(now.monotonic) {
                 self.close_io_connections(now.monotonic);
-                return if self.node.is_shutting_down() { Ok(()) } else { Err(self.host.restart(purpose)) };
+                let is_ending = self.node.is_shutting_down() || self.state.shutdown_wait.deadline.is_some();
+                return if is_ending { Ok(()) } else { Err(self.host.restart(purpose)) };
             }
         }
     }
@@ -239,6 +255,11 @@ impl EventLoop {
         self.io.set_budget(&self.node);
         self.io.flush(now.monotonic, self.state.spin.is_busy());
         self.note_readiness();
+        if let Some((reply, thread)) =
+            self.node.take_declaration_reply().zip(self.state.to_user_files.as_ref())
+        {
+            thread.try_send(reply).map_err(|_| io::Error::other("the thread for the users has ended"))?;
+        }
         let databases = self.node.group.replica.store().databases();
         self.pages.adapt(now.monotonic, databases.memory(), databases.clock());
         self.pages.record_spare_memory(self.node.group.budget().spare());
@@ -279,6 +300,7 @@ impl EventLoop {
         [
             self.node.deadline(now),
             self.state.accept_pause_end,
+            self.state.shutdown_wait.deadline,
             self.state.declaration.as_ref().map(|_| now + declared::CHECK_INTERVAL),
             self.state.handshakes.deadline(now),
             self.pages.deadline(),
@@ -387,7 +409,13 @@ impl EventLoop {
             }
             Caller::Peer => self.node.accept_peer(),
             Caller::Etcd => self.node.accept_etcd(stream.is_local()),
-            Caller::Http => self.node.accept_http(now.monotonic, stream.is_local()),
+            Caller::Http => {
+                let id = self.node.accept_http(now.monotonic, stream.is_local());
+                if self.state.http_tls_only && !matches!(stream, Stream::Tls(_)) {
+                    self.node.limit_to_probes(id);
+                }
+                id
+            }
         };
         let others = self.state.connections.len() + self.io.open_count();
         if let Some(bytes) = self.node.group.budget().socket_bytes_max(others)
@@ -451,8 +479,12 @@ impl EventLoop {
                 }
                 Report::Certificates(tls) => self.listeners.tls = Some(*tls),
                 Report::Halt => self.state.is_halted = true,
-                Report::Terminate => self.shut_down(now),
+                Report::Declaration(batch) => self.node.declare(batch),
+                Report::Terminate => self.state.shutdown_wait.begin(now.monotonic),
             }
+        }
+        if self.state.shutdown_wait.ends(now.monotonic, || self.node.is_needed_for_majority(now.monotonic)) {
+            self.shut_down(now);
         }
     }
 

@@ -45,10 +45,12 @@ mod report;
 mod serve;
 mod service_manager;
 pub mod settings;
+mod shutdown_wait;
 mod snapshot_thread;
 mod spin;
 mod start;
 mod test_steps;
+mod user_files;
 
 pub use binding::listen;
 pub use certificates::Certificates;

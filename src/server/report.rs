@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use quorate_commands::Batch as Commands;
 use quorate_net::Tls;
 use quorate_node::JobResult;
 use quorate_node::workers::{LogReport, SnapshotReport};
@@ -21,6 +22,8 @@ pub(super) enum Report {
     Job(JobResult),
     /// New certificates for new connections.
     Certificates(Box<Tls>),
+    /// The command that sets the password or the users in a file.
+    Declaration(Commands),
     /// The result of a lookup: the host name and port, such as `node1:7000`, and their addresses. There are
     /// none if the lookup has failed.
     HostLookedUp(String, Vec<SocketAddr>),

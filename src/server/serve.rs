@@ -25,6 +25,7 @@ use crate::allocator::Pages;
 use crate::announced::{Announced, own_peer_address};
 use crate::data_directory::{Opened, open_storage, reserve_space, snapshot_bytes};
 use crate::declared::{Declaration, Declared};
+use crate::user_files::UserFiles;
 use crate::{Certificates, Listeners, Setup, data_directory};
 
 /// Reads the files that the settings name, in the same way as the start of the node.
@@ -46,6 +47,9 @@ pub fn check_files(settings: &Settings) -> Result<(), Failure> {
     }
     if exists(&settings.password_file) {
         read_first_password(settings)?;
+        if exists(&settings.users_file) {
+            UserFiles::read(settings)?;
+        }
     }
     Ok(())
 }
@@ -99,7 +103,7 @@ fn serve_in(
     settings.warn_of_missing_secret();
     let secret = read_peer_secret(settings)?;
     let (first_password, declaration) = read_users(settings, declared, owns_process)?;
-    let mut certificates = load_certificates(settings)?;
+    let (user_files, mut certificates) = (UserFiles::read(settings)?, load_certificates(settings)?);
     let tls = certificates.as_ref().map(|certificates| certificates.loaded.clone());
     let mut listeners = Listeners { tls, ..Listeners::default() };
     let opened = data_directory::open(settings, &secret, (&mut listeners, &mut certificates), &mut signals)?;
@@ -118,7 +122,7 @@ fn serve_in(
         warn_of_protected_mode(&listeners.clients);
     }
     let Announced { roles, clients, for_sentinel, etcd_url, http_url } = Announced::new(settings, &listeners);
-    let options = Options { roles, for_sentinel, http_url, declaration, ..Options::of(settings) };
+    let options = Options { roles, for_sentinel, http_url, declaration, user_files, ..Options::of(settings) };
     let peers = PeerSettings {
         key: ClusterKey::new(identity.cluster, &secret),
         cluster_name: settings.cluster.as_str().into(),

@@ -44,6 +44,7 @@ use super::process_info;
 use super::report::Report;
 use super::settings::Settings;
 use super::snapshot_thread::SnapshotThread;
+use super::user_files::UserFiles;
 
 /// The settings and open files of a node.
 pub struct Setup {
@@ -109,6 +110,9 @@ pub(super) struct Options {
     pub(super) http_url: Option<String>,
     /// What the node sets when it starts, because a configuration of Redis declares it.
     pub(super) declaration: Option<Declaration>,
+    pub(super) user_files: UserFiles,
+    pub(super) shutdown_wait: Span,
+    pub(super) http_tls_only: bool,
 }
 
 impl Options {
@@ -117,7 +121,10 @@ impl Options {
         let Settings { io_threads, tcp_keepalive, unixsocketperm: socket_mode, .. } = *settings;
         let (redis_version, auto_membership) = (settings.redis_version.clone(), settings.auto_membership);
         let has_certificate_users = settings.tls_certificate_users;
+        let Settings { shutdown_wait, http_tls_only, .. } = *settings;
         Options {
+            shutdown_wait,
+            http_tls_only,
             io_threads,
             tcp_keepalive,
             socket_mode,
@@ -142,6 +149,9 @@ impl Default for Options {
             has_certificate_users: false,
             http_url: None,
             declaration: None,
+            user_files: UserFiles::default(),
+            shutdown_wait: Span(0),
+            http_tls_only: false,
         }
     }
 }
@@ -183,7 +193,7 @@ fn snapshot_schedule(growth_min: u64, storage: &Storage<Directory>) -> SnapshotS
 }
 
 /// Runs a node on this thread until it has shut down or halted.
-pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<()> {
+pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Result<()> {
     let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
     process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
@@ -199,11 +209,11 @@ pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<(
     let snapshots = SnapshotWorker::new(snapshots, SNAPSHOT_CHUNK_BYTES);
     let snapshot_thread = SnapshotThread::new(snapshots, for_snapshots, to_node.clone(), clock);
     start_snapshots(&host, snapshot_thread)?;
-    let (to_lookups, names) = mailbox(REPLICAS_MAX, None);
-    let node = to_node.clone();
+    let ((to_lookups, names), node) = (mailbox(REPLICAS_MAX, None), to_node.clone());
     host.spawn("host names", move || host_names::run(&names, &node, clock))?;
     // The thread for the certificates ends when this sender is dropped.
     let to_certificates = start_certificates(&host, setup.certificates, to_node.clone(), clock)?;
+    let state = start_user_files(&host, &mut options, to_node.clone(), clock)?;
     let jobs = JobThreads::start_first(&host, to_node.clone())?;
     let io = IoThreads::start(&host, options.io_threads, sockets_max, &to_node, clock)?;
     match &host {
@@ -250,9 +260,21 @@ pub(super) fn run_in(host: Host, setup: Setup, options: Options) -> io::Result<(
         pages,
         host_names,
         on_ready,
-        state: LoopState::new(options.declaration),
+        state,
     }
     .run()
+}
+
+/// Starts the thread that watches the password and the users. Returns the state of the event loop, whose end
+/// also ends that thread.
+fn start_user_files(
+    host: &Host,
+    options: &mut Options,
+    node: MailboxSender<Report>,
+    clock: Clock,
+) -> io::Result<LoopState> {
+    let replies = std::mem::take(&mut options.user_files).start(host, node, clock)?;
+    Ok(LoopState::new(options.declaration.take(), replies, options.shutdown_wait, options.http_tls_only))
 }
 
 /// Creates the node, with the results of its recovery and a clock for the time of its log entries.

@@ -158,6 +158,8 @@ rules! {
         UniqueIds,
         /// The cluster stores what `quorate backup --follow` reports about its archive.
         ArchiveReports,
+        /// The files of the nodes can declare the password and the users.
+        DeclaredUsers,
         /// KEYS works with any number of keys in the database.
         KeysInLargeDatabases,
         /// A deletion of the etcd API can return as many old values as a read.

@@ -27,6 +27,8 @@ pub struct Settings {
     script_steps_max: Option<usize>,
     once_bytes_max: Option<usize>,
     stream_node_max_entries: Option<u64>,
+    declared_password: Option<u64>,
+    declared_users: Option<u64>,
 }
 
 /// How much memory the keys may use, and what happens when they need more.
@@ -141,6 +143,30 @@ static SETTINGS: [Setting; 6] = [
     },
 ];
 
+/// Digests of what the files of the nodes have declared last. They are stored, and sent to other shards, like
+/// settings. Clients can neither see nor change them.
+static DIGESTS: [Setting; 2] = [
+    Setting {
+        name: Setting::DECLARED_PASSWORD,
+        get: |settings| settings.declared_password.map(|digest| digest.to_string()),
+        set: |settings, value| parse_digest(value).map(|digest| settings.declared_password = Some(digest)),
+    },
+    Setting {
+        name: Setting::DECLARED_USERS,
+        get: |settings| settings.declared_users.map(|digest| digest.to_string()),
+        set: |settings, value| parse_digest(value).map(|digest| settings.declared_users = Some(digest)),
+    },
+];
+
+fn parse_digest(value: &str) -> Result<u64, String> {
+    value.parse().map_err(|_| "the digest is not a number".to_owned())
+}
+
+/// The setting or the digest with this name.
+fn find_stored(name: &str) -> Result<&'static Setting, &'static str> {
+    Setting::find(name.as_bytes()).or_else(|| DIGESTS.iter().find(|it| it.name == name)).ok_or(UNKNOWN)
+}
+
 const UNKNOWN: &str = "unknown setting of the cluster";
 
 /// The error for a value of `notify-keyspace-events` with other letters than these.
@@ -165,6 +191,12 @@ impl Setting {
     /// The name of the limit for the steps of a script. It needs cluster version 6.
     pub const SCRIPT_STEPS_MAX: &str = "script-steps-max";
 
+    /// The name of the digest of the password that was declared last. It needs cluster version 7.
+    pub const DECLARED_PASSWORD: &str = "declared-password";
+
+    /// The same for the other users.
+    pub const DECLARED_USERS: &str = "declared-users";
+
     /// The setting with this name, in upper or lower case.
     pub fn find(name: &[u8]) -> Option<&'static Setting> {
         SETTINGS.iter().find(|setting| name.eq_ignore_ascii_case(setting.name.as_bytes()))
@@ -173,6 +205,7 @@ impl Setting {
     /// The cluster version that a log entry with this value needs.
     pub fn version(&self, value: &str) -> ClusterVersion {
         match self.name {
+            Setting::DECLARED_PASSWORD | Setting::DECLARED_USERS => Rule::DeclaredUsers.since(),
             Setting::ONCE_BYTES_MAX => Rule::TimedTokens.since(),
             Setting::SCRIPT_STEPS_MAX => Rule::ScriptStepsSetting.since(),
             Setting::STREAM_NODE_MAX_ENTRIES => Rule::StreamBlockSetting.since(),
@@ -261,7 +294,7 @@ impl Settings {
     ///
     /// If there is no such setting, or the value is not valid.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
-        let setting = Setting::find(name.as_bytes()).ok_or(UNKNOWN)?;
+        let setting = find_stored(name)?;
         (setting.set)(self, value)
     }
 
@@ -271,7 +304,7 @@ impl Settings {
     ///
     /// Also those of release 0.4.0, for what needs a later version.
     pub fn set_in(&mut self, version: ClusterVersion, name: &str, value: &str) -> Result<(), String> {
-        let setting = Setting::find(name.as_bytes()).ok_or(UNKNOWN)?;
+        let setting = find_stored(name)?;
         match setting.name {
             _ if setting.version(value) <= version.max(ClusterVersion::V6) => (setting.set)(self, value),
             Setting::EVENTS => Err(invalid_classes(value, "Ag$lshzxeKEtdn")),
@@ -321,7 +354,7 @@ impl Settings {
     /// The settings for a snapshot; empty if none was changed.
     pub(super) fn encode(&self) -> String {
         let mut lines = String::new();
-        for setting in &SETTINGS {
+        for setting in SETTINGS.iter().chain(&DIGESTS) {
             if let Some(value) = (setting.get)(self) {
                 // Writing to a string cannot fail.
                 let _ = writeln!(lines, "{} {value}", setting.name);

@@ -42,7 +42,7 @@ fn probes_and_metrics_show_the_state_of_a_node() {
     let leader = nodes.leader();
     for id in 1..=3 {
         assert!(get(&nodes, id, "/livez").starts_with("HTTP/1.1 200 OK\r\n"));
-        assert!(get(&nodes, id, "/readyz").ends_with("\r\n\r\nok\n"));
+        wait_until("the node is ready", || get(&nodes, id, "/readyz").ends_with("\r\n\r\nok\n"));
         let metrics = get(&nodes, id, "/metrics");
         assert!(metrics.contains(&format!("\nquorate_is_leader {}\n", u8::from(id == leader))), "{metrics}");
     }
@@ -120,4 +120,28 @@ fn every_node_shows_the_cluster_and_why_the_leader_changed() {
     wait_until("the restarted node takes over", || client.run(&["RAFT.TRANSFER", &target]) == Reply::ok());
     let cause = format!("node {second} transferred the leadership");
     wait_until("INFO has the cause", || nodes.info(first, "last_leader_change_cause").starts_with(&cause));
+}
+
+#[test]
+fn with_http_tls_only_an_address_without_tls_serves_only_probes() {
+    let nodes = nodes("http-tls-only", 1).with(&["--http-tls-only"]).started();
+    wait_until("the node is ready", || get(&nodes, 1, "/readyz").starts_with("HTTP/1.1 200"));
+    for (path, status) in [("/livez", 200), ("/metrics", 403), ("/cluster.json", 403), ("/", 403)] {
+        assert!(get(&nodes, 1, path).starts_with(&format!("HTTP/1.1 {status}")), "{path}");
+    }
+}
+
+#[test]
+fn a_restarted_node_is_not_ready_before_it_is_connected_with_all_that_run() {
+    let mut nodes = nodes("http-linked", 3).started();
+    let followers = nodes.followers();
+    // This node accepts connections, but does not connect to the new process.
+    nodes.signal(followers[0], "STOP");
+    nodes.kill(followers[1]);
+    nodes.restart(followers[1]);
+    wait_until("it reaches the leader", || {
+        get(&nodes, followers[1], "/readyz").contains("all running nodes")
+    });
+    nodes.signal(followers[0], "CONT");
+    wait_until("it is ready", || get(&nodes, followers[1], "/readyz").starts_with("HTTP/1.1 200"));
 }

@@ -87,3 +87,18 @@ fn a_resumed_leader_does_not_answer_reads_with_old_data() {
     }
     super::nodes::wait_until("it serves again", || at_sleeper.run(&["GET", "k"]) == Reply::bulk("new"));
 }
+
+#[test]
+fn a_shutdown_waits_while_the_majority_depends_on_the_node() {
+    let mut nodes = Nodes::new("shutdown-wait", 3).with(&["--shutdown-wait", "10min"]).started();
+    let (leader, followers) = nodes.roles();
+    nodes.kill(followers[0]);
+    // The second write needs the remaining follower, so the leader is connected with it.
+    (0..2).for_each(|_| assert_eq!(nodes.client(leader).run(&["SET", "k", "v"]), Reply::ok()));
+    nodes.await_log(leader, &format!("lost the connection to node {}", followers[0]));
+    nodes.signal(leader, "TERM");
+    nodes.await_log(leader, "the majority depends on this node");
+    assert_eq!(nodes.client(leader).run(&["SET", "k", "w"]), Reply::ok());
+    nodes.restart(followers[0]);
+    assert_eq!(nodes.wait_for_exit(leader).0, Some(0));
+}

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `rules` | what ACL SETUSER changes, and how ACL LIST shows it |
 //! | `permissions` | whether a user may execute a command |
+//! | `declared` | a password and users from the files of the nodes |
 //! | `repetition` | an ACL SETUSER that a client sends to all shards |
 //! | `missing` | names of Redis commands that rules may contain although they do not exist here |
 //!
@@ -19,6 +20,7 @@
 //! * Names of users are UTF-8 text.
 
 mod databases;
+pub(crate) mod declared;
 pub(crate) mod missing;
 pub(crate) mod permissions;
 pub(crate) mod repetition;

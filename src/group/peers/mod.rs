@@ -566,6 +566,9 @@ impl Peers {
             && (has_restarted || outgoing.rejection.is_empty())
         {
             outgoing.skip_pause(now, &self.timeouts);
+            if has_restarted {
+                outgoing.reset_pause(&self.timeouts);
+            }
         }
     }
 

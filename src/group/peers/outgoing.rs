@@ -262,6 +262,11 @@ impl Outgoing {
         }
     }
 
+    /// The other node has restarted. If the next attempt fails, its address may lead to it a moment later.
+    pub(super) fn reset_pause(&mut self, timeouts: &Timeouts) {
+        self.pause = timeouts.retry_min;
+    }
+
     /// Whether an attempt has got no answer for so long that its first packet was probably lost. TCP repeats
     /// that packet only after a second or more.
     pub(super) fn is_opening_slowly(&self, now: Instant, timeouts: &Timeouts) -> bool {

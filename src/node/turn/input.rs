@@ -30,6 +30,7 @@ impl Node {
             self.for_each_port(|port, cluster| port.handle_requests(now, cluster));
         }
         self.set_first_password(now);
+        self.submit_declaration(now);
         let (ports, mut cluster) = self.parts();
         ports.redis.check_up_to_date(now, &mut cluster);
         ports.shards.turn(now, &ports.redis, &mut cluster);

@@ -59,6 +59,7 @@ impl Node {
         if has_given_up {
             self.group.pending.give_up_blocked();
         }
+        self.check_start(now.monotonic);
         if self.shutdown.is_some() {
             // Also for commands that were on their way to the log when the shutdown began.
             self.group.pending.unblock_all(End::Shutdown);
@@ -120,6 +121,7 @@ impl Node {
                     }
                 }
                 Requester::Nobody => {}
+                Requester::Declaration => self.declaration.finish(outcome),
                 Requester::FollowerReads(number) => self.group.reads.set_answer(number, outcome),
                 Requester::CacheCheck => self.ports.redis.up_to_date.handle_answer(&outcome),
                 Requester::PasswordReset => {

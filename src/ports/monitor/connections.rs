@@ -29,6 +29,8 @@ struct HttpConnection {
     buffers: Buffers,
     /// Whether the client is on this machine.
     is_local: bool,
+    /// Whether it may only ask for `/livez` and `/readyz`.
+    is_for_probes: bool,
     is_readable: bool,
     /// Whether the end of the input was read.
     has_ended: bool,
@@ -74,6 +76,7 @@ impl HttpConnections {
         let connection = HttpConnection {
             buffers: Buffers::default(),
             is_local,
+            is_for_probes: false,
             is_readable: false,
             has_ended: false,
             needs_input: true,
@@ -82,6 +85,12 @@ impl HttpConnections {
             deadline: now + TIMEOUT,
         };
         self.0.insert(id, connection);
+    }
+
+    pub(super) fn limit_to_probes(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.0.get_mut(&id) {
+            connection.is_for_probes = true;
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -232,6 +241,8 @@ impl HttpConnection {
                 let has_body = request.body != Body::Length(0);
                 let response = if has_body {
                     Response::text(Status::BodyTooLarge, "requests to this port must not have a body")
+                } else if self.is_for_probes && !["/livez", "/readyz"].contains(&request.path) {
+                    Response::text(Status::Forbidden, "use the address with TLS (setting http-tls-only)")
                 } else {
                     respond((request, self.is_local))
                 };

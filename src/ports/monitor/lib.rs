@@ -32,6 +32,11 @@ impl Monitor {
         !self.connections.is_empty() && self.connections.has_request()
     }
 
+    /// Lets a connection that was just accepted ask only for `/livez` and `/readyz`.
+    pub fn limit_to_probes(&mut self, id: ConnectionId) {
+        self.connections.limit_to_probes(id);
+    }
+
     /// Records the history when a sample is due, and answers the requests of this turn.
     pub fn answer(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         self.dashboard.turn(now, cluster);

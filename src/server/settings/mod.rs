@@ -51,6 +51,7 @@ pub struct Settings {
     pub(super) redis_version: String,
     pub(super) peer: Vec<Address>,
     pub(super) http: Vec<Address>,
+    pub(super) http_tls_only: bool,
     pub(super) etcd: Vec<Address>,
     /// All nodes in the order of their ids, this node included.
     pub(super) peers: Vec<(NodeId, Address)>,
@@ -62,6 +63,7 @@ pub struct Settings {
     pub(super) auto_membership: bool,
     pub(super) election_timeout: Span,
     pub(super) heartbeat: Span,
+    pub(super) shutdown_wait: Span,
     pub(super) snapshot_bytes: u64,
     pub(super) value_bytes_max: usize,
     pub(super) memory_budget: u64,
@@ -80,6 +82,8 @@ pub struct Settings {
     pub(super) tls_client_certificates: ClientCertificates,
     pub(super) tls_certificate_users: bool,
     pub(super) password_file: PathBuf,
+    pub(super) watch_password: bool,
+    pub(super) users_file: PathBuf,
     pub(super) reset_password: bool,
     pub(super) protected_mode: bool,
 }
@@ -157,6 +161,12 @@ static SETTINGS: &[Setting] = &[
         help: "listen addresses for monitoring: metrics and a dashboard",
     },
     Setting {
+        name: "http-tls-only",
+        value: Value::Switch(|settings| &mut settings.http_tls_only),
+        default: DefaultValue::Text("false"),
+        help: "serve only /livez and /readyz at the addresses in --http without TLS",
+    },
+    Setting {
         name: "etcd",
         value: Value::Addresses(Url::Http, |settings| &mut settings.etcd),
         default: DefaultValue::Derived("none", "tcp:127.0.0.1:2379"),
@@ -212,6 +222,12 @@ static SETTINGS: &[Setting] = &[
         value: Value::Number(Unit::Milliseconds, 1..=20_000, |settings| &mut settings.heartbeat),
         default: DefaultValue::Derived("a tenth of --election-timeout", "100"),
         help: "heartbeat interval when idle; at most a third of --election-timeout",
+    },
+    Setting {
+        name: "shutdown-wait",
+        value: Value::Number(Unit::Milliseconds, 0..=3_600_000, |settings| &mut settings.shutdown_wait),
+        default: DefaultValue::Text("0"),
+        help: "longest delay of a shutdown by SIGTERM while it would cost the majority",
     },
     Setting {
         name: "snapshot-bytes",
@@ -324,6 +340,18 @@ static SETTINGS: &[Setting] = &[
         value: Value::File(|settings| &mut settings.password_file),
         default: DefaultValue::Derived("none", "/etc/quorate/password"),
         help: "file with the first password of user 'default'; ignored if users exist",
+    },
+    Setting {
+        name: "watch-password",
+        value: Value::Switch(|settings| &mut settings.watch_password),
+        default: DefaultValue::Text("false"),
+        help: "a change of --password-file changes the password, although users exist",
+    },
+    Setting {
+        name: "users-file",
+        value: Value::File(|settings| &mut settings.users_file),
+        default: DefaultValue::Derived("none", "/etc/quorate/users.acl"),
+        help: "ACL file; each change of it replaces all users except 'default'",
     },
     Setting {
         name: "reset-password",

@@ -93,6 +93,10 @@ fn only_the_data_directory_is_required() {
         tls_client_certificates: ClientCertificates::Required,
         tls_certificate_users: false,
         password_file: PathBuf::new(),
+        watch_password: false,
+        users_file: PathBuf::new(),
+        http_tls_only: false,
+        shutdown_wait: Span(0),
         reset_password: false,
         protected_mode: true,
     };
@@ -110,6 +114,7 @@ fn every_flag_sets_its_field() {
                 --memory-budget 4g --tcp-keepalive 60 --unixsocketperm 0660 \
                 --placement fused --leases --tls-cert /c.pem --tls-key k.pem --tls-ca ca.pem \
                 --tls-client-certificates optional --password-file /p --reset-password \
+                --watch-password --users-file /u --http-tls-only --shutdown-wait 20s \
                 --protected-mode=false --io-threads 9 --tls-certificate-users";
     let expected = Settings {
         id: 2,
@@ -149,6 +154,10 @@ fn every_flag_sets_its_field() {
         tls_client_certificates: ClientCertificates::Optional,
         tls_certificate_users: true,
         password_file: "/p".into(),
+        watch_password: true,
+        users_file: "/u".into(),
+        http_tls_only: true,
+        shutdown_wait: Span::milliseconds(20_000),
         reset_password: true,
         protected_mode: false,
     };

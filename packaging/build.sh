@@ -33,8 +33,8 @@ install_documentation() { # DIRECTORY
     install -d "$1/man/man1" "$1/bash-completion/completions" "$1/zsh/vendor-completions" \
         "$1/fish/vendor_completions.d" "$1/doc/quorate/packaging"
     cp -R README.md docs "$1/doc/quorate"
-    cp -R packaging/monitoring packaging/container packaging/kubernetes packaging/one-address \
-        "$1/doc/quorate/packaging"
+    cp -R packaging/monitoring packaging/container packaging/helm packaging/kubernetes \
+        packaging/one-address "$1/doc/quorate/packaging"
     chmod -R u=rwX,go=rX "$1/doc/quorate"
     "$static" generate config > "$1/doc/quorate/quorate.toml"
     "$static" generate man | gzip -9n > "$1/man/man1/quorate.1.gz"

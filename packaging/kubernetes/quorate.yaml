@@ -1,5 +1,6 @@
-# A cluster of three nodes for Kubernetes 1.28 or later. If your image is in a registry, first write its name
-# into the line "image" below. Then run these commands:
+# A cluster of three nodes for Kubernetes 1.28 or later, without Helm; docs/kubernetes.md also describes the
+# chart. If your image is in a registry, first write its name into the line "image" below.
+# Then run these commands:
 #
 #   kubectl create secret generic quorate \
 #     --from-literal=password="$(head -c 32 /dev/urandom | base64)" \
@@ -9,7 +10,7 @@
 #   kubectl exec quorate-0 -- /quorate status
 #   sed -i 's/QUORATE_BOOTSTRAP/QUORATE_JOIN/' quorate.yaml && kubectl apply -f quorate.yaml
 #
-# The last command is for the case that a node loses its volume later: docs/installation.md explains it. A
+# The last command is for the case that a node loses its volume later: docs/kubernetes.md explains it. A
 # pod gets the new setting when it is created again. So delete the pods one after the other, and wait each
 # time until "status" shows no problem.
 #
@@ -105,7 +106,7 @@ spec:
   serviceName: quorate-nodes
   # Start all nodes at the same time: none of them is ready before a majority runs.
   podManagementPolicy: Parallel
-  # With RollingUpdate, Kubernetes would also stop a node while another one is down. See docs/installation.md.
+  # With RollingUpdate, Kubernetes would also stop a node while another one is down. See docs/kubernetes.md.
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector:
     matchLabels: {app: quorate}

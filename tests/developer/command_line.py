@@ -22,6 +22,7 @@ ELSEWHERE = {
     "package": "packaging.build_command",
     "packages": "packaging.packages_command",
     "patroni": "patroni.patroni_command",
+    "pods": "packaging.pods.pods_command",
     "queue": "queues.queue_command",
     "scenarios": "course.simulator.scenario_runs",
     "shards": "shards.shards_command",

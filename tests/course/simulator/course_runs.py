@@ -37,6 +37,7 @@ Builds, tests, benchmarks and runs quorate.
   ./run.py profile     create flame graphs of a cluster under load
   ./run.py package     build the static program and the packages
   ./run.py packages    test the packages and the container image
+  ./run.py pods        test the Helm chart on a Kubernetes node with real pods
 
 Simulations of the networks course (docs/course.md):
 

@@ -1,0 +1,31 @@
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "quorate.metadata" (list $ .Release.Name) | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "quorate.nodeLabels" $ | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 16379}]
+      from:
+        - podSelector:
+            matchLabels:
+              {{- include "quorate.nodeLabels" $ | nindent 14 }}
+    # The hooks and the archivers.
+    - ports: [{port: 6379}]
+      from:
+        - podSelector:
+            matchLabels:
+              {{- include "quorate.labels" $ | nindent 14 }}
+    - ports: [{port: 6379}]
+      {{- with .Values.networkPolicy.clients }}
+      from: {{ toJson . }}
+      {{- end }}
+    - ports: [{port: 7379}]
+      {{- with .Values.networkPolicy.monitors }}
+      from: {{ toJson . }}
+      {{- end }}
+{{- end }}

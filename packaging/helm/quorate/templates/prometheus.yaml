@@ -1,0 +1,54 @@
+{{- $prometheus := .Values.prometheus }}
+{{- if $prometheus.podMonitor }}
+{{- $user := $prometheus.secret | default (printf "%s-monitor" .Release.Name) }}
+{{- if not $prometheus.secret }}
+---
+# The operator takes the name of the user only from a Secret.
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "quorate.metadata" (list $ $user) | nindent 2 }}
+stringData:
+  username: default
+{{- end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  {{- include "quorate.metadata" (list $ .Release.Name) | nindent 2 }}
+    {{- with $prometheus.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "quorate.nodeLabels" $ | nindent 6 }}
+  podMetricsEndpoints:
+    - port: http
+      basicAuth:
+        username: {name: {{ quote $user }}, key: username}
+        password: {name: {{ $prometheus.secret | default (include "quorate.secret" $) | quote }}, key: password}
+      {{- with .Values.tls.secret }}
+      scheme: https
+      tlsConfig:
+        serverName: {{ $.Release.Name }}.{{ $.Release.Namespace }}.svc
+        ca: {secret: {name: {{ quote . }}, key: ca.crt}}
+        cert: {secret: {name: {{ quote . }}, key: tls.crt}}
+        keySecret: {name: {{ quote . }}, key: tls.key}
+      {{- end }}
+      relabelings:
+        # The alerts need a job for each shard whose name begins with "quorate".
+        - action: replace
+          sourceLabels: [__meta_kubernetes_pod_label_quorate_shard]
+          targetLabel: job
+          replacement: quorate/{{ .Release.Namespace }}/{{ .Release.Name }}/$1
+        - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+{{- end }}
+{{- if $prometheus.rules }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  {{- include "quorate.metadata" (list $ .Release.Name) | nindent 2 }}
+    {{- with $prometheus.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  {{- .Files.Get "files/alerts.yml" | required "files/alerts.yml is missing; it links to packaging/monitoring" | nindent 2 }}
+{{- end }}

@@ -1,0 +1,314 @@
+"""What an administrator does with the chart, and what happens to it, while a client writes."""
+
+import contextlib
+import json
+import os
+import socket
+import ssl
+import subprocess
+import urllib.error
+import urllib.request
+from collections.abc import Iterator
+from typing import Callable, Optional
+
+from clients.results import expect, expect_true
+
+from .namespace import CHART, SMALL, Namespace, as_options
+from .node import ADDRESS, TOOLS, wait_for
+from .writer import Client, Writer
+
+TWO_SHARDS = "shards=2 clientsUseClusterMode=true"
+S3_PORT = 9000
+S3 = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_REGION": "us-east-1",
+      "AWS_ENDPOINT_URL": f"http://{ADDRESS}:{S3_PORT}"}
+
+
+@contextlib.contextmanager
+def writing(namespace: Namespace,
+            tls: Optional[ssl.SSLContext] = None) -> Iterator[tuple[Writer, Client]]:
+    """Yields a running writer and another client. At the end, writes must work, and none may be
+    lost.
+    """
+    writer, client = Writer(Client(namespace, tls)), Client(namespace, tls)
+    writer.start()
+    try:
+        writer.await_writes()
+        yield writer, client
+        writer.await_writes()
+        writer.stop()
+        writer.check(client)
+    finally:
+        writer.stop()
+        client.close()
+    print(f"      {len(writer.acknowledged)} writes; longest pause {writer.longest_pause:.1f} s; "
+          f"errors: {dict(writer.errors)}", flush=True)
+
+
+def voters(client: Client) -> int:
+    return str(client.insist("RAFT.MEMBERS")).count("voter")
+
+
+def await_voters(namespace: Namespace, client: Client, count: int) -> None:
+    namespace.await_ready(count)
+    wait_for(f"there are {count} voters", lambda: voters(client) == count)
+
+
+def expect_majority_kept(writer: Writer) -> None:
+    failures = {error for error in writer.errors if error in ("CLUSTERDOWN", "UNCERTAIN")}
+    expect("errors of a cluster without a majority", failures, set())
+
+
+def upgrade(namespace: Namespace) -> None:
+    namespace.follow_manual("Kubernetes")
+    with writing(namespace) as (writer, client):
+        changes: list[tuple[Callable[[], None], bytes]] = [
+            (lambda: namespace.upgrade("settings.maxmemory=100000000"), b"100000000"),
+            (lambda: namespace.roll_back(1), b"0")]
+        for change, maxmemory in changes:
+            before = namespace.ready_pods()
+            change()
+            after = namespace.ready_pods()
+            expect("new pods", len(set(after.values()) - set(before.values())), 3)
+            expect("maxmemory", client.insist("CONFIG", "GET", "maxmemory")[1], maxmemory)
+        expect_majority_kept(writer)
+
+
+def evict(namespace: Namespace, pod: str) -> tuple[bool, str]:
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}
+    path = f"/api/v1/namespaces/{namespace.name}/pods/{pod}/eviction"
+    return namespace.attempt(f"kubectl create --raw {path} -f -", json.dumps(eviction))
+
+
+def scale(namespace: Namespace) -> None:
+    namespace.install()
+    with writing(namespace) as (writer, client):
+        for count in (5, 3):
+            namespace.upgrade(f"replicas={count}")
+            await_voters(namespace, client, count)
+        writer.errors.clear()
+        wait_for("an eviction is allowed", lambda: evict(namespace, "quorate-0")[0])
+        expect_true("a second eviction is refused",
+                    "disruption budget" in evict(namespace, "quorate-1")[1])
+        await_voters(namespace, client, 3)
+        expect_majority_kept(writer)
+        # The removed nodes return with their old volumes.
+        for revision, count in ((2, 5), (1, 3)):
+            namespace.roll_back(revision)
+            await_voters(namespace, client, count)
+
+
+def lost_volume(namespace: Namespace) -> None:
+    namespace.install()
+    with writing(namespace) as (writer, client):
+        # In the end, no node has its first volume.
+        for pod in ("quorate-0", "quorate-1", "quorate-2"):
+            namespace.lose_volumes(pod)
+            await_voters(namespace, client, 3)
+            writer.await_writes()
+
+
+def all_pods(namespace: Namespace) -> None:
+    namespace.install()
+    with writing(namespace) as (writer, client):
+        for option in ("", "--now"):
+            namespace.run(f"kubectl delete pod --all {option}")
+            await_voters(namespace, client, 3)
+            writer.await_writes()
+
+
+def secret(namespace: Namespace) -> None:
+    namespace.set_secret("users", {"users.acl": "user shop on >a ~* +@all\nuser mail on >b\n"})
+    namespace.install("usersSecret=users")
+    with writing(namespace) as (writer, client):
+        first, pods = client.password, namespace.ready_pods()
+        wait_for("the users exist", lambda: client.accepts("mail", "b"))
+        namespace.set_secret("users", {"users.acl": "user shop on >c ~* +@all\n"})
+        namespace.follow_manual("Passwords and users")
+        client.password = writer.client.password = namespace.secret("password")
+        wait_for("the new password is valid", lambda: client.accepts("default", client.password))
+        wait_for("the users have changed", lambda: client.accepts("shop", "c"))
+        revoked = [("default", first), ("shop", "a"), ("mail", "b")]
+        expect("valid old logins", [login for login in revoked if client.accepts(*login)], [])
+        expect("pods", namespace.ready_pods(), pods)
+        wait_for("status works", lambda: namespace.attempt(
+            "kubectl exec quorate-0 -- /quorate status")[0])
+        # Neither new nodes nor a rollback undo a change.
+        client.insist("ACL", "SETUSER", "default", ">by-hand")
+        namespace.upgrade("podAnnotations.restart=now")
+        namespace.lose_volumes("quorate-1")
+        await_voters(namespace, client, 3)
+        namespace.roll_back(1)
+        expect("the password of ACL SETUSER, and the first one",
+               [client.accepts("default", it) for it in ("by-hand", first)], [True, False])
+
+
+def slot_owners(client: Client) -> int:
+    return len({slots[2][2] for slots in client.insist("CLUSTER", "SLOTS")})
+
+
+def shard(namespace: Namespace) -> None:
+    namespace.install()
+    with writing(namespace) as (writer, client):
+        namespace.upgrade(TWO_SHARDS)
+        expect("shards with slots", slot_owners(client), 2)
+        writer.await_writes()
+        writer.check(client)
+        namespace.roll_back(1)
+        namespace.await_ready(3)
+        expect_true("the cluster has no shards", "no shards" in namespace.run(
+            "kubectl exec quorate-0 -- /quorate shard list"))
+
+
+@contextlib.contextmanager
+def s3_server(namespace: Namespace) -> Iterator[None]:
+    """It listens only in the network of the node."""
+    def listens() -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex((ADDRESS, S3_PORT)) == 0
+
+    os.makedirs(os.path.join(namespace.folder, "s3", "bucket"))
+    words = [os.path.join(TOOLS, "bin", "rclone"), "serve", "s3", "s3", "--quiet", "--addr",
+             f"{ADDRESS}:{S3_PORT}", "--auth-key", "key,secret"]
+    with subprocess.Popen(words, cwd=namespace.folder, env=namespace.environment,
+                          stderr=subprocess.DEVNULL) as server:
+        try:
+            wait_for("the S3 server listens", listens)
+            namespace.set_secret("s3", S3)
+            yield
+        finally:
+            server.terminate()
+
+
+def await_archives(namespace: Namespace, client: Client, prefix: str, shards: int) -> None:
+    """Waits until the archives have all writes so far."""
+    # The first key is in the last half of the slots, and the second one in the first half.
+    keys = ["{a}" + prefix, "{b}" + prefix]
+    for key in keys:
+        client.insist("SET", key, 1)
+
+    def has_keys(number: int) -> bool:
+        line = ("kubectl exec deployment/quorate-backup -- /quorate archive list "
+                f"s3://bucket/{prefix}/shard-{number}")
+        listed = namespace.attempt(line)[1]
+        return any(key in listed for key in keys)
+
+    wait_for("the archives are up to date", lambda: all(map(has_keys, range(shards))))
+
+
+def restore(namespace: Namespace, shards: int = 1) -> None:
+    size = TWO_SHARDS if shards > 1 else ""
+    sources = " ".join(f"restore.sources[{number}]=s3://bucket/old/shard-{number}"
+                       for number in range(shards))
+    values = f"{size} {sources} restore.secret=s3 backup.url=s3://bucket/new backup.secret=s3"
+    with s3_server(namespace):
+        namespace.install(f"{size} backup.url=s3://bucket/old backup.secret=s3")
+        with writing(namespace) as (archived, client):
+            namespace.run("kubectl delete pod quorate-0")
+            namespace.await_ready(3 * shards)
+        await_archives(namespace, client, "old", shards)
+        client.close()
+        namespace.run("helm uninstall quorate; kubectl delete pod --all --now; "
+                      "kubectl delete pvc --all; kubectl delete secret quorate")
+        if shards == 1:
+            # No cluster starts as long as the source cannot be read.
+            namespace.set_secret("s3", {**S3, "AWS_SECRET_ACCESS_KEY": "wrong"})
+            namespace.run(f"helm install quorate {CHART} {as_options(SMALL + ' ' + values)}")
+            wait_for("the restore has failed", lambda: any(
+                status["restartCount"] for status in
+                namespace.get("pod quorate-0")["status"].get("initContainerStatuses", [])))
+            expect("ready nodes", namespace.ready_pods(), {})
+            namespace.set_secret("s3", S3)
+        else:
+            namespace.install(values)
+        namespace.await_ready(3 * shards)
+        old_password = client.password
+        with writing(namespace) as (writer, client):
+            expect_true("the password of the backup is invalid",
+                        not client.accepts("default", old_password))
+            archived.check(client)
+            # The node that has restored must not do that again.
+            namespace.lose_volumes("quorate-0")
+            namespace.await_ready(3 * shards)
+            wait_for("there are 3 voters", lambda: voters(client) == 3)
+            await_archives(namespace, client, "new", shards)
+
+
+def lost_majority(namespace: Namespace) -> None:
+    namespace.install()
+    with writing(namespace) as (writer, client):
+        # Writes that only the lost nodes have would be lost. After a read, the survivor has all.
+        writer.stop()
+        last = f"key:{writer.acknowledged[-1]}"
+        client.insist("GET", last, host=f"quorate-2.{namespace.name}.svc")
+        namespace.lose_volumes("quorate-0", "quorate-1")
+        acknowledged = len(writer.acknowledged)
+        writer.start()
+        for pod in ("quorate-0", "quorate-1"):
+            namespace.await_log(pod, "quorate recover")
+        namespace.await_ready(0)
+        expect("writes without a majority", len(writer.acknowledged), acknowledged)
+        namespace.follow_manual("The majority is lost")
+        await_voters(namespace, client, 3)
+
+
+def http_status(url: str) -> int:
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url) as response:
+            return int(response.status)
+    except urllib.error.HTTPError as error:
+        return error.code
+
+
+def tls(namespace: Namespace) -> None:
+    new_key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+    namespace.run(f"""
+        openssl req -x509 {new_key} -subj /CN=CA -keyout ca.key -out ca.crt \
+          -addext keyUsage=critical,keyCertSign
+        openssl req -x509 {new_key} -subj /CN=quorate -keyout tls.key -out tls.crt -CA ca.crt \
+          -CAkey ca.key -addext 'subjectAltName=DNS:*.{namespace.name}.svc' \
+          -addext extendedKeyUsage=serverAuth,clientAuth -addext basicConstraints=CA:false
+        kubectl create secret generic tls --from-file tls.crt --from-file tls.key --from-file ca.crt
+    """)
+    context = ssl.create_default_context(cafile=os.path.join(namespace.folder, "ca.crt"))
+    context.load_cert_chain(*(os.path.join(namespace.folder, it) for it in ("tls.crt", "tls.key")))
+    namespace.install("tls.secret=tls")
+    with writing(namespace, context) as (_, client):
+        namespace.run("kubectl exec quorate-1 -- /quorate status")
+        pod = namespace.get("pod quorate-0")["status"]["podIP"]
+        expect("the port for probes",
+               [http_status(f"http://{pod}:7380/{it}") for it in ("readyz", "metrics")], [200, 403])
+        is_done, output = namespace.attempt(
+            f"helm upgrade quorate {CHART} --reuse-values --set tls.secret=")
+        expect_true("TLS cannot be turned off", not is_done and "without TLS" in output)
+        namespace.upgrade(TWO_SHARDS)
+        expect("shards with slots", slot_owners(client), 2)
+        namespace.upgrade("shards=1 replicas=1")
+        await_voters(namespace, client, 1)
+
+
+def manifest(namespace: Namespace) -> None:
+    """packaging/kubernetes/quorate.yaml, with the commands at its top."""
+    namespace.run("cp packaging/kubernetes/quorate.yaml .")
+    with open(os.path.join(namespace.folder, "quorate.yaml"), encoding="utf-8") as file:
+        top = file.read().split("# The last command")[0]
+    namespace.run("\n".join(line[1:] for line in top.splitlines() if line.startswith("#   ")))
+    with writing(namespace) as (writer, client):
+        for pod in ("quorate-2", "quorate-1", "quorate-0"):
+            namespace.run(f"kubectl delete pod {pod}")
+            await_voters(namespace, client, 3)
+        expect_majority_kept(writer)
+
+
+SCENARIOS: dict[str, Callable[[Namespace], None]] = {
+    "upgrade": upgrade,
+    "scale": scale,
+    "lost-volume": lost_volume,
+    "all-pods": all_pods,
+    "secret": secret,
+    "shard": shard,
+    "restore": restore,
+    "restore-shards": lambda namespace: restore(namespace, 2),
+    "lost-majority": lost_majority,
+    "tls": tls,
+    "manifest": manifest,
+}

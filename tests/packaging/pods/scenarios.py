@@ -116,6 +116,12 @@ def all_pods(namespace: Namespace) -> None:
             writer.await_writes()
 
 
+def change_password(namespace: Namespace, writer: Writer, client: Client) -> None:
+    namespace.follow_manual("Passwords and users")
+    client.password = writer.client.password = namespace.secret("password")
+    wait_for("the new password is valid", lambda: client.accepts("default", client.password))
+
+
 def secret(namespace: Namespace) -> None:
     namespace.set_secret("users", {"users.acl": "user shop on >a ~* +@all\nuser mail on >b\n"})
     namespace.install("usersSecret=users")
@@ -123,9 +129,7 @@ def secret(namespace: Namespace) -> None:
         first, pods = client.password, namespace.ready_pods()
         wait_for("the users exist", lambda: client.accepts("mail", "b"))
         namespace.set_secret("users", {"users.acl": "user shop on >c ~* +@all\n"})
-        namespace.follow_manual("Passwords and users")
-        client.password = writer.client.password = namespace.secret("password")
-        wait_for("the new password is valid", lambda: client.accepts("default", client.password))
+        change_password(namespace, writer, client)
         wait_for("the users have changed", lambda: client.accepts("shop", "c"))
         revoked = [("default", first), ("shop", "a"), ("mail", "b")]
         expect("valid old logins", [login for login in revoked if client.accepts(*login)], [])
@@ -151,6 +155,9 @@ def shard(namespace: Namespace) -> None:
     with writing(namespace) as (writer, client):
         namespace.upgrade(TWO_SHARDS)
         expect("shards with slots", slot_owners(client), 2)
+        change_password(namespace, writer, client)
+        namespace.run("kubectl delete pod --all --now")
+        namespace.await_ready(6)
         writer.await_writes()
         writer.check(client)
         namespace.roll_back(1)
@@ -203,6 +210,8 @@ def restore(namespace: Namespace, shards: int = 1) -> None:
     with s3_server(namespace):
         namespace.install(f"{size} backup.url=s3://bucket/old backup.secret=s3")
         with writing(namespace) as (archived, client):
+            # The archiver must connect again, with the new password.
+            change_password(namespace, archived, client)
             namespace.run("kubectl delete pod quorate-0")
             namespace.await_ready(3 * shards)
         await_archives(namespace, client, "old", shards)
@@ -244,9 +253,11 @@ def lost_majority(namespace: Namespace) -> None:
         acknowledged = len(writer.acknowledged)
         writer.start()
         for pod in ("quorate-0", "quorate-1"):
-            namespace.await_log(pod, "quorate recover")
+            namespace.await_log(pod, "The majority is lost")
         namespace.await_ready(0)
         expect("writes without a majority", len(writer.acknowledged), acknowledged)
+        status = namespace.attempt("kubectl exec quorate-2 -- /quorate status")[1]
+        print(status)
         namespace.follow_manual("The majority is lost")
         await_voters(namespace, client, 3)
 

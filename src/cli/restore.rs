@@ -10,7 +10,7 @@ use quorate_console::arguments::{self, number, operand, option, required, switch
 use quorate_console::{EXIT_FAILED, Failure, ownership, show_progress};
 use quorate_migrate::place::Place;
 use quorate_migrate::snapshot::{Backup, foreign_path};
-use quorate_migrate::{archive, etcd_file, import, shards};
+use quorate_migrate::{archive, etcd_file, import, shards, termination};
 use quorate_net::Address;
 use quorate_raft::{Index, NodeId, Position, Term};
 use quorate_runtime::Clock;
@@ -67,6 +67,7 @@ struct Loaded {
 }
 
 pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    termination::end_on_signals()?;
     if matches.get_flag("if-empty") {
         return restore_if_empty(matches);
     }

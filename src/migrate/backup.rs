@@ -29,7 +29,7 @@ use quorate_wire::resp::errors::{ErrorKind, REMOVED};
 
 use crate::place::Place;
 use crate::s3::Upload;
-use crate::{archive, shards, snapshot};
+use crate::{archive, shards, snapshot, termination};
 
 const DESCRIPTION: &str = "\
 FILE is replaced when the backup is complete and verified. Until then, the data is in a file \
@@ -107,6 +107,7 @@ const RETRY_TIME_MAX: Span = Span::milliseconds(10_000);
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let file: String = required(matches, "file");
     let place = Place::parse_target(&file)?;
+    termination::end_on_signals()?;
     if matches.get_flag("follow") {
         return follow(&place, matches);
     }

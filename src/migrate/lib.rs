@@ -12,3 +12,4 @@ pub mod place;
 pub mod s3;
 pub mod shards;
 pub mod snapshot;
+pub mod termination;

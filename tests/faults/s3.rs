@@ -138,6 +138,11 @@ fn backups_and_exports_survive_a_flaky_server() {
     assert!(mock.state().objects.keys().eq([&format!("{ODD}/file"), "dump.rdb"]));
     assert_eq!(tools.restored("s3://b/dump.rdb", "k"), Reply::bulk("v"));
     assert_eq!(tools.restored(&address, "k"), Reply::bulk("v"));
+    tools.expect(&["archive", "verify", &address], 0, "verified: no damage");
+    mock.state().objects.values_mut().for_each(|bytes| bytes.truncate(bytes.len() - 1));
+    tools.expect(&["archive", "verify", &address], 65, "damaged");
+    tools.expect(&["restore", "s3://b/dump.rdb", "--data", "d2"], 65, "s3://b/dump.rdb");
+    assert!(!nodes.data(2).exists());
     tools.expect(&["backup", "s3://b/folder/"], 74, "append the name of the object");
     let requests = mock.state().requests;
     tools.expect(&["backup", "s3://b/a/../c"], 64, "must not contain");
@@ -204,4 +209,19 @@ pub(super) fn back_up_shards(tools: &Tools, shards: &ShardSet, place: &str) {
 fn each_shard_has_an_object() {
     let (shards, mock) = (ShardSet::started("s3-shards", 2, 1), Mock::start());
     back_up_shards(&Tools::new(&shards.0[0], &mock.endpoint), &shards, "s3://b/shards");
+}
+
+#[test]
+fn sigterm_ends_an_archiver_that_is_the_first_process_of_a_container() {
+    if !nodes::is_root("a namespace for process ids") {
+        return;
+    }
+    let nodes = Nodes::new("s3-first-process", 1).started();
+    let mut command = Tools::new(&nodes, "").command("unshare");
+    command.args(["--pid", "--kill-child", &nodes::program(), "backup", "--follow", "archive"]);
+    let parent = Process::start(command, nodes.folder.join("archiver"));
+    parent.await_log("archiving from");
+    let child = fs::read_to_string(format!("/proc/{0}/task/{0}/children", parent.0.id())).unwrap();
+    assert!(Command::new("kill").args(["-TERM", child.trim()]).status().unwrap().success());
+    assert_eq!(parent.end().0, Some(143));
 }

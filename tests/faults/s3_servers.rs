@@ -70,8 +70,7 @@ impl Server {
             Kind::SeaweedFs => (
                 install("seaweedfs=4.18"),
                 "server -dir=store -ip=127.0.0.1 -master.telemetry=false -master.volumeSizeLimitMB=256 \
-                 -volume.max=100 -s3 -s3.config=users.json -s3.port.iceberg=0 -s3.localSocket=s3.sock \
-                 -filer.localSocket=filer.sock",
+                 -volume.max=100 -s3 -s3.config=users.json -s3.port.iceberg=0",
             ),
             Kind::Rclone => (
                 self.rclone.clone(),
@@ -80,8 +79,13 @@ impl Server {
             ),
         };
         self.process = None;
-        let mut command = self.tools.command(&program);
-        command.args(line.split(' ')).args(options).env("HOME", &self.tools.folder);
+        // SeaweedFS uses sockets with fixed names in /tmp, which must not be those of another server.
+        let script = r#"exec 3<"$0" && mount --bind . /tmp && cd /tmp && exec /proc/self/fd/3 "$@""#;
+        let mut command = self.tools.command("unshare");
+        command.args(["--mount", "sh", "-c", script, &program]);
+        command.args(line.split(' ')).args(options).env("HOME", "/tmp");
+        // It would also take these for one of its users.
+        command.env_remove("AWS_ACCESS_KEY_ID").env_remove("AWS_SECRET_ACCESS_KEY");
         self.process = Some(Process::start(command, self.tools.folder.join("server")));
         let probe = match options.contains(&"--read-only") {
             true => &["lsf", ":s3:bucket"][..],

@@ -123,14 +123,17 @@ pub(crate) fn follow(place: &Place, keep: u64, addresses: &[Address], access: Ac
     let (mut has_worked, mut accepts_gap) = (false, false);
     for address in addresses.iter().cycle() {
         let Err(stop) = follower.copy_from(address, accepts_gap);
-        if let Err(failure) = follower.writer.sync() {
-            return failure;
-        }
+        let stop = follower.writer.sync().map_or_else(Stop::Fatal, |()| stop);
         if std::mem::take(&mut follower.has_progress) {
             (stops, logged, has_worked, accepts_gap) = (Vec::new(), Vec::new(), true, false);
         }
         let message = match stop {
-            Stop::Fatal(failure) => return failure,
+            Stop::Fatal(failure) => {
+                if place.local().is_some_and(|path| !path.exists()) {
+                    follower.health.report_damage(address, &follower.access);
+                }
+                return failure;
+            }
             Stop::Deleted => format!("{address}: the node no longer has the next entry"),
             Stop::Refused(ref text) | Stop::Unavailable(ref text) => format!("{address}: {text}"),
         };

@@ -53,9 +53,8 @@ impl Health {
         if now.monotonic < self.due_at {
             return Ok(());
         }
-        // This waits, because the next write ends the process if the directory was deleted.
         if self.has_unreported_damage {
-            self.has_unreported_damage = !self.log(report(address, access, &["DAMAGED"]));
+            self.report_damage(address, access);
             self.due_at = now.monotonic + INTERVAL;
         }
         let Some((base, end)) = writer.restorable().filter(|_| complete_until > 0) else { return Ok(()) };
@@ -74,6 +73,11 @@ impl Health {
             self.report = Some(thread::spawn(move || report(&address, &access, &["COMPLETE", &age])));
         }
         Ok(())
+    }
+
+    /// This waits for the reply, because the process may be about to end.
+    pub(super) fn report_damage(&mut self, address: &Address, access: &Access) {
+        self.has_unreported_damage = !self.log(report(address, access, &["DAMAGED"]));
     }
 
     /// The damage that a check has just found.

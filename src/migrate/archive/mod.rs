@@ -60,7 +60,7 @@ pub fn command() -> Command {
     arguments::command("archive", "list or verify what 'quorate backup --follow' has stored")
         .subcommands([
             subcommand("list", "show writes with their position, time, user and keys").args(list::options()),
-            subcommand("verify", "check all files of an archive, or of a backup of shards"),
+            subcommand("verify", "check all files of an archive, a backup, or a backup of shards"),
         ])
         .after_help(NOTES)
 }
@@ -74,6 +74,9 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         let verified = files.verify();
         show_progress("");
         return show(&verified?);
+    }
+    if name == "verify" && !is_archive(&path)? && path.local().is_none_or(|path| !path.is_dir()) {
+        return verify::run_for_backup(&path);
     }
     let archive = Archive::open(&path, "archive")?;
     if name == "list" { list::run(&archive, matches) } else { verify::run(&archive) }
@@ -94,12 +97,16 @@ pub fn point_options() -> [Arg; 3] {
 pub fn load(path: &Place, matches: &ArgMatches, command: &str) -> Result<Option<State>, Failure> {
     let until = value(matches, "until").or_else(|| value(matches, "before").map(Point::previous));
     let left_out: Vec<u64> = values(matches, "skip");
-    let is_archive = until.is_some()
-        || !left_out.is_empty()
-        || match Archive::read(path) {
-            Ok(archive) => !archive.is_empty(),
-            Err(failure) if path.local().is_none() && path.open().is_err() => return Err(failure),
-            Err(_) => false,
-        };
+    let is_archive = until.is_some() || !left_out.is_empty() || is_archive(path)?;
     is_archive.then(|| replay::load(path, until, &left_out, command)).transpose()
+}
+
+/// Whether a place has files of an archive. Otherwise it can be a single file.
+fn is_archive(place: &Place) -> Result<bool, Failure> {
+    match Archive::read(place) {
+        Ok(archive) => Ok(!archive.is_empty()),
+        // The permission to list objects is not needed for a single one.
+        Err(failure) if place.local().is_none() && place.open().is_err() => Err(failure),
+        Err(_) => Ok(false),
+    }
 }

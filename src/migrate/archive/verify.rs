@@ -9,6 +9,8 @@ use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
 use super::directory::Archive;
 use super::point::show_time;
 use super::records::{Problem, Records};
+use crate::place::Place;
+use crate::snapshot::Backup;
 
 /// A log position and its time.
 type Mark = (u64, WallClock);
@@ -30,6 +32,14 @@ pub(super) fn run(archive: &Archive) -> Result<ExitCode, Failure> {
     archive.place.check_reads()?;
     show(&findings.text)?;
     Ok(ExitCode::from(findings.exit_code))
+}
+
+/// Reads all of a single backup.
+pub(super) fn run_for_backup(place: &Place) -> Result<ExitCode, Failure> {
+    let backup = Backup::open(place)?;
+    let index = backup.last().index.0;
+    let time = show_time(read_all(backup)?);
+    show(&format!("verified: no damage; a backup up to position {index}, {time}\n"))
 }
 
 pub(super) fn verify(archive: &Archive) -> Findings {
@@ -88,8 +98,11 @@ fn is_of_shard(entry: &[u8]) -> bool {
 
 /// Reads a whole base backup, and returns its time.
 pub(super) fn verify_base(archive: &Archive, index: u64) -> Result<WallClock, Failure> {
-    let (mut backup, mut block) = (archive.base(index)?, Vec::new());
-    let time = backup.read_time()?;
+    read_all(archive.base(index)?)
+}
+
+fn read_all(mut backup: Backup) -> Result<WallClock, Failure> {
+    let (time, mut block) = (backup.read_time()?, Vec::new());
     while backup.next_block(&mut block)? {}
     Ok(time)
 }

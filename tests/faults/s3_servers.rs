@@ -103,7 +103,7 @@ impl Server {
         let endpoint = &self.tools.variables[0].1;
         let mut command = self.tools.command(&self.rclone);
         let options = "--config= --ca-cert=ca.crt --s3-provider=Other --s3-access-key-id=writer \
-                       --s3-secret-access-key=se/cr+et --retries=1 --low-level-retries=1 --s3-endpoint";
+                       --s3-secret-access-key=se/cr+et --retries=3 --low-level-retries=1 --s3-endpoint";
         command.env_remove("AWS_CA_BUNDLE").env("AWS_EC2_METADATA_DISABLED", "true");
         let output = command.args(options.split(' ')).arg(endpoint).args(words).output().unwrap();
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
@@ -256,8 +256,11 @@ fn large_backup(kind: Kind) {
         let loopback = devices.lines().find_map(|line| line.trim().strip_prefix("lo:")).unwrap();
         loopback.split_whitespace().next().unwrap().parse::<u64>().unwrap()
     };
-    let backup = tools.spawn("killed", &["backup", file]);
-    wait_until("parts were sent", || received(server.process.as_ref().unwrap()) > 40 << 20);
+    let mut backup = tools.spawn("killed", &["backup", file]);
+    wait_until("parts were sent", || {
+        assert!(!backup.has_ended(), "{}", backup.log());
+        received(server.process.as_ref().unwrap()) > 40 << 20
+    });
     server.process = None;
     let (code, text) = backup.end();
     assert!(code == Some(74) && text.contains("cannot write s3://bucket/large"), "{text}");

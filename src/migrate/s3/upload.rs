@@ -52,7 +52,7 @@ impl Upload {
             Some(id) => id,
             None => {
                 let request = Request { query: &[("uploads", "")], ..Request::new(Method::Post, key) };
-                let id = client.ask(request, "InitiateMultipartUploadResult", |root| {
+                let id = client.ask(request, "InitiateMultipartUpload", |root| {
                     xml::child(root, "UploadId").map(str::to_owned)
                 });
                 self.id.insert(id?)
@@ -81,7 +81,7 @@ impl Upload {
         let (Object { client, key }, parts) = (&self.object, xml::list_of_parts(&self.tags));
         let (query, body) = (&[("uploadId", id.as_str())], parts.as_bytes());
         let request = Request { query, body, ..Request::new(Method::Post, key) };
-        client.ask(request, "CompleteMultipartUploadResult", |_| Some(()))?;
+        client.ask(request, "CompleteMultipartUpload", |_| Some(()))?;
         self.id = None;
         Ok(())
     }

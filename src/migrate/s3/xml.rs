@@ -7,11 +7,11 @@ pub(super) fn child<'a>(parent: Node<'a, '_>, name: &str) -> Option<&'a str> {
     parent.children().find(|node| node.tag_name().name() == name)?.text()
 }
 
-/// Passes the root element to `read`, if it has this name.
+/// Passes the root element to `read`, if its name begins like this. rclone omits a final `Result`.
 pub(super) fn parse<T>(text: &str, root: &str, read: impl FnOnce(Node<'_, '_>) -> Option<T>) -> Option<T> {
     // Servers send spaces to keep the connection open while they complete an upload.
     let document = Document::parse(text.trim_start()).ok()?;
-    Some(document.root_element()).filter(|node| node.tag_name().name() == root).and_then(read)
+    Some(document.root_element()).filter(|node| node.tag_name().name().starts_with(root)).and_then(read)
 }
 
 /// The code and the message of an error.

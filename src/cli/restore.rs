@@ -42,7 +42,7 @@ requested time, 64 invalid arguments, or DIR is not empty, 65 the file is damage
 
 pub(crate) fn command() -> Command {
     let rejoin = "put a lost shard back into its running set, of which this is a node";
-    let settings = operand("settings", "SETTINGS", "with --if-empty: flags of 'quorate serve'");
+    let settings = operand("settings", "SETTINGS", "with --if-empty, after --: flags of 'quorate serve'");
     arguments::command("restore", "create a new cluster from a backup, or from a file of Redis or etcd")
         .before_help(DESCRIPTION)
         .arg(operand("file", "FILE", "the backup").required(true))
@@ -53,7 +53,7 @@ pub(crate) fn command() -> Command {
         .arg(number("revision-above", 0..=1_u64 << 60, "make new revisions higher than this one, too"))
         .arg(option("rejoin", "ADDRESS", rejoin).value_parser(|text: &str| text.parse::<Address>()))
         .args(AccessOptions::arguments().map(|option| option.requires("rejoin")))
-        .arg(settings.num_args(1..).last(true).requires("if-empty"))
+        .arg(settings.num_args(1..).requires("if-empty"))
         .after_help(NOTES)
 }
 

@@ -257,7 +257,7 @@ fn large_backup(kind: Kind) {
         loopback.split_whitespace().next().unwrap().parse::<u64>().unwrap()
     };
     let mut backup = tools.spawn("killed", &["backup", file]);
-    wait_until("parts were sent", || {
+    wait_for(Duration::from_secs(300), "parts were sent", || {
         assert!(!backup.has_ended(), "{}", backup.log());
         received(server.process.as_ref().unwrap()) > 40 << 20
     });

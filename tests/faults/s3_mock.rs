@@ -81,8 +81,14 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
         "GET" => state.objects.get(&key).map_or(error(404, "NoSuchKey"), |bytes| {
             (if offset > 0 { 206 } else { 200 }, bytes[offset..].to_vec())
         }),
-        "PUT" => (200, state.objects.insert(key.clone(), body).map_or(Vec::new(), |_| Vec::new())),
-        "DELETE" => (204, state.objects.remove(&key).map_or(Vec::new(), |_| Vec::new())),
+        "PUT" => {
+            state.objects.insert(key.clone(), body);
+            (200, Vec::new())
+        }
+        "DELETE" => {
+            state.objects.remove(&key);
+            (204, Vec::new())
+        }
         _ => error(501, "NotImplemented"),
     };
     let is_cut = state.is_flaky && status == 200 && !key.is_empty();

@@ -143,7 +143,11 @@ impl Client {
         let status = response.status();
         let region = header(&response, "x-amz-bucket-region").filter(|it| it != self.bucket.region());
         let (code, message) = text(response).ok().as_deref().and_then(xml::error).unwrap_or_default();
-        let mut text = if code.is_empty() { format!("HTTP {status}") } else { format!("{code}: {message}") };
+        let mut text = match (code.is_empty(), message.is_empty()) {
+            (true, _) => format!("HTTP {status}"),
+            (false, true) => format!("{code} (HTTP {status})"),
+            (false, false) => format!("{code}: {message}"),
+        };
         text.extend(region.map(|region| format!(" (set AWS_REGION={region})")));
         let text = printable(&text);
         match (status.as_u16(), code.as_str()) {

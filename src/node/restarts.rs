@@ -6,7 +6,7 @@
 //! it can replace any other one, and it can wait before a shutdown that would cost the majority.
 
 use quorate_base::time::{Instant, Span};
-use quorate_raft::NodeId;
+use quorate_raft::{Index, NodeId};
 
 use crate::Node;
 
@@ -19,6 +19,19 @@ const START_WAIT_MAX: Span = Span::milliseconds(10_000);
 pub(crate) struct Start {
     /// When it stops waiting for other members.
     deadline: Option<Instant>,
+    /// The last entry that another node is known to have executed. This node must catch up with it.
+    target: Option<Index>,
+    /// Whether the wait for the others is over. Then `target` no longer grows.
+    is_connected: bool,
+}
+
+impl Start {
+    /// Another node has reported the last entry that it has executed.
+    pub(crate) fn record_applied(&mut self, applied: Index) {
+        if !self.is_connected {
+            self.target = self.target.max(Some(applied));
+        }
+    }
 }
 
 impl Node {
@@ -42,8 +55,13 @@ impl Node {
             return;
         }
         let deadline = *self.start.deadline.get_or_insert(now + START_WAIT_MAX);
-        let are_linked = self.running_members(now).into_iter().all(|node| self.is_linked(node));
-        self.shared.is_starting = !(self.group.replica.has_applied_term() && (are_linked || deadline <= now));
+        let others = self.running_members(now);
+        let knows_target = self.start.target.is_some() || self.group.leads();
+        self.start.is_connected |=
+            deadline <= now || knows_target && others.iter().all(|it| self.is_linked(*it));
+        let replica = &self.group.replica;
+        let has_caught_up = replica.has_applied_term() && self.start.target <= Some(replica.status().applied);
+        self.shared.is_starting = !(self.start.is_connected && has_caught_up);
     }
 
     /// Whether the cluster has a majority only with this node, and other members could return to change that.

@@ -118,6 +118,9 @@ impl Node {
 
     /// Handles a message that is not for the consensus core.
     fn receive_message(&mut self, now: Now, from: NodeId, message: PeerMessage) {
+        if let PeerMessage::State(report) = &message {
+            self.start.record_applied(report.applied);
+        }
         match message {
             PeerMessage::ReportRequest => {
                 self.for_each_port(|port, cluster| port.publish_counts(now.monotonic, cluster));

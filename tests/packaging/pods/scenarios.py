@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import socket
 import ssl
 import subprocess
@@ -70,6 +71,12 @@ def upgrade(namespace: Namespace) -> None:
             after = namespace.ready_pods()
             expect("new pods", len(set(after.values()) - set(before.values())), 3)
             expect("maxmemory", client.insist("CONFIG", "GET", "maxmemory")[1], maxmemory)
+        # An update stops at the first node that does not start.
+        namespace.run(f"helm upgrade quorate {CHART} --reuse-values --set settings.nonsense=1")
+        namespace.await_log("quorate-2", "QUORATE_NONSENSE")
+        writer.await_writes()
+        namespace.roll_back(1)
+        expect("old pods", len(set(namespace.ready_pods().values()) & set(after.values())), 2)
         expect_majority_kept(writer)
 
 
@@ -114,6 +121,10 @@ def all_pods(namespace: Namespace) -> None:
             namespace.run(f"kubectl delete pod --all {option}")
             await_voters(namespace, client, 3)
             writer.await_writes()
+    namespace.run("helm uninstall quorate; kubectl delete pod --all")
+    namespace.install()
+    with writing(namespace) as (_, client):
+        writer.check(client)
 
 
 def change_password(namespace: Namespace, writer: Writer, client: Client) -> None:
@@ -257,7 +268,8 @@ def lost_majority(namespace: Namespace) -> None:
         namespace.await_ready(0)
         expect("writes without a majority", len(writer.acknowledged), acknowledged)
         status = namespace.attempt("kubectl exec quorate-2 -- /quorate status")[1]
-        print(status)
+        expect_true(f"status shows the commit index: {status}",
+                    re.search(r"^2 +\S+ +\w+ +\d+ +none +\d+", status, re.MULTILINE) is not None)
         namespace.follow_manual("The majority is lost")
         await_voters(namespace, client, 3)
 
@@ -282,15 +294,20 @@ def tls(namespace: Namespace) -> None:
     """)
     context = ssl.create_default_context(cafile=os.path.join(namespace.folder, "ca.crt"))
     context.load_cert_chain(*(os.path.join(namespace.folder, it) for it in ("tls.crt", "tls.key")))
-    namespace.install("tls.secret=tls")
+    namespace.install()
+    with writing(namespace) as (before, _):
+        is_done, output = namespace.attempt(
+            f"helm upgrade quorate {CHART} --reuse-values --set tls.secret=tls")
+        expect_true("TLS needs a stop", not is_done and "without TLS" in output)
+    namespace.run("kubectl delete statefulset --cascade=foreground "
+                  "-l app.kubernetes.io/instance=quorate")
+    namespace.upgrade("tls.secret=tls")
     with writing(namespace, context) as (_, client):
+        before.check(client)
         namespace.run("kubectl exec quorate-1 -- /quorate status")
         pod = namespace.get("pod quorate-0")["status"]["podIP"]
         expect("the port for probes",
                [http_status(f"http://{pod}:7380/{it}") for it in ("readyz", "metrics")], [200, 403])
-        is_done, output = namespace.attempt(
-            f"helm upgrade quorate {CHART} --reuse-values --set tls.secret=")
-        expect_true("TLS cannot be turned off", not is_done and "without TLS" in output)
         namespace.upgrade(TWO_SHARDS)
         expect("shards with slots", slot_owners(client), 2)
         namespace.upgrade("shards=1 replicas=1")

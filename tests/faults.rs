@@ -91,6 +91,7 @@ mod faults {
     mod redis_cluster;
     mod redis_files;
     mod redis_names;
+    mod repair;
     mod restore_if_empty;
     mod restored_revisions;
     mod returned_memory;

@@ -132,8 +132,16 @@ fn repeated_torn_writes_lose_no_data() {
 
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
-fn a_flipped_bit_is_detected_and_the_node_stays_down() {
+fn a_flipped_bit_is_detected() {
     run_scenario(5, &[Fault::FlipBit, Fault::Crash], |met| {
-        met.flipped_bits_detected > 0 && met.nodes_down_after_flipped_bit > 0
+        met.flipped_bits_detected > 0 && met.logs_rebuilt > 0
+    });
+}
+
+#[test]
+#[ignore = "takes several seconds; many_seeds_violate_no_invariant has the same faults"]
+fn nodes_with_damaged_logs_repair_each_other() {
+    run_scenario(3, &[Fault::DamageFiles, Fault::Crash], |met| {
+        met.fragments_read > 0 && met.clusters_repaired > 0
     });
 }

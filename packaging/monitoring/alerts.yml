@@ -80,6 +80,13 @@ groups:
           summary: "{{ $labels.instance }} does not use its data: {{ $labels.reason }}."
           action: "quorate status says what to do; see docs/repair.md."
 
+      - alert: QuorateFilesDamaged
+        expr: quorate_file_damages_total > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has found damage in its files."
+          action: "It repairs them by itself. Check its disk; see docs/repair.md."
+
       - alert: QuorateBugFound
         expr: >
           increase(quorate_repairs_total[1h]) > 0 or quorate_skipped_entries_total > 0

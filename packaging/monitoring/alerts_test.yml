@@ -23,6 +23,7 @@ tests:
       - { series: 'quorate_rejections_total{job="quorate", instance="a", reason="try_again"}', values: "3x300" }
       - { series: 'quorate_data_unusable{job="quorate", instance="a", reason="failed"}', values: "0x300" }
       - { series: 'quorate_repairs_total{job="quorate", instance="a"}', values: "0x300" }
+      - { series: 'quorate_file_damages_total{job="quorate", instance="a"}', values: "0x300" }
       - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "50x300" }
       - { series: 'quorate_memory_capacity_bytes{job="quorate", instance="a"}', values: "100x300" }
       - { series: 'quorate_disk_full{job="quorate", instance="a"}', values: "0x300" }
@@ -42,6 +43,7 @@ tests:
       - { eval_time: 1h, alertname: QuorateRequestsSlow }
       - { eval_time: 1h, alertname: QuorateRequestsRejected }
       - { eval_time: 1h, alertname: QuorateDataUnusable }
+      - { eval_time: 1h, alertname: QuorateFilesDamaged }
       - { eval_time: 1h, alertname: QuorateBugFound }
       - { eval_time: 1h, alertname: QuorateMemoryLow }
       - { eval_time: 1h, alertname: QuorateDiskFull }
@@ -186,6 +188,19 @@ tests:
             exp_annotations:
               summary: "a does not use its data: failed."
               action: "quorate status says what to do; see docs/repair.md."
+
+  - name: QuorateFilesDamaged
+    interval: 15s
+    input_series:
+      - { series: 'quorate_file_damages_total{job="quorate", instance="a"}', values: "0x100 1x200" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateFilesDamaged
+        exp_alerts:
+          - exp_labels: { job: quorate, instance: a, severity: warning }
+            exp_annotations:
+              summary: "a has found damage in its files."
+              action: "It repairs them by itself. Check its disk; see docs/repair.md."
 
   - name: QuorateBugFound
     interval: 15s

@@ -13,7 +13,8 @@ use quorate_base::time::Instant;
 use super::context::statistics::UnsuccessfulCalls;
 use super::context::subscriptions::Kind;
 use super::context::{
-    Call, ClientTotals, Condition, ListenerRole, Member, NodeHealth, NodeInfo, ProcessInfo, ShardCounts,
+    Call, ClientTotals, Condition, FileHealth, ListenerRole, Member, NodeHealth, NodeInfo, ProcessInfo,
+    ShardCounts,
 };
 use super::sentinel;
 use super::spec::Command;
@@ -380,6 +381,15 @@ fn raft(node: &NodeInfo) -> String {
         condition.name(),
         compared.0,
     );
+    let FileHealth { checks, damages, is_damaged, lacks_entries } = statistics.files;
+    let files = if lacks_entries {
+        "incomplete"
+    } else if is_damaged {
+        "damaged"
+    } else {
+        "ok"
+    };
+    let _ = write!(text, "file_condition:{files}\r\nfile_checks:{checks}\r\nfile_damages:{damages}\r\n");
     if condition == Condition::Failed {
         let _ = write!(text, "failed_entry:{}\r\n", node.status.applied.next().0);
     }

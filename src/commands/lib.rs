@@ -96,11 +96,12 @@ pub use cluster_settings::{changes_cluster, cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};
 pub use context::{
     AuthenticatedUser, Call, ClientState, ClientTotals, ClientsInfo, ClockInfo, CommandCounts, Condition,
-    DenialLog, DenialSource, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link, ListenerRole, Member,
-    Modes, NodeHealth, NodeInfo, NodeProcess, OutputLimit, OutputLimits, Pause, PersistenceInfo, ProcessInfo,
-    RecentLatencies, Rejection, ReplyMode, Scope, SentinelAddresses, ShardCounts, SharedModes,
-    SharedStatistics, SharedSubscriptions, SharedTracking, SlowCommand, Statistics, SubscriptionCounts,
-    SubscriptionKind, Subscriptions, SyncOptions, Tracking, id_in_cluster, node_and_connection, redirect_of,
+    DenialLog, DenialSource, FileHealth, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link,
+    ListenerRole, Member, Modes, NodeHealth, NodeInfo, NodeProcess, OutputLimit, OutputLimits, Pause,
+    PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, Scope, SentinelAddresses,
+    ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, SlowCommand, Statistics,
+    SubscriptionCounts, SubscriptionKind, Subscriptions, SyncOptions, Tracking, id_in_cluster,
+    node_and_connection, redirect_of,
 };
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;

@@ -3,7 +3,7 @@
 //! Any node accepts any command. If this node leads, its replica executes the command; otherwise the command
 //! is sent to the leader (see `forwarding`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Access, AuthenticatedUser, Condition};
@@ -24,10 +24,11 @@ use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
 use crate::capacity::Capacity;
 use crate::disk_capacity::DiskCapacities;
 use crate::forwarded_writes::ForwardedWrites;
+use crate::log_repair::LogRepair;
 use crate::request::{Requester, check_administration};
-use crate::workers::{LogReport, SnapshotReport, SnapshotRequest};
+use crate::workers::{LogReport, LogRequest, SnapshotReport, SnapshotRequest};
 use crate::{
-    BackupRequest, ClientBatch, ConnectionId, FollowerReads, Integrity, Job, Notice, Silence,
+    BackupRequest, ClientBatch, ConnectionId, FileChecks, FollowerReads, Integrity, Job, Notice, Silence,
     SnapshotSchedule, StorageRequests,
 };
 
@@ -59,6 +60,11 @@ pub struct Group {
     pub(crate) archives: Archives,
     /// What is known about the stores of all nodes.
     pub integrity: Integrity,
+    /// The search for damage in the files.
+    pub file_checks: FileChecks,
+    pub(crate) log_repair: LogRepair,
+    /// The requests of these two for the log worker. The caller removes them when it executes them.
+    pub log_requests: VecDeque<LogRequest>,
     pub(crate) capacity: Capacity,
     pub(crate) forwarded_writes: ForwardedWrites,
     /// The output of the replica's last turn, until it is delivered.
@@ -124,6 +130,9 @@ impl Group {
             backups: Backups::default(),
             archives: Archives::default(),
             integrity: Integrity::default(),
+            file_checks: FileChecks::default(),
+            log_repair: LogRepair::default(),
+            log_requests: VecDeque::new(),
             capacity: Capacity::default(),
             forwarded_writes: ForwardedWrites::default(),
             output: Output::default(),
@@ -305,6 +314,7 @@ impl Group {
             PeerMessage::State(report) => self.integrity.receive(now.monotonic, from, report),
             PeerMessage::StateAfterExecution(it) => self.integrity.receive_doubt(now.monotonic, from, it),
             PeerMessage::Removed(index) => self.replica.report_removal(index),
+            PeerMessage::Repair(message) => self.receive_repair(now.monotonic, from, message),
             // `Node` or `Peers` handles these.
             PeerMessage::Hello(_)
             | PeerMessage::Challenge(..)
@@ -589,6 +599,8 @@ impl Group {
         storage.jobs.extend(self.output.jobs.drain(..).map(Job::from));
         storage.snapshots.append(&mut self.backups.requests);
         storage.reads.extend(self.archives.requests.drain(..).map(|first| (self.id, first)));
+        self.request_entries(now.monotonic);
+        self.check_files(now.monotonic, storage);
         let mut next = self.snapshots.next(&mut self.replica);
         if let Some(SnapshotRequest::Finish { pinned } | SnapshotRequest::DeleteOlder { pinned }) = &mut next
         {
@@ -613,6 +625,9 @@ impl Group {
                 }
             }
             LogReport::Read(to, first, entries) => self.replica.entries_loaded(now, to, first, entries),
+            LogReport::Fragment(to, fragment) => self.fragment_read(now.monotonic, to, fragment),
+            LogReport::Checked(progress) => self.log_checked(now.monotonic, progress),
+            LogReport::Damaged(damage) => self.file_checks.note_log_damage(damage),
             LogReport::DiskFull => self.set_disk_full(true),
             LogReport::SpaceAvailable => self.set_disk_full(false),
         }
@@ -633,8 +648,13 @@ impl Group {
 
     /// Handles a report of the snapshot worker.
     pub fn snapshot_report(&mut self, now: Now, mut report: SnapshotReport, storage: &mut StorageRequests) {
+        if let SnapshotReport::Checked(progress) = report {
+            return self.snapshots_checked(now.monotonic, progress);
+        }
         let is_short = self.snapshots.free_log_if_short(&self.replica, &mut report);
-        self.archives.keep_needed_entries(now.monotonic, self.is_disk_full || is_short, &mut report);
+        let is_repair = self.file_checks.note_snapshot(&mut report);
+        let must_delete = self.is_disk_full || is_short || is_repair;
+        self.archives.keep_needed_entries(now.monotonic, must_delete, &mut report);
         if let SnapshotReport::ReadForBackup { request, bytes } = report {
             self.backups.read_completed(now.wall, RequestNumber(request), bytes.as_ref().map_or(0, Vec::len));
             let value =
@@ -756,6 +776,8 @@ impl Group {
             .chain(self.pending.deadline(now))
             .chain(self.reads.deadline(now))
             .chain(self.integrity_deadline())
+            .chain(self.repair_deadline())
+            .chain(self.file_checks.deadline())
             .min()
     }
 

@@ -56,6 +56,10 @@ pub enum Notice {
     MayBeAcknowledged(Index),
     LimitAboveBudget { limit: u64, capacity: u64 },
     UpgradeWaits { data: u64, capacity: u64 },
+    FileDamaged(String),
+    FilesReplaced,
+    EntriesMissing { first: Index, last: Index },
+    LogRepaired,
 }
 
 /// Why a node no longer has a leader.
@@ -135,6 +139,8 @@ impl Notice {
                 | Notice::DiskLow { .. }
                 | Notice::MayBeAcknowledged(_)
                 | Notice::ShardProblem(_)
+                | Notice::FileDamaged(_)
+                | Notice::EntriesMissing { .. }
         )
     }
 }
@@ -158,6 +164,7 @@ impl fmt::Display for Notice {
                 .about_cluster()
                 .or_else(|| self.about_members())
                 .or_else(|| self.about_data())
+                .or_else(|| self.about_files())
                 .unwrap_or_else(|| self.about_connections()),
         )
     }
@@ -320,6 +327,24 @@ impl Notice {
                 data >> 20,
                 capacity >> 20
             ),
+            _ => return None,
+        })
+    }
+
+    /// The text of an event about damaged files; `None` for other events.
+    fn about_files(&self) -> Option<String> {
+        Some(match self {
+            Notice::FileDamaged(what) => {
+                format!("{what}. The data in memory is intact, and a new snapshot follows; check the disk")
+            }
+            Notice::FilesReplaced => "a new snapshot has replaced the damaged data".to_owned(),
+            Notice::EntriesMissing { first, last } => format!(
+                "the log has lost entries through damage: it ends before entry {}, and had entry {}. No \
+                 node that is connected has a good copy, and there is no leader. Start the members that \
+                 are down; if all run, see 'Damaged files' in docs/repair.md",
+                first.0, last.0
+            ),
+            Notice::LogRepaired => "repaired the log with the entries of other nodes".to_owned(),
             _ => return None,
         })
     }

@@ -2,7 +2,7 @@
 //!
 //! The node keeps two snapshots, and the log begins at the older one. So if the newer snapshot is damaged,
 //! the older one and the log contain the same data. After a snapshot was received from a leader, there is no
-//! older one.
+//! older one. If that does not help, or the log is damaged, the node begins a new log (R38).
 //!
 //! If the process ended after a received snapshot was synced, but before the start of the log was changed,
 //! recovery changes the start (R15). Recovery can be interrupted at any step and repeated.
@@ -31,7 +31,7 @@ use quorate_replica::skipped_by;
 use quorate_storage::disk::Disk;
 use quorate_storage::snapshot::{SnapshotError, Snapshots};
 use quorate_storage::wal::{
-    Identity, LogSizes, OpenError, ReadError, TornTail, WriteError, Writer, {self},
+    DamagedLog, Identity, LogSizes, OpenError, OpenedLog, ReadError, TornTail, WriteError, Writer, {self},
 };
 use quorate_store::{Restorer, Store, SupportedVersions, UnsupportedVersion};
 
@@ -137,33 +137,43 @@ impl<D: Disk> Storage<D> {
         identity: Identity,
         options: LogSizes,
         versions: SupportedVersions,
+        precautions: Precautions,
+    ) -> Result<Storage<D>, StorageError> {
+        let (log, writer) = wal::open(log, identity, options).map_err(StorageError::Log)?;
+        let (files, _) = OpenFiles::new(OpenedLog::Usable(log, writer), snapshots, identity, false)?;
+        Storage::replay(files, versions, precautions)
+    }
+
+    /// Like [`Storage::open_with`], but begins or continues the repair of damaged files (R38). Also returns
+    /// the damage that has made a new log necessary. Only with `has_peers` can the log lack entries
+    /// afterwards. The caller must pass [`Writer::damage`] to `Group::protect_files`.
+    ///
+    /// # Errors
+    ///
+    /// A [`StorageError`]. No data was deleted.
+    pub fn open_and_repair(
+        (log, snapshots): (D, D),
+        identity: Identity,
+        options: LogSizes,
+        versions: SupportedVersions,
+        precautions: Precautions,
+        has_peers: bool,
+    ) -> Result<(Storage<D>, Option<String>), StorageError> {
+        let log = wal::open_for_repair(log, identity, options, has_peers).map_err(StorageError::Log)?;
+        let (files, damage) = OpenFiles::new(log, snapshots, identity, has_peers)?;
+        Ok((Storage::replay(files, versions, precautions)?, damage))
+    }
+
+    /// Applies the committed entries to the snapshot.
+    fn replay(
+        files: OpenFiles<D>,
+        versions: SupportedVersions,
         Precautions { mut journal, stop_at }: Precautions,
     ) -> Result<Storage<D>, StorageError> {
-        let (mut recovered_log, mut writer) = wal::open(log, identity, options).map_err(StorageError::Log)?;
-        let (mut snapshots, found) =
-            Snapshots::open(snapshots, identity.cluster).map_err(StorageError::Snapshots)?;
-        let mut damaged = found.damaged;
-        // A snapshot that ends before the start of the log cannot be used: the entries in between are
-        // missing.
-        let usable = found.snapshots.iter().filter(|id| id.last.index >= recovered_log.start.index);
-        let mut loaded = None;
-        for id in usable {
-            match load_snapshot(&mut snapshots, *id) {
-                Ok(state) => {
-                    loaded = Some((*id, state));
-                    break;
-                }
-                Err(error @ SnapshotError::Damaged { .. }) => damaged.push(error),
-                Err(error) => return Err(StorageError::Snapshots(error)),
-            }
-        }
-        if loaded.is_none() && recovered_log.start != Position::default() {
-            return Err(StorageError::Gap { start: recovered_log.start, damaged });
-        }
+        let OpenFiles { log: recovered_log, mut writer, mut snapshots, loaded, damaged } = files;
         // Without a snapshot, the log contains all entries, and they are applied to an empty store.
         let (snapshot, state) = loaded.unzip();
         let last_in_snapshot = snapshot.map_or(Position::default(), |snapshot| snapshot.last);
-        begin_log_after_snapshot(last_in_snapshot, &mut recovered_log, &mut writer)?;
         let (applied, last) = (recovered_log.commit, recovered_log.last);
         let plan =
             Plan { snapshot: last_in_snapshot, applied, last, left_out: stop_at.into_iter().collect() };
@@ -242,6 +252,63 @@ impl<D: Disk> Storage<D> {
             }
             state = reload(&mut self.snapshots, *snapshot)?;
         }
+    }
+}
+
+/// A snapshot, and a log that continues it.
+struct OpenFiles<D: Disk> {
+    log: wal::RecoveredLog,
+    writer: Writer<D>,
+    snapshots: Snapshots<D>,
+    /// The newest snapshot that can be read.
+    loaded: Option<(SnapshotId, ReplicatedState)>,
+    damaged: Vec<SnapshotError>,
+}
+
+impl<D: Disk> OpenFiles<D> {
+    /// Loads the snapshot. Replaces the log if it is damaged or does not reach back to the snapshot, and then
+    /// also returns the reason.
+    fn new(
+        log: OpenedLog<D>,
+        snapshots: D,
+        identity: Identity,
+        has_peers: bool,
+    ) -> Result<(OpenFiles<D>, Option<String>), StorageError> {
+        let (mut snapshots, found) =
+            Snapshots::open(snapshots, identity.cluster).map_err(StorageError::Snapshots)?;
+        let (mut loaded, mut damaged) = (None, found.damaged);
+        for id in found.snapshots {
+            match load_snapshot(&mut snapshots, id) {
+                Ok(state) => {
+                    loaded = Some((id, state));
+                    break;
+                }
+                Err(error @ SnapshotError::Damaged { .. }) => damaged.push(error),
+                Err(error) => return Err(StorageError::Snapshots(error)),
+            }
+        }
+        let snapshot = loaded.as_ref().map_or(Position::default(), |(id, _)| id.last);
+        let rebuild = |old: DamagedLog<D>| old.rebuild(snapshot, has_peers).map_err(StorageError::Log);
+        let ((mut log, mut writer), damage) = match log {
+            OpenedLog::Usable(log, writer) if log.start.index <= snapshot.index => ((log, writer), None),
+            // The entries between the snapshot and the log are missing.
+            OpenedLog::Usable(wal::RecoveredLog { start, .. }, writer) => {
+                let rebuilt = if has_peers { rebuild(writer.into_damaged())? } else { None };
+                let Some(rebuilt) = rebuilt else { return Err(StorageError::Gap { start, damaged }) };
+                (rebuilt, Some(format!("there is no readable snapshot up to entry {}", start.index.0)))
+            }
+            OpenedLog::Damaged(old, error) => {
+                let damage = error.without_advice();
+                (rebuild(old)?.ok_or(StorageError::Log(error))?, Some(damage))
+            }
+        };
+        begin_log_after_snapshot(snapshot, &mut log, &mut writer)?;
+        writer.restore_own_entries(&mut log).map_err(StorageError::LogStart)?;
+        if writer.lost_end().is_some() && !has_peers {
+            let file = format!("entry {}", log.last.next().0);
+            return Err(StorageError::Log(OpenError::MissingSegment { file }));
+        }
+        Ok((OpenFiles { log, writer, snapshots, loaded, damaged }, damage))
     }
 }
 
@@ -328,7 +395,8 @@ fn replay_committed<D: Disk>(
 ) -> Result<(Replay, Option<FailedEntry>), StorageError> {
     let skipped = plan.skipped(writer).map_err(StorageError::Read)?;
     plan.applied = skipped.union(&plan.left_out).map(|index| index.previous()).fold(plan.applied, Index::min);
-    journal.begin_replay(plan.last);
+    // Entries that the log has lost may have been executed.
+    journal.begin_replay(plan.last.max(Index(u64::from(writer.lost_end().is_some()))));
     let mut failure = None;
     loop {
         let mut replay = Replay::run(state, &plan, writer, journal).map_err(StorageError::Read)?;

@@ -206,6 +206,11 @@ impl SnapshotSchedule {
         true
     }
 
+    /// Requests a snapshot that replaces damaged files, even if the last one ends with the same entry.
+    pub(super) fn request_repair(&mut self, applied: Index) {
+        self.requested = Some(applied);
+    }
+
     /// Requests a copy of the store, which has diverged.
     pub(super) fn keep_copy(&mut self) {
         self.needs_copy = true;
@@ -343,7 +348,7 @@ impl SnapshotSchedule {
                 }
                 replica.snapshot_chunk_loaded(now, to, id, offset, bytes);
             }
-            SnapshotReport::ReadForBackup { .. } | SnapshotReport::NotLoaded => {
+            SnapshotReport::ReadForBackup { .. } | SnapshotReport::NotLoaded | SnapshotReport::Checked(_) => {
                 unreachable!("the group handles it")
             }
             SnapshotReport::Stored(id, offset) => {

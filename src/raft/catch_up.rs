@@ -232,6 +232,9 @@ impl Raft {
             if known.last == id.last {
                 // The new file replaces a damaged one.
                 self.snapshot = Some(id);
+                if keep_after == Some(id.last) && self.new_log_start.is_none_or(|start| start.keeps_tail) {
+                    self.new_log_start = Some(LogStart { after: id.last, keeps_tail: true });
+                }
             }
             return;
         }

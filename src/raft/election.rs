@@ -107,6 +107,10 @@ impl Raft {
     /// win (thesis 4.2.2).
     pub(super) fn can_campaign(&self) -> bool {
         let me = self.config.id;
+        if self.lost_end.is_some() {
+            // Its log may lack committed entries (R38).
+            return false;
+        }
         // A node that joined later may read old memberships in the log. If one contains this node's id as an
         // initial voter, that was an earlier node with the same id, and this node has no vote.
         let joined_later = self.config.voters.is_empty();
@@ -227,7 +231,7 @@ impl Raft {
         campaign: u64,
     ) {
         // The election would be in the term after `term`, so an equal term is sufficient.
-        let is_up_to_date = term >= self.hard_state.term && last >= self.log.last();
+        let is_up_to_date = term >= self.hard_state.term && last >= self.last_for_votes();
         let granted = is_up_to_date && !self.has_recent_leader(now) && !self.must_abstain();
         self.send_reply(from, Message::PreVoteReply { campaign, granted, commit: self.commit });
         if granted {
@@ -260,7 +264,7 @@ impl Raft {
     /// Replies to a vote request. `receive` ignores such requests while a leader is active (R6).
     pub(super) fn on_vote(&mut self, now: Instant, from: NodeId, last: Position) {
         let can_vote = self.hard_state.vote.is_none_or(|vote| vote == from);
-        let granted = can_vote && last >= self.log.last() && !self.must_abstain();
+        let granted = can_vote && last >= self.last_for_votes() && !self.must_abstain();
         if granted {
             assert!(
                 !matches!(self.role, Role::Candidate(_) | Role::Leader(_)),

@@ -120,6 +120,7 @@ mod node;
 mod progress;
 mod quorum;
 mod reads;
+mod repair;
 mod replication;
 mod slow_disks;
 mod types;
@@ -138,6 +139,7 @@ pub use message::{AppendOutcome, Envelope, LeaderHeader, Message, MessageStamp, 
 pub use node::{ProposalOutcome, Raft, Status};
 pub use quorate_base::time::{Instant, Span};
 pub use reads::next_round_at;
+pub use repair::{LogFragment, LogOutline};
 pub use types::{
     Entry, HardState, Index, NodeId, Payload, Position, ReadId, Recovered, Round, SnapshotId, Term,
     WriteSequence,

@@ -77,6 +77,10 @@ pub struct Raft {
     has_lost_data: bool,
     /// See [`Raft::abstain`].
     abstains: bool,
+    /// See [`Raft::lost_end`].
+    pub(super) lost_end: Option<Position>,
+    /// The last term in which this process has followed a leader.
+    pub(super) followed_in: Option<Term>,
     /// Election priority, as assigned by the last leader; 0 is highest. Initially by node id.
     pub(super) priority: usize,
     pub(super) prng: Prng,
@@ -204,6 +208,8 @@ impl Raft {
             failover: None,
             has_lost_data: false,
             abstains: false,
+            lost_end: None,
+            followed_in: None,
             prng: Prng::new(seed ^ u64::from(config.id.0)),
             send_after_write: Vec::new(),
             send_now: Vec::new(),
@@ -360,6 +366,7 @@ impl Raft {
     /// Reports that a log write and all earlier ones are on disk.
     pub fn write_completed(&mut self, ack: WriteAck) {
         self.log.confirm(ack);
+        self.check_repair();
     }
 
     /// Reports that the connection to a peer was closed or established. Messages in flight are lost (R3), and
@@ -612,7 +619,7 @@ impl Raft {
     /// Follows the sender as leader of the current term, and restarts the election timeout.
     fn accept_leader(&mut self, now: Instant, from: NodeId, header: LeaderHeader) {
         assert!(!self.is_leader(), "node {} and this node both lead the same term (S1)", from.0);
-        self.last_contact = Some(now);
+        (self.last_contact, self.followed_in) = (Some(now), Some(self.hard_state.term));
         self.priority = usize::from(header.priority);
         self.reset_failover(from, header.stamp);
         self.become_follower(now, Some(from));

@@ -87,7 +87,7 @@ impl Raft {
     pub(super) fn validate(&self, now: Instant, envelope: &Envelope) -> Checked {
         let Envelope { from, term, message, .. } = envelope;
         let own_term = self.hard_state.term;
-        check(term.0 <= own_term.0.saturating_add(TERM_INCREASE_MAX), InvalidMessage::Term(*term))?;
+        self.validate_term(*term)?;
         if *term < own_term {
             // The message is outdated, which is no error of the sender. `receive` handles this.
             return Ok(());
@@ -126,6 +126,11 @@ impl Raft {
         }
     }
 
+    /// Checks that a term is not far beyond that of this node.
+    pub(super) fn validate_term(&self, term: Term) -> Checked {
+        check(term.0 <= self.hard_state.term.0.saturating_add(TERM_INCREASE_MAX), InvalidMessage::Term(term))
+    }
+
     /// Checks that the term has no other leader.
     fn validate_leader(&self, from: NodeId, term: Term) -> Checked {
         let is_other = term == self.hard_state.term && self.leader().is_some_and(|leader| leader != from);
@@ -134,7 +139,7 @@ impl Raft {
 
     /// Checks that terms do not decrease (S15), that no committed entry would be replaced (S14), and that
     /// memberships are valid.
-    fn validate_entries(&self, term: Term, previous: Position, entries: &[Entry]) -> Checked {
+    pub(super) fn validate_entries(&self, term: Term, previous: Position, entries: &[Entry]) -> Checked {
         check(previous.index <= INDEX_MAX && previous.term <= term, InvalidMessage::Position(previous))?;
         self.validate_committed(previous)?;
         let mut last = previous;

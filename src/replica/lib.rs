@@ -42,6 +42,7 @@ mod latency;
 mod leader_tests;
 mod memory;
 mod reads;
+mod repair;
 mod replication_limits;
 mod room;
 mod snapshot_backlog;

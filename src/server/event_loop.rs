@@ -576,6 +576,12 @@ impl Surroundings for EventLoop {
                 outcome => check_log_thread(outcome)?,
             }
         }
+        for request in std::mem::take(&mut self.node.group.log_requests) {
+            match self.log.request(request) {
+                Err(Undelivered::Full(request)) => self.node.group.log_requests.push_back(request),
+                outcome => check_log_thread(outcome)?,
+            }
+        }
         if let Some(write) = storage.write.take() {
             match self.log.request(LogRequest::Write(write)) {
                 Err(Undelivered::Full(LogRequest::Write(write))) => storage.write = Some(write),

@@ -11,10 +11,13 @@ use quorate_console::password::PASSWORD_VARIABLE;
 use quorate_console::{Failure, announce, password, start_log};
 use quorate_net::{Address, Listener, Tls, TlsFiles};
 use quorate_node::peers::{ClusterKey, PeerIdentities, PeerSettings, Process};
+use quorate_node::recovery::Storage;
 use quorate_node::recovery::journal::Executor;
 use quorate_raft::{Config, NodeId, Payload, ReadMode, Recovered, Replication, Transport};
 use quorate_runtime::arbitrary_seed;
+use quorate_storage::disk::Directory;
 use quorate_storage::node_files::NodeIdentity;
+use quorate_storage::wal::Identity;
 use quorate_store::{ClusterVersion, MemoryLimit, PasswordHash, SupportedVersions};
 use signal_hook::iterator::Signals;
 
@@ -110,9 +113,9 @@ fn serve_in(
     let Some(Opened { mut files, node, is_new }) = opened else { return Ok(()) };
     let (NodeIdentity { identity, founders }, versions) = (node, supported_versions());
     let recorded_peers = files.read_peers().map_err(|error| data_directory::file_failure(data, &error))?;
-    let storage = open_storage(data, identity, versions, Executor::Node, None).and_then(reserve_space)?;
+    let storage = open_node_storage(settings, identity, versions, !recorded_peers.is_empty())?;
     if !is_new {
-        data_directory::check_peers(settings, &founders, &members(&storage.recovered, &founders))?;
+        data_directory::check_peers(settings, &founders, &known_members(&storage, &founders))?;
         // Listen only now: clients that connected earlier would wait until the log is read.
         listeners = listen(settings, listeners.tls)?;
     }
@@ -160,6 +163,22 @@ fn serve_in(
     // The next start replaces a file that could not be removed.
     socket_files(settings).into_iter().for_each(|path| drop(fs::remove_file(path)));
     Ok(())
+}
+
+/// Opens the log and the snapshots. Damage may cost entries if other nodes can have them.
+fn open_node_storage(
+    settings: &Settings,
+    identity: Identity,
+    versions: SupportedVersions,
+    has_met_peers: bool,
+) -> Result<Storage<Directory>, Failure> {
+    let (data, has_peers) = (Path::new(&settings.data), has_met_peers || settings.peers.len() > 1);
+    open_storage(data, identity, versions, Executor::Node, None, has_peers).and_then(reserve_space)
+}
+
+/// The members of the cluster; none if the log has lost entries, which may have changed them.
+fn known_members(storage: &Storage<Directory>, founders: &[NodeId]) -> Vec<NodeId> {
+    if storage.writer.lost_end().is_some() { Vec::new() } else { members(&storage.recovered, founders) }
 }
 
 /// Reads the password in the settings. It is the first password, or a part of what the node declares.

@@ -21,6 +21,7 @@ use quorate_raft::Config;
 use quorate_runtime::{Clock, MailboxSender, Placement, arbitrary_seed, mailbox};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::NodeFiles;
+use quorate_storage::wal::DamageAtStart;
 use quorate_store::{MemoryLimit, PasswordHash, SupportedVersions};
 use ring::rand::{SecureRandom, SystemRandom};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
@@ -199,7 +200,7 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
     let (clock, seed) = (Clock::start(), arbitrary_seed());
     let schedule = snapshot_schedule(setup.snapshot_bytes, &storage);
     let Storage { recovered, store, writer, snapshots, findings, .. } = storage;
-    let log_bytes = writer.stored_bytes();
+    let (log_bytes, damage) = (writer.stored_bytes(), writer.damage());
     let (clients_max, sockets_max) = limit_clients(&listeners, &peers, options.io_threads, setup.clients_max);
     let poll = Poll::new()?;
     let waker = Waker::new(poll.registry(), WAKE)?;
@@ -241,7 +242,7 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
         versions: setup.versions,
         seed,
     };
-    let node = create_node(node, findings, clock, &options);
+    let node = create_node(node, (findings, damage), clock, &options);
     let (snapshots, host_names) = (to_snapshots, HostNames::new(to_lookups));
     EventLoop {
         host,
@@ -278,7 +279,12 @@ fn start_user_files(
 }
 
 /// Creates the node, with the results of its recovery and a clock for the time of its log entries.
-fn create_node(setup: quorate_node::Setup, findings: Findings, clock: Clock, options: &Options) -> Node {
+fn create_node(
+    setup: quorate_node::Setup,
+    (findings, damage): (Findings, DamageAtStart),
+    clock: Clock,
+    options: &Options,
+) -> Node {
     static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
     let mut node = Node::new(setup, clock.present());
     if options.roles.contains(&ListenerRole::Single) {
@@ -294,6 +300,7 @@ fn create_node(setup: quorate_node::Setup, findings: Findings, clock: Clock, opt
     node.ports.has_certificate_users = options.has_certificate_users;
     node.ports.announce_dashboard(options.http_url.clone());
     findings.hand_to(&mut node.group.replica);
+    node.group.protect_files(clock.now(), damage);
     node.group.replica.entry_time.clock = Some(|| CLOCK.now());
     let modes = node.ports.redis.state().modes;
     modes.tcp_keepalive.set(options.tcp_keepalive);

@@ -55,6 +55,7 @@ impl World {
                 self.machines[small].is_lost = true;
             }
             ForgetVote => self.pause(leader),
+            ForgetLastLostEntry | TakeDamageForTornWrite => self.damage_beside_lagging_node(follower)?,
             _ => return Ok(false),
         }
         Ok(true)

@@ -3,20 +3,20 @@
 //! The simulator first flips a bit on a copy of the disk and opens the copy, like a restart. There are four
 //! valid results:
 //!
-//! * Recovery detects the damage, and the node stays down.
+//! * Recovery detects the damage.
 //! * The damage is in a snapshot, and recovery uses the older snapshot and a longer part of the log instead.
 //! * The bit is never read.
 //! * The damage is in the last record of the log. Recovery cannot distinguish this from a torn write, and
 //!   removes the record. The simulator does not leave a disk in this state; see [`World::damage_tail`].
 //!
 //! Then one of the bits that would be detected is flipped on the disk itself. That node counts as lost: it
-//! runs until it reads the bit, and then stays down. So this affects only a minority of the nodes.
-//!
-//! Known limitation: nodes cannot repair their disks from other nodes.
+//! may stay down, for example if the bit is in its file `identity`. So this affects only a minority of the
+//! nodes. The copies are opened without repairs; `damage.rs` tests those.
 
 use quorate_group::recovery::Storage;
 use quorate_raft::{NodeId, Payload};
 use quorate_storage::disk::{Disk, SimDisk, Survival};
+use quorate_storage::wal::SYNC_MARK_NAME;
 
 use super::data_directory::with_whole_log;
 use super::machine::{Bit, DiskName, Machine};
@@ -46,7 +46,11 @@ impl World {
         let lost =
             (0..self.machines.len()).filter(|other| *other != at && self.is_unrecoverable(*other)).count();
         let majority_remains = (lost + 1) * 2 < self.machines.len();
-        if !majority_remains || self.machines[at].is_lost || self.bug.is_some() {
+        if !majority_remains
+            || self.machines[at].is_lost
+            || self.bug.is_some()
+            || self.machines[at].was_damaged
+        {
             return Ok(());
         }
         let Ok(intact) = self.machines[at].data.durable() else { return Ok(()) };
@@ -72,15 +76,17 @@ impl World {
         Ok(())
     }
 
-    /// Damages the last record of a stopped node's log after the record was acknowledged, so that the next
-    /// start removes it as a torn write. docs/guarantees.md excludes the cases in which this can lose data:
+    /// Damages the last record of a stopped node's log after the record was acknowledged. The sync mark is
+    /// lost, so the next start removes the record as a torn write.
+    /// docs/guarantees.md excludes the cases in which this can lose data:
     /// too few other disks have the entries, or the record contains a vote or a membership. In these cases
     /// nothing is damaged.
     pub(super) fn damage_tail(&mut self, at: usize) -> Checked {
         let Ok(mut intact) = self.machines[at].data.durable() else { return Ok(()) };
         // If the last record is already damaged, flipping the same bit again would repair it.
         let is_torn = intact.findings.torn_tail.is_some();
-        if is_torn || self.is_unrecoverable(at) || self.machines[at].will_disk_fail || self.bug.is_some() {
+        let has_faults = self.machines[at].will_disk_fail || self.has_damaged_files();
+        if is_torn || self.is_unrecoverable(at) || has_faults || self.bug.is_some() {
             return Ok(());
         }
         let disk = self.machines[at].data.log_disk.fork();
@@ -118,6 +124,7 @@ impl World {
             if is_allowed && self.oracle.loses_last_record(at, id, &after)? {
                 self.trace_line(|| format!("node {at} loses its last record: {bit:?}"));
                 self.machines[at].data.log_disk.flip(&bit.file, bit.offset, bit.bit);
+                self.machines[at].data.log_disk.tamper(SYNC_MARK_NAME, None);
                 self.sometimes.last_records_damaged += 1;
             }
             return Ok(());

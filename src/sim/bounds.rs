@@ -28,9 +28,9 @@ impl World {
         let machine = &mut self.machines[at];
         let Some(Process { node, workers }) = &machine.process else { return Ok(()) };
         // In addition to writes, the log worker's queue can contain one read of old entries for each
-        // follower.
+        // follower, one read for each node's repair, and one check.
         let log_requests_max =
-            MAILBOX_BATCHES_MAX.max(self.settings.log_requests_max) + usize::from(self.settings.nodes);
+            MAILBOX_BATCHES_MAX.max(self.settings.log_requests_max) + 2 * usize::from(self.settings.nodes);
         let (log, snapshots) = (workers.log_requests.len(), workers.snapshot_requests.len());
         if log > log_requests_max || snapshots > SNAPSHOT_REQUESTS_MAX {
             return fail(
@@ -147,7 +147,7 @@ impl World {
     /// In a shard, moves go on after that, and can write faster than the smallest limits let a follower catch
     /// up. So there the count begins again if the node has continued with the log since its last snapshot.
     pub(super) fn count_received_snapshot(&mut self, at: usize, last: Index) -> Checked {
-        let is_counted = self.faults_stopped && !self.has_broken_commands();
+        let is_counted = self.faults_stopped && !self.has_broken_commands() && !self.has_damaged_files();
         let machine = &mut self.machines[at];
         let before = std::mem::replace(&mut machine.last_received_snapshot, last);
         let has_continued = machine.process.as_ref().is_some_and(|it| it.replica().status().applied > before);

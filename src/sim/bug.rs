@@ -416,6 +416,20 @@ named! {
     KeepLostMember = "keep-lost-member",
     /// The leader does not remove a member that is down and not in its settings.
     KeepUnlistedMember = "keep-unlisted-member",
+    /// A node whose log was damaged votes and campaigns with what remains of it.
+    ForgetLostEntries = "forget-lost-entries",
+    /// A node takes its damaged log for one entry shorter than it was.
+    ForgetLastLostEntry = "forget-last-lost-entry",
+    /// A damaged last record is removed as a torn write, although it was synced.
+    TakeDamageForTornWrite = "take-damage-for-torn-write",
+    /// After a restart in the middle of a repair, a node has forgotten its loss.
+    ForgetRepairAtRestart = "forget-repair-at-restart",
+    /// Nodes without a leader get no entries from each other.
+    LoseFragments = "lose-fragments",
+    /// The entries for a repair are one index too early.
+    MisplaceFragment = "misplace-fragment",
+    /// A running node ignores the damage that it finds in its log.
+    IgnoreDamagedLog = "ignore-damaged-log",
 }
 
 // The ranges in these functions depend on the order of the variants.

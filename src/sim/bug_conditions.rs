@@ -63,6 +63,13 @@ impl Bug {
             OmitMoveFromSnapshots => &[Crash],
             AcceptOtherCluster => &[OtherCluster],
             SkipChecksum => &[Corrupt],
+            ForgetRepairAtRestart => &[DamageFiles, CrashAll, Crash],
+            ForgetLostEntries
+            | ForgetLastLostEntry
+            | TakeDamageForTornWrite
+            | LoseFragments
+            | MisplaceFragment
+            | IgnoreDamagedLog => &[DamageFiles],
             _ => &[],
         }
     }

@@ -148,7 +148,10 @@ impl World {
     /// L5: a follower whose log was shorter when the faults stopped has received at most twice the data that
     /// it lacked, and one more message. Not checked for datagrams, which a leader repeats if a reply is late.
     pub(super) fn check_transferred_bytes(&self, majority: &[usize]) -> Checked {
-        if self.settings.config.transport == Transport::Datagram || self.has_broken_commands() {
+        if self.settings.config.transport == Transport::Datagram
+            || self.has_broken_commands()
+            || self.has_damaged_files()
+        {
             return Ok(());
         }
         for ((path, term), sent) in &self.transfers.after_faults {

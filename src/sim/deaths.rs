@@ -141,14 +141,10 @@ impl World {
         }
         let data = &self.machines[at].data;
         let NodeSettings { identity, options, versions, .. } = data.settings;
-        Storage::open_with(
-            data.log_disk.clone(),
-            data.snapshot_disk.clone(),
-            identity,
-            options,
-            versions,
-            precautions,
-        )
+        let disks = (data.log_disk.clone(), data.snapshot_disk.clone());
+        let opened =
+            Storage::open_and_repair(disks, identity, options, versions, precautions, self.has_peers());
+        opened.map(|(storage, _)| storage)
     }
 
     /// Ends a process that has died at an entry. A service manager starts it again.

@@ -92,9 +92,10 @@ impl World {
                 LogReport::Written { ack, .. } => self.oracle.write_durable(at, *ack)?,
                 LogReport::Read(_, _, Some(_)) => self.sometimes.entries_read_back += 1,
                 LogReport::DiskFull => self.sometimes.full_disks += 1,
-                LogReport::Read(..) | LogReport::SpaceAvailable => {}
+                _ => {}
             }
             self.inject_bugs_into_log_report(at, &mut report);
+            self.note_repair_report(&mut report);
             self.report(at, Report::Log(report));
         }
         self.start_worker_steps(at);
@@ -122,6 +123,7 @@ impl World {
         }
         if let Some(report) = report {
             self.note_snapshot(at, &report)?;
+            self.note_checked_snapshot(&report);
             self.report(at, Report::Snapshot(report));
         }
         self.start_worker_steps(at);

@@ -34,8 +34,7 @@ named! {
     FailDisk = "fail-disk",
     /// A disk is full for a while.
     FillDisk = "fill-disk",
-    /// A bit on a disk flips. Affects a minority of the nodes, since they cannot repair their disks from
-    /// others.
+    /// A bit on a disk flips. Affects a minority of the nodes, and also their files `identity` and `peers`.
     FlipBit = "flip-bit",
     /// A node loses power, and the last record of its log is damaged, so that it looks like a torn write.
     DamageTail = "damage-tail",
@@ -61,6 +60,8 @@ named! {
     DieAtRestart = "die-at-restart",
     /// A node with `auto-membership` loses its disk. All nodes of the run have this setting.
     LoseDisk = "lose-disk",
+    /// The log or the snapshots of one node, or of all nodes, are damaged.
+    DamageFiles = "damage-files",
     /// Messages are lost.
     Lose = "lose",
     /// Messages are duplicated.
@@ -87,6 +88,13 @@ impl Fault {
 
     /// Whether runs with shards have this fault. Older releases cannot be shards.
     pub(crate) fn can_affect_shards(self) -> bool {
-        !matches!(self, Fault::ChangeRelease | Fault::DieAtEntry | Fault::DieAtRestart | Fault::LoseDisk)
+        !matches!(
+            self,
+            Fault::ChangeRelease
+                | Fault::DieAtEntry
+                | Fault::DieAtRestart
+                | Fault::LoseDisk
+                | Fault::DamageFiles
+        )
     }
 }

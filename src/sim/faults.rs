@@ -92,6 +92,7 @@ impl World {
             }
             Some(Fault::DieAtEntry) => self.break_command(Fault::PanicOnAll, at),
             Some(Fault::DieAtRestart) => self.die_at_restart(at)?,
+            Some(Fault::DamageFiles) => self.damage_files(at)?,
             Some(Fault::LoseDisk) => self.lose_disk(at)?,
             // `CrashAll` is skipped in most cases, because it affects all nodes.
             Some(_) => {}

@@ -75,6 +75,9 @@ pub(crate) struct Machine {
     pub(super) is_powered_off: bool,
     /// The bit on one of its disks that has flipped permanently. The node may not have read it yet.
     pub(super) flipped_bit: Option<Bit>,
+    /// Whether its log or its snapshots were ever damaged, and whether the repair file was.
+    pub(super) was_damaged: bool,
+    pub(super) has_damaged_repair_file: bool,
     pub(super) is_disk_full: bool,
     /// Whether the last record of the log will be damaged before the next start.
     pub(super) loses_last_record: bool,
@@ -193,6 +196,8 @@ impl Machine {
             exact_disk: None,
             is_powered_off: false,
             flipped_bit: None,
+            was_damaged: false,
+            has_damaged_repair_file: false,
             is_disk_full: false,
             will_disk_fail: false,
             loses_last_record: false,

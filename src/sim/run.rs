@@ -95,9 +95,11 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
         None if world.settings.has_long_commands => run_for(world, fault_phase.times(3))?,
         None => run_for(world, fault_phase)?,
     }
-    let majority = world.stop_faults()?;
+    let mut majority = world.stop_faults()?;
     let stopped_at = world.now;
-    if world.settings.has_auto_membership() && !world.await_voters()? {
+    if !world.await_repairs(&mut majority)?
+        || world.settings.has_auto_membership() && !world.await_voters()?
+    {
         return world.history.is_linearizable().map(drop);
     }
     run_for(world, LEADER_TIMEOUT)?;

@@ -303,7 +303,7 @@ impl Settings {
         settings.choose_long_commands(options);
         settings.choose_broken_commands(options);
         settings.choose_deaths(options);
-        settings.choose_auto_membership(options);
+        settings.choose_disk_faults(options);
         settings.prefer_snapshots();
         if settings.clients.has_large_values {
             // With small chunks, a snapshot would have thousands of them.

@@ -34,14 +34,8 @@ impl World {
         if std::mem::take(&mut self.machines[at].loses_last_record) {
             self.damage_tail(at)?;
         }
-        let is_interrupted = self.prng.chance(self.settings.interrupted_recoveries);
-        if is_interrupted {
-            // The process ends at one of the first disk operations of the recovery.
-            let is_log = self.prng.chance(700);
-            let data = &self.machines[at].data;
-            let disk = if is_log { &data.log_disk } else { &data.snapshot_disk };
-            disk.stop_at(disk.operations() + 1 + self.prng.below(if is_log { 16 } else { 8 }));
-        }
+        self.inject_bugs_into_files(at);
+        let is_interrupted = self.interrupt_recovery(at);
         let durability_bug = self.bug.and_then(Bug::in_log_disk);
         let skips_sync = self.bug == Some(Bug::SkipSyncInRecovery);
         let data = &self.machines[at].data;
@@ -77,6 +71,10 @@ impl World {
             Err(error) if self.machines[at].has_flipped_bit() => {
                 return self.keep_down(at, &error.to_string());
             }
+            Err(error) if self.machines[at].was_damaged => {
+                self.check_refusal(at, &error)?;
+                return self.keep_down(at, &error.to_string());
+            }
             Err(error) => return fail("D4", format!("node {at} cannot start: {error}")),
         };
         let identities = match identities {
@@ -93,7 +91,20 @@ impl World {
         self.start_node(at, storage, &recovered, identities)
     }
 
-    /// Keeps a node down after recovery has detected a flipped bit.
+    /// Sometimes lets the next recovery of a node fail, and then returns `true`.
+    fn interrupt_recovery(&mut self, at: usize) -> bool {
+        let is_interrupted = self.prng.chance(self.settings.interrupted_recoveries);
+        if is_interrupted {
+            // The process ends at one of the first disk operations of the recovery.
+            let is_log = self.prng.chance(700);
+            let data = &self.machines[at].data;
+            let disk = if is_log { &data.log_disk } else { &data.snapshot_disk };
+            disk.stop_at(disk.operations() + 1 + self.prng.below(if is_log { 16 } else { 8 }));
+        }
+        is_interrupted
+    }
+
+    /// Keeps a node down after recovery has detected damage that it cannot repair.
     fn keep_down(&mut self, at: usize, error: &str) -> Checked {
         self.trace_line(|| format!("node {at} stays down: {error}"));
         self.sometimes.nodes_down_after_flipped_bit += 1;
@@ -114,9 +125,14 @@ impl World {
         self.machines[at].process_number += 1;
         let id = NodeId(self.machines[at].id());
         // If the newest snapshot could not be read, the node starts with the older one.
-        let may_lack_snapshot = (self.machines[at].will_disk_fail || self.machines[at].has_flipped_bit())
-            && !storage.findings.damaged.is_empty();
-        self.oracle.check_recovery(at, id, recovered, may_lack_snapshot)?;
+        let may_lack_snapshot = self.machines[at].will_disk_fail && !storage.findings.damaged.is_empty();
+        let is_damaged = self.machines[at].was_damaged || self.machines[at].has_flipped_bit();
+        let damage = storage.writer.damage();
+        if damage.is_found && !is_damaged {
+            return fail("D4", format!("node {at} finds damage in files that only it has written"));
+        }
+        self.sometimes.logs_rebuilt += u64::from(damage.is_found);
+        self.oracle.check_recovery(at, id, recovered, may_lack_snapshot, is_damaged)?;
         self.note_clocks();
         self.inject_bugs_into_recovered(at, &mut storage.recovered);
         if storage.recovered.snapshot.is_some() {
@@ -177,6 +193,7 @@ impl World {
                 .collect(),
             election_timeout: settings.config.election_timeout,
         };
+        let damage = writer.damage();
         let mut workers = Workers::new(settings, writer, snapshots);
         workers.log_requests_max = self.settings.log_requests_max;
         let setup = quorate_node::Setup {
@@ -202,6 +219,7 @@ impl World {
         let mut node = Node::new(setup, self.local_time(at));
         node.auto_membership.is_enabled = self.settings.has_auto_membership();
         findings.hand_to(&mut node.group.replica);
+        self.protect_files(at, &mut node, damage);
         Process { node, workers }
     }
 }

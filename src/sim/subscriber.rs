@@ -165,8 +165,9 @@ impl World {
         let machine = &self.machines[*node];
         let last = delivered.insert(machine.data.settings.identity.incarnation.0, number);
         // A node whose disk has lost log entries receives them again, and delivers their messages again.
-        let has_lost_entries =
-            machine.has_flipped_bit() || self.settings.injected_faults.contains(&Fault::DamageTail);
+        let has_lost_entries = machine.was_damaged
+            || machine.has_flipped_bit()
+            || self.settings.injected_faults.contains(&Fault::DamageTail);
         if last.is_some_and(|last| last >= number) && !has_lost_entries {
             return fail("C13", format!("node {node} delivers message {text} again"));
         }

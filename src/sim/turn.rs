@@ -169,6 +169,7 @@ impl Surroundings for SimulatedMachine<'_> {
         self.step = step;
         let Process { node, workers } = self.world.running(self.at);
         workers.take(&mut node.storage);
+        workers.log_requests.append(&mut node.group.log_requests);
         // Once in each turn: a second exchange would undo the first one.
         if step == Step::Applied {
             self.world.inject_bugs_into_log_queue(self.at);

@@ -467,6 +467,7 @@ impl World {
         let interval = PERIODIC_CHECK_INTERVAL * (1 + self.oracle.committed() / ENTRIES_PER_INTERVAL);
         if !self.events.is_multiple_of(interval)
             || self.machines[at].has_flipped_bit()
+            || self.machines[at].was_damaged
             || !self.machines[at].take_disk_change()
         {
             return Ok(());

@@ -210,5 +210,7 @@ rules! {
         MarkedJsonArrays,
         /// Followers forward all reads under an LRU policy, so OBJECT IDLETIME knows the last access.
         IdleTimes,
+        /// Nodes without a leader copy log entries from each other, to repair damaged logs.
+        LogRepair,
     }
 }

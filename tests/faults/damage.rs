@@ -1,7 +1,7 @@
 //! Damaged files: torn records, flipped bits, missing segments, later format versions.
 //!
-//! A damaged last record cannot be distinguished from a torn write, so it is removed and reported. After any
-//! other damage the node exits with code 65 and changes nothing.
+//! A torn write is removed and reported. If a single node has lost entries through other damage, it exits
+//! with code 65 and changes nothing. `repair.rs` has the cases in which there is a good copy.
 
 use std::fs;
 use std::path::Path;
@@ -110,7 +110,7 @@ fn a_follower_with_a_damaged_last_record_receives_it_again() {
         bytes[(start + end) / 2] ^= 4;
     });
     nodes.restart(follower);
-    assert!(nodes.log(follower).contains("removed an incomplete record"), "{}", nodes.log(follower));
+    assert!(nodes.log(follower).contains("the record was synced, but is invalid"), "{}", nodes.log(follower));
     // No writes meanwhile, because they would also bring the follower up to date.
     wait_until("the follower has everything again", || nodes.info(follower, "commit") == commit);
     assert_eq!(nodes.info(leader, "commit"), commit, "the leader is the same, and nothing was written");

@@ -46,7 +46,8 @@ fn a_single_write_causes_one_sync_on_each_node() {
     for (place, id) in (1..=3).enumerate() {
         let written = figures::written(nodes.process(id)) - before[place];
         println!("a lone SET: {written} bytes written by node {id}");
-        assert!(written <= 8 << 10, "{written} bytes");
+        // A page of the log, of the journal and of the sync mark, and their inodes after a write-back.
+        assert!(written <= 24 << 10, "{written} bytes");
     }
     for counter in counted {
         assert_eq!(counter.count(), 1, "one fdatasync for one write");

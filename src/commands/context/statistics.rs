@@ -30,9 +30,24 @@ const LEADER_CHANGES_KEPT: usize = 16;
 /// The rate of commands is measured over at least this time.
 const RATE_INTERVAL: Span = Span::milliseconds(1_000);
 
+/// What a node knows about damage in its files.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FileHealth {
+    /// How often all files were verified.
+    pub checks: u64,
+    /// How often damage was found, also at the start.
+    pub damages: u64,
+    /// Whether damage waits for a new snapshot.
+    pub is_damaged: bool,
+    /// Whether the log lacks entries that it had before it was damaged.
+    pub lacks_entries: bool,
+}
+
 /// Counters and latencies of a node since its start.
 #[derive(Debug, Default)]
 pub struct Statistics {
+    /// Damage in the files.
+    pub files: FileHealth,
     /// Accepted client connections.
     pub connections: u64,
     /// Bytes received from clients.

@@ -37,8 +37,8 @@ const REPORT_LIFETIME: u64 = 4;
 /// What a node knows about the stores of its cluster.
 #[derive(Debug, Default)]
 pub struct Integrity {
-    heartbeat: Span,
-    election_timeout: Span,
+    pub(crate) heartbeat: Span,
+    pub(crate) election_timeout: Span,
     /// The latest report of each other node.
     reports: BTreeMap<NodeId, StateReport>,
     /// When these reports have arrived.

@@ -12,7 +12,7 @@ use super::client_addresses::ClientAddresses;
 use super::clients_message::ClientsMessage;
 use super::cluster_key::Mac;
 use super::handshake::Greeting;
-use crate::StateReport;
+use crate::{RepairMessage, StateReport};
 
 /// A message between two nodes. It is sent in a frame.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -107,4 +107,6 @@ pub enum PeerMessage {
     SentinelAddresses(ClientAddresses, ClientAddresses),
     /// Something about the clients of the sender or the receiver. Needs cluster version 7.
     Clients(ClientsMessage),
+    /// A request for log entries, or the reply, while there is no leader (R38). Needs cluster version 7.
+    Repair(RepairMessage),
 }

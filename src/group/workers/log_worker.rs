@@ -15,9 +15,9 @@ use std::io;
 use log::{info, warn};
 use quorate_base::limits::WAL_ZEROS_SYNC_BYTES;
 use quorate_base::time::Span;
-use quorate_raft::{EntryRange, Envelope, Index, LogWrite, NodeId, WriteAck};
-use quorate_storage::disk::{Disk, ZEROS_PER_CALL};
-use quorate_storage::wal::{NextSegment, ReadError, WriteError, Writer};
+use quorate_raft::{EntryRange, Envelope, Index, LogFragment, LogOutline, LogWrite, NodeId, WriteAck};
+use quorate_storage::disk::{CheckProgress, Disk, ZEROS_PER_CALL};
+use quorate_storage::wal::{LogDamage, NextSegment, ReadError, WriteError, Writer};
 
 /// The interval between two attempts to write while the disk is full.
 const FULL_RETRY: Span = Span::milliseconds(200);
@@ -38,6 +38,10 @@ pub enum LogRequest {
     Read(NodeId, Index),
     /// Do the remaining work, such as preparing a segment.
     Continue,
+    /// Read entries that continue the log of this node (R38).
+    ReadFragment(NodeId, LogOutline),
+    /// Verify this many further bytes of the log.
+    Check(usize),
 }
 
 /// A report of the log worker.
@@ -62,6 +66,12 @@ pub enum LogReport {
     DiskFull,
     /// There is space on the disk again.
     SpaceAvailable,
+    /// The result of [`LogRequest::ReadFragment`]; `None` if there are no such entries.
+    Fragment(NodeId, Option<LogFragment>),
+    /// The result of [`LogRequest::Check`].
+    Checked(CheckProgress<LogDamage>),
+    /// A read has met damage. [`LogRequest::Read`] is answered when the start of the log has moved.
+    Damaged(LogDamage),
 }
 
 /// The log and the requests for it.
@@ -71,6 +81,12 @@ pub struct LogWorker<D: Disk> {
     writes: Vec<LogWrite>,
     /// Requested reads: the follower, and the first entry that it needs.
     reads: VecDeque<(NodeId, Index)>,
+    /// The reads that have met damage.
+    blocked_reads: Vec<(NodeId, Index)>,
+    /// Requested fragments: the node, and its log.
+    fragments: VecDeque<(NodeId, LogOutline)>,
+    /// The number of bytes to verify, if that was requested.
+    check_bytes: Option<usize>,
     /// Whether [`LogReport::DiskFull`] was reported, and not yet [`LogReport::SpaceAvailable`].
     is_full: bool,
     /// Whether the last step failed because the disk is full.
@@ -100,6 +116,9 @@ impl<D: Disk> LogWorker<D> {
             writer,
             writes: Vec::new(),
             reads: VecDeque::new(),
+            blocked_reads: Vec::new(),
+            fragments: VecDeque::new(),
+            check_bytes: None,
             is_full: false,
             last_step_failed: false,
             steps_since_write: 0,
@@ -114,6 +133,8 @@ impl<D: Disk> LogWorker<D> {
             LogRequest::Write(write) => self.writes.push(write),
             LogRequest::Read(to, first) => self.reads.push_back((to, first)),
             LogRequest::Continue => {}
+            LogRequest::ReadFragment(to, outline) => self.fragments.push_back((to, outline)),
+            LogRequest::Check(bytes) => self.check_bytes = Some(bytes),
         }
     }
 
@@ -143,7 +164,9 @@ impl<D: Disk> LogWorker<D> {
         if let Err(error) = outcome {
             self.handle_error(&error, report)?;
         }
-        self.read(report)
+        self.read(report)?;
+        self.read_fragment(report)?;
+        self.check(report)
     }
 
     /// Whether there is something to write.
@@ -159,7 +182,7 @@ impl<D: Disk> LogWorker<D> {
 
     /// How long to wait before the next step, if there is no request until then.
     pub fn pause(&self) -> Span {
-        if !self.reads.is_empty() {
+        if !self.reads.is_empty() || !self.fragments.is_empty() || self.check_bytes.is_some() {
             // Reads are possible while the disk is full.
             return Span(0);
         }
@@ -175,7 +198,12 @@ impl<D: Disk> LogWorker<D> {
 
     /// Writes and syncs the next batch.
     fn write(&mut self, report: &mut impl FnMut(LogReport)) -> Result<(), WriteError> {
-        let durable = self.writer.write(&mut self.writes)?;
+        let (start, _) = self.writer.range();
+        let durable = self.writer.write(&mut self.writes);
+        if self.writer.range().0 != start {
+            self.reads.extend(self.blocked_reads.drain(..));
+        }
+        let durable = durable?;
         // Even on a full disk, a write succeeds if it fits into the current segment. Only a prepared segment
         // shows that there is space again.
         self.is_next_segment_ready = self.writer.is_next_segment_ready();
@@ -208,9 +236,43 @@ impl<D: Disk> LogWorker<D> {
         let range = match self.writer.read(first, self.read_bytes_max) {
             Ok(range) => Some(range),
             Err(ReadError::Compacted { .. }) => None,
+            Err(ReadError::Damaged { file, offset, .. }) if self.writer.can_repair() => {
+                // A follower waits for one read only. The archives of this node wait for each of theirs.
+                self.blocked_reads.retain(|(other, _)| *other != to || to == self.writer.node());
+                self.blocked_reads.push((to, first));
+                let what = format!("{file} is damaged at byte {offset}");
+                report(LogReport::Damaged(LogDamage { what, last: first }));
+                return Ok(());
+            }
             Err(error) => return Err(io::Error::other(error.to_string())),
         };
         report(LogReport::Read(to, first, range));
+        Ok(())
+    }
+
+    /// Reads the next fragment.
+    fn read_fragment(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
+        let Some((to, outline)) = self.fragments.pop_front() else { return Ok(()) };
+        let fragment = match self.writer.read_fragment(&outline, self.read_bytes_max) {
+            Ok(fragment) => fragment,
+            Err(ReadError::Damaged { file, offset, .. }) => {
+                let (what, last) =
+                    (format!("{file} is damaged at byte {offset}"), outline.commit.index.next());
+                report(LogReport::Damaged(LogDamage { what, last }));
+                None
+            }
+            Err(error) => return Err(io::Error::other(error.to_string())),
+        };
+        report(LogReport::Fragment(to, fragment));
+        Ok(())
+    }
+
+    /// Verifies the next part of the log, if that was requested.
+    fn check(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
+        let Some(bytes) = self.check_bytes.take() else { return Ok(()) };
+        let progress = self.writer.check_next(bytes).map_err(io::Error::other)?;
+        self.is_next_segment_ready &= self.writer.is_next_segment_ready();
+        report(LogReport::Checked(progress));
         Ok(())
     }
 

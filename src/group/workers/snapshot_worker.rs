@@ -13,7 +13,7 @@ use std::sync::Arc;
 use log::{info, warn};
 use quorate_base::codec;
 use quorate_raft::{Membership, NodeId, Position, SnapshotChunk, SnapshotId};
-use quorate_storage::disk::Disk;
+use quorate_storage::disk::{CheckProgress, Disk};
 use quorate_storage::snapshot::{DIVERGED_NAME, Received, SnapshotError, Snapshots};
 
 use crate::recovery;
@@ -64,6 +64,8 @@ pub enum SnapshotRequest {
         /// Snapshots that are kept, as for `Finish`.
         pinned: Vec<SnapshotId>,
     },
+    /// Verify this many further bytes of the stored snapshots.
+    Check(usize),
 }
 
 /// A report of the snapshot worker.
@@ -100,6 +102,8 @@ pub enum SnapshotReport {
     Received(SnapshotId, Box<ReplicatedState>),
     /// The leader's snapshot was received completely, and a restart must load it.
     NotLoaded,
+    /// The result of [`SnapshotRequest::Check`].
+    Checked(CheckProgress<String>),
 }
 
 /// Executes requests for snapshots, one after the other.
@@ -174,6 +178,11 @@ impl<D: Disk> SnapshotWorker<D> {
                 let bytes = id.map_or(Ok(None), |id| self.read_chunk(id, offset, bytes_max))?;
                 Ok(Some(SnapshotReport::ReadForBackup { request, bytes }))
             }
+            SnapshotRequest::Check(bytes_max) => {
+                let progress = self.snapshots.check_next(bytes_max);
+                self.found_damage |= matches!(progress, CheckProgress::Damaged(_));
+                Ok(Some(SnapshotReport::Checked(progress)))
+            }
             SnapshotRequest::Store(chunk) => self.store(chunk, true),
             SnapshotRequest::StoreOnly(chunk) => self.store(chunk, false),
         }
@@ -189,6 +198,8 @@ impl<D: Disk> SnapshotWorker<D> {
 
     /// Completes the snapshot, and determines which log entries are no longer needed.
     fn finish(&mut self, pinned: &[SnapshotId]) -> WorkResult {
+        // The log may already start after the snapshot before this one.
+        self.found_damage |= self.snapshots.ids().any(|id| id.last == self.last_begun);
         match self.snapshots.finish(pinned) {
             Ok(id) => {
                 info!("took a snapshot up to entry {}, {} bytes", id.last.index.0, id.bytes);

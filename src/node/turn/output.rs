@@ -51,6 +51,8 @@ impl Node {
         self.group.check_capacity(now.monotonic, self.shared.process.info, &mut self.shared.notices);
         self.group.check_disk(now.monotonic, &mut self.peers, &mut self.shared.notices);
         self.group.check_integrity(now, &mut self.peers, &mut self.shared.notices);
+        let files = self.group.report_repairs(now.monotonic, &mut self.peers, &mut self.shared.notices);
+        self.shared.clients.statistics.borrow_mut().files = files;
         let has_leader = self.group.reachable_leader(&self.peers).is_some_and(|it| self.group.is_serving(it));
         let CutOff { is_cut_off, has_given_up } = self.isolation.turn(now.monotonic, has_leader);
         self.shared.cut_off_since = self.isolation.cut_off_since(now.monotonic);

@@ -8,7 +8,9 @@ use std::fmt::{Display, Write};
 
 use quorate_base::budget::MemoryUse;
 use quorate_base::histogram::Histogram;
-use quorate_commands::{Condition, KeyCounts, NodeHealth, NodeInfo, ProcessInfo, ShardCounts, Statistics};
+use quorate_commands::{
+    Condition, FileHealth, KeyCounts, NodeHealth, NodeInfo, ProcessInfo, ShardCounts, Statistics,
+};
 use quorate_store::ArchiveState;
 use quorate_store::shards::Shard;
 use quorate_wire::http::{Response, Status};
@@ -107,6 +109,7 @@ impl Metrics {
         self.begin(name, "histogram", help);
         self.histogram(name, "", &statistics.commits);
         self.health(node.health);
+        self.files(node.statistics.borrow().files);
     }
 
     fn health(&mut self, health: NodeHealth) {
@@ -127,6 +130,13 @@ impl Metrics {
             health.skips,
             "Log entries that no voter could execute.",
         );
+    }
+
+    fn files(&mut self, files: FileHealth) {
+        let help = "Whether the log or a snapshot is damaged, and not repaired yet.";
+        self.gauge("quorate_files_damaged", u8::from(files.is_damaged || files.lacks_entries), help);
+        self.counter("quorate_file_damages_total", files.damages, "How often damage was found in the files.");
+        self.counter("quorate_file_checks_total", files.checks, "How often all files were verified.");
     }
 
     fn requests(&mut self, statistics: &Statistics) {

@@ -288,13 +288,14 @@ fn protect(data: &Path) -> std::io::Result<()> {
 }
 
 /// Opens the Raft log and the snapshots, and logs which damage was repaired. Applies no entry from `stop_at`
-/// on.
+/// on. `may_lack_entries`: damage is no error if the log is shorter afterwards.
 pub(super) fn open_storage(
     data: &Path,
     identity: wal::Identity,
     versions: SupportedVersions,
     executor: Executor,
     stop_at: Option<Index>,
+    may_lack_entries: bool,
 ) -> Result<Storage<Directory>, Failure> {
     if let Err(error) = protect(data) {
         warn!("other users may be able to read {}: cannot change permissions: {error}", data.display());
@@ -316,14 +317,32 @@ pub(super) fn open_storage(
     let (clock, precautions) =
         (Clock::start(), Precautions { journal: journal::open(data, executor), stop_at });
     let began = clock.now();
-    let mut storage = Storage::open_with(log, snapshots, identity, options, versions, precautions)
-        .map_err(storage_failure)?;
+    let (mut storage, damage) = Storage::open_and_repair(
+        (log, snapshots),
+        identity,
+        options,
+        versions,
+        precautions,
+        may_lack_entries,
+    )
+    .map_err(storage_failure)?;
     storage.findings.duration = clock.now() - began;
     if let Some(cut) = &storage.findings.torn_tail {
         info!("removed an incomplete record from the end of the log: {}, byte {}", cut.file, cut.offset);
     }
     for damage in &storage.findings.damaged {
         warn!("{damage}; using an older snapshot and more of the log instead");
+    }
+    let damage = damage.map(|damage| format!("{damage}; check the disk. "));
+    match (storage.writer.lost_end(), damage) {
+        (Some(end), damage) => warn!(
+            "{}The log needs the entries {} to {} again; until it has them, this node does not lead",
+            damage.unwrap_or_default(),
+            storage.writer.range().1.0.min(end.index.0),
+            end.index.0
+        ),
+        (None, Some(damage)) => warn!("{damage}The log was repaired, and no entry is lost"),
+        (None, None) => {}
     }
     Ok(storage)
 }

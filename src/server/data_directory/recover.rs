@@ -97,9 +97,11 @@ fn prepare(
         SupportedVersions::default(),
         Executor::Recovery,
         skipped.first().copied(),
+        true,
     )?;
     let uncommitted = storage.recovered.entries.len();
-    let left_out = apply_rest(&mut storage, skipped)?;
+    let mut skipped = skipped.clone();
+    let left_out = accept_damage(&storage, &mut skipped)? + &apply_rest(&mut storage, &skipped)?;
     if !confirm(&(left_out + &describe(data, node, &storage, uncommitted)))? {
         return Ok(false);
     }
@@ -113,6 +115,22 @@ fn prepare(
         return Err(Failure { code, message: format!("{message}; the old data is unchanged") });
     }
     Ok(true)
+}
+
+/// If the log has lost entries through damage, `skipped` must contain the first of them. Removes it, and
+/// returns a line about the loss.
+fn accept_damage(storage: &Storage<Directory>, skipped: &mut BTreeSet<Index>) -> Result<String, Failure> {
+    let Some(end) = storage.writer.lost_end() else { return Ok(String::new()) };
+    let (first, last) = (storage.writer.range().1, end.index.0);
+    let loss = format!("the log had entries up to {last}, and those from {} on cannot be used", first.0);
+    if skipped.remove(&first) {
+        return Ok(format!("The files are damaged: {loss}.\n"));
+    }
+    Err(Failure::damaged(format!(
+        "the files are damaged: {loss}. Choose another node or a backup, or give up all these entries with \
+         --skip {}",
+        first.0
+    )))
 }
 
 /// Applies the remaining entries of the log. Returns a line for each that was left out.

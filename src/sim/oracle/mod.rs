@@ -14,6 +14,7 @@
 
 mod blocked;
 mod collections;
+mod damage;
 mod elapsed;
 mod fields;
 mod generated;
@@ -55,6 +56,8 @@ struct NodeRecord {
     log: LogView,
     /// The log that a restart would find after a power failure.
     disk: LogView,
+    /// The log before it was damaged, as long as `disk` is less up to date.
+    lost: Option<LogView>,
     /// Writes that are in `log`, but not in `disk` yet.
     pending: Vec<PendingWrite>,
     /// The newest durable snapshot.
@@ -104,6 +107,8 @@ pub(super) struct Oracle {
     elected: BTreeMap<Term, (usize, u64)>,
     /// The vote of each machine in each term.
     votes: BTreeMap<(usize, Term), Vote>,
+    /// The last entry of each candidate in each term.
+    candidates: BTreeMap<(NodeId, Term), Position>,
     /// All entries that any leader has ever created.
     chain: BTreeMap<(Index, Term), Written>,
     /// All committed entries. The first one has the index 1.
@@ -157,6 +162,7 @@ impl Oracle {
             nodes: (0..*nodes).map(|_| NodeRecord::default()).collect(),
             elected: BTreeMap::new(),
             votes: BTreeMap::new(),
+            candidates: BTreeMap::new(),
             chain: BTreeMap::new(),
             committed: Vec::new(),
             newest_seen: 0,
@@ -261,7 +267,7 @@ impl Oracle {
     /// S13: whether the entry at the commit index of a follower is on its own disk and on that of its leader.
     fn is_on_both_disks(&self, at: usize, status: &Status) -> bool {
         status.leader.zip(self.nodes[at].log.hash_at(status.commit)).is_some_and(|(leader, hash)| {
-            [at, usize::from(leader.0)].iter().all(|node| self.nodes[*node].disk.holds(status.commit, hash))
+            [at, usize::from(leader.0)].iter().all(|node| self.nodes[*node].has_stored(status.commit, hash))
         })
     }
 
@@ -350,6 +356,7 @@ impl Oracle {
         }
         if let (Some(committed), Some(held)) = (self.committed_at(*first), log.hash_at(*first))
             && committed.link.hash == held
+            && self.nodes[at].lost.is_none()
             && entries.first().is_some_and(|entry| committed.commit_term <= log.hard.term.max(entry.term))
         {
             return fail("S14", format!("{id:?} deletes entry {first:?}, which is committed"));
@@ -411,7 +418,9 @@ impl Oracle {
         let term = turn.status.term;
         let entries = turn.write.and_then(|write| write.entries.as_ref()).map(|append| &append.entries);
         let is_stamped = |entry: &Entry| entry.term == term && matches!(entry.payload, Payload::Command(_));
-        let has_command = entries.is_some_and(|entries| entries.iter().any(is_stamped));
+        // Without a leader, entries come from the repair of a log.
+        let has_command =
+            turn.status.leader.is_some() && entries.is_some_and(|entries| entries.iter().any(is_stamped));
         // Exception: if wall clocks disagree, a leader may first write a command that marks their offset as
         // doubtful, and send cluster time only after that.
         let command_term = Some(term).filter(|_| has_command && self.elapsed.are_clocks_correct());
@@ -486,7 +495,7 @@ impl Oracle {
         }
         let last_at_commit = members::last_index_at_commit(status.last.index, write);
         let membership = self.membership_of(&self.nodes[at].log, last_at_commit);
-        if !members::is_quorum(membership, |node| self.nodes[node].disk.holds(commit, hash)) {
+        if !members::is_quorum(membership, |node| self.nodes[node].has_stored(commit, hash)) {
             let text = format!("{id:?} commits entry {commit:?} without a majority of {membership:?}");
             return fail("S8", text);
         }
@@ -508,7 +517,10 @@ impl Oracle {
             }
         }
         for other in 0..self.nodes.len() {
-            let Some(status) = self.nodes[other].status else { continue };
+            // A former leader may have restarted with a damaged log.
+            let Some(status) = self.nodes[other].status.filter(|_| !self.lacks_entries(other)) else {
+                continue;
+            };
             if self.elected.get(&status.term).is_some_and(|(leader, _)| *leader == other) {
                 self.check_leader_log(other, status.leader.unwrap_or(id), status.term)?;
             }
@@ -572,6 +584,7 @@ impl Oracle {
         for write in pending.drain(..count) {
             write.steps.iter().for_each(|step| disk.apply(step));
         }
+        self.nodes[at].check_repair();
         self.check_committed_on_disk()
     }
 
@@ -632,7 +645,7 @@ impl Oracle {
         let index = Index(self.committed());
         let committed_log = LogView::new(HardState::default(), Position { index, term }, hash);
         let membership = self.membership_of(&committed_log, index);
-        let holds = |node: usize| self.nodes[node].disk.holds(index, hash);
+        let holds = |node: usize| self.nodes[node].has_stored(index, hash);
         if members::meets_every_quorum(membership, holds) {
             return Ok(());
         }
@@ -655,7 +668,10 @@ impl Oracle {
         match message {
             Message::VoteReply { granted: true, .. } => self.check_vote(at, *from, *term, *to),
             // A candidate votes for itself.
-            Message::Vote { .. } => self.check_vote(at, *from, *term, *from),
+            Message::Vote { last, .. } => {
+                self.candidates.insert((*from, *term), *last);
+                self.check_vote(at, *from, *term, *from)
+            }
             // This is no acknowledgement (R35).
             Message::AppendReply { stamp, .. } if stamp.is_copy => Ok(()),
             // If the node has already stored a later term, the acknowledged entries may have been replaced.
@@ -696,6 +712,7 @@ impl Oracle {
 
     /// S2, D1: checks that a vote is the only one in its term, and is on disk.
     fn check_vote(&mut self, at: usize, voter: NodeId, term: Term, candidate: NodeId) -> Checked {
+        self.check_vote_after_damage(at, candidate, term)?;
         let clock_term = self.nodes[at].clock_term;
         let vote = self.votes.entry((at, term)).or_insert(Vote { candidate, clock_term });
         if vote.candidate != candidate {
@@ -735,7 +752,7 @@ impl Oracle {
         let committed = LogView::new(HardState::default(), position, last.link.hash);
         let membership = self.membership_of(&committed, position.index);
         membership.get(id).is_none()
-            && self.nodes.iter().flat_map(|node| [&node.log, &node.disk]).all(|log| {
+            && self.nodes.iter().flat_map(NodeRecord::logs).all(|log| {
                 self.members.after(log, position.index).all(|membership| membership.get(id).is_none())
             })
     }
@@ -747,7 +764,7 @@ impl Oracle {
             self.committed.last().map(|last| (Position { index, term: last.link.term }, last.link.hash));
         let (position, hash) = last.unwrap_or_default();
         let committed = self.membership_of(&LogView::new(HardState::default(), position, hash), index);
-        let logs = self.nodes.iter().flat_map(|node| [&node.log, &node.disk]);
+        let logs = self.nodes.iter().flat_map(NodeRecord::logs);
         logs.flat_map(move |log| self.members.after(log, index)).chain([committed])
     }
 
@@ -763,20 +780,25 @@ impl Oracle {
     }
 
     /// D3: checks the state that a node has recovered at its start. The newest snapshot may only be missing
-    /// if `may_lack_snapshot` is set.
+    /// if `may_lack_snapshot` is set. If the files were damaged, entries may be missing, too.
     pub(super) fn check_recovery(
         &mut self,
         at: usize,
         id: NodeId,
         recovered: &Recovered,
         may_lack_snapshot: bool,
+        is_damaged: bool,
     ) -> Checked {
         let view = self.view_of(id, recovered)?;
         let kept = self.nodes[at].snapshot.map(|snapshot| snapshot.last.index);
-        if !may_lack_snapshot && recovered.snapshot.map(|snapshot| snapshot.last.index) < kept {
+        if !may_lack_snapshot && !is_damaged && recovered.snapshot.map(|snapshot| snapshot.last.index) < kept
+        {
             return fail("D3", format!("{id:?} has lost its snapshot up to {kept:?}"));
         }
-        if !self.can_recover(at, id, &view, recovered.snapshot)? {
+        let is_whole = self.can_recover(at, id, &view, recovered.snapshot)?;
+        if is_damaged && (!is_whole || view.start.index < self.nodes[at].disk.start.index) {
+            self.check_damaged_log(at, id, recovered)?;
+        } else if !is_whole {
             let (hard, start, last) = (view.hard, view.start, view.last());
             let was = &self.nodes[at].disk;
             return fail(
@@ -794,6 +816,7 @@ impl Oracle {
         record.log = view.clone();
         record.disk = view;
         record.snapshot = recovered.snapshot;
+        record.check_repair();
         self.check_committed_on_disk()
     }
 

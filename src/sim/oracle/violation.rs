@@ -48,7 +48,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("D4", "A recovery that was interrupted can be repeated."),
     ("D5", "After a disk error a node sends nothing."),
     ("D6", "A node never uses damaged data from its disk."),
-    ("D7", "A node whose data was lost or damaged does not vote or lead."),
+    ("D7", "A node never votes or leads as if it still had data that it has lost."),
     ("D10", "With auto-membership, a cluster is created only while no node has data."),
     ("D11", "With auto-membership, no two data directories are the same member."),
     ("B1", "Every queue is limited."),
@@ -120,6 +120,8 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("L8", "A client that stops waiting is removed from the queue of blocked clients."),
     ("L10", "Neither one broken link nor a long script causes an election."),
     ("L11", "After a bug in a command, all connected nodes have the right state and answer requests again."),
+    ("L13", "While the good copies of the entries are enough, nodes with damaged files elect a leader."),
+    ("L14", "With a leader, all damaged logs and snapshots are repaired."),
     ("L15", "While a majority has its disks, the voters become the running nodes in the setting peers."),
     ("L12", "The memory of a node that is down or cut off does not limit writes."),
 ];

@@ -146,6 +146,20 @@ impl Disk for Directory {
         file.file.read_exact_at(buffer, offset)
     }
 
+    #[cfg(target_os = "linux")]
+    fn read_uncached(&mut self, file: &OpenFile, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        use rustix::fs::{Advice, fadvise};
+
+        // The kernel drops only whole pages, and large ones if the file system uses them. These calls are
+        // only advice: if they fail, the bytes come from the cache.
+        const PAGE_BYTES_MAX: u64 = 2 << 20;
+        let start = offset - offset % PAGE_BYTES_MAX;
+        let length = (offset + buffer.len() as u64).next_multiple_of(PAGE_BYTES_MAX) - start;
+        let _ = fadvise(&file.file, 0, None, Advice::Random);
+        let _ = fadvise(&file.file, start, std::num::NonZeroU64::new(length), Advice::DontNeed);
+        self.read_at(file, offset, buffer)
+    }
+
     fn write(&mut self, file: &OpenFile, offset: u64, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
         let mut file = &file.file;
         file.seek(SeekFrom::Start(offset))?;

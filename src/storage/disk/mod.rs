@@ -7,6 +7,7 @@
 //! There are two implementations: [`Directory`] on a real file system, and [`SimDisk`], which simulates
 //! failures.
 
+mod check;
 mod direct;
 mod directory;
 mod failure;
@@ -16,6 +17,8 @@ use std::io::{
     IoSlice, {self},
 };
 
+pub use check::CheckProgress;
+pub(crate) use check::{ChecksumCursor, read_uncached};
 pub use directory::{Directory, LockError, sync_directories_above};
 pub use failure::DiskFailure;
 pub(crate) use failure::During;
@@ -43,6 +46,11 @@ pub trait Disk {
 
     /// Fills `buffer` from `offset` on. Fails if the file is too short.
     fn read_at(&mut self, file: &Self::File, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+
+    /// Like `read_at`, but reads from the disk itself if that is possible, and not from a cache.
+    fn read_uncached(&mut self, file: &Self::File, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.read_at(file, offset, buffer)
+    }
 
     /// Writes the slices consecutively from `offset` on.
     fn write(&mut self, file: &Self::File, offset: u64, slices: &mut [IoSlice<'_>]) -> io::Result<()>;

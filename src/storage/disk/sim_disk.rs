@@ -224,6 +224,15 @@ impl SimDisk {
         });
     }
 
+    /// Makes the content of a file durable, as the kernel does after a while. Does not count as an operation.
+    pub fn write_back(&self, name: &str) {
+        let mut state = self.state();
+        let Some(file) = state.names.get(name).copied() else { return };
+        state.pending.retain(|change| !matches!(change, Change::Bytes { file: other, .. } if *other == file));
+        state.change(file, |content| content.durable.clone_from(&content.visible));
+        state.durable_names.insert(name.to_owned(), file);
+    }
+
     /// Replaces or deletes a file, durably. Simulates damage or a manual change.
     pub fn tamper(&self, name: &str, content: Option<Vec<u8>>) {
         let mut state = self.state();

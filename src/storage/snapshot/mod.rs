@@ -39,6 +39,7 @@
 //! * Snapshots are not compressed.
 //! * A transfer does not resume after a restart of the receiver.
 
+mod check;
 mod error;
 mod file;
 mod pending_file;

@@ -8,11 +8,12 @@ use quorate_base::limits::{SNAPSHOT_BLOCK_BYTES_MAX, SNAPSHOT_MEMBERSHIP_BYTES_M
 use quorate_raft::{Position, SnapshotId};
 
 use super::SnapshotError;
+use super::check::SnapshotCheck;
 use super::file::{BUILDING_NAME, Chain, FOOTER_BYTES, Header, RECEIVING_NAME, file_name, position_of_file};
 use super::pending_file::PendingFile;
 use super::reader::Reader;
 use super::receive::IncomingTransfer;
-use crate::disk::{Disk, During};
+use crate::disk::{CheckProgress, Disk, During};
 
 /// The name of the copy of a store that has differed from the other nodes.
 pub const DIVERGED_NAME: &str = "diverged";
@@ -31,6 +32,8 @@ pub struct Snapshots<D: Disk> {
     building: Option<Building<D::File>>,
     /// The snapshot that a leader is sending.
     pub(super) transfer: Option<IncomingTransfer<D::File>>,
+    /// How far [`Snapshots::check_next`] is.
+    check: Option<SnapshotCheck>,
 }
 
 /// A snapshot that this node is creating.
@@ -78,8 +81,15 @@ impl<D: Disk> Snapshots<D> {
         disk.sync_directory().during("sync", "the directory of snapshots")?;
         found.snapshots.sort_by_key(|id| Reverse(sort_key(id.last)));
         let stored = found.snapshots.clone();
-        let mut snapshots =
-            Snapshots { disk, cluster, stored, pinned: Vec::new(), building: None, transfer: None };
+        let mut snapshots = Snapshots {
+            disk,
+            cluster,
+            stored,
+            pinned: Vec::new(),
+            building: None,
+            transfer: None,
+            check: None,
+        };
         if found.snapshots.len() > SNAPSHOTS_KEPT {
             // An earlier process ended before it deleted old snapshots (B3).
             snapshots.purge(SNAPSHOTS_KEPT);
@@ -240,6 +250,27 @@ impl<D: Disk> Snapshots<D> {
             self.stored.retain(|stored| *stored != id);
         }
         loaded
+    }
+
+    /// Reads and verifies about `bytes_max` bytes of the snapshots, after those of the last call. A damaged
+    /// snapshot is no longer listed or sent.
+    pub fn check_next(&mut self, bytes_max: usize) -> CheckProgress<String> {
+        let present = self.check.take().or_else(|| self.ids().next().map(SnapshotCheck::new));
+        // If it was deleted, so were the older ones.
+        let Some(mut check) = present.filter(|check| self.stored.contains(&check.id)) else {
+            return CheckProgress::Complete;
+        };
+        let (id, header) = (check.id, Header { cluster: self.cluster, last: check.id.last });
+        let (Ok(progress) | Err(progress)) = check.step(&mut self.disk, header, bytes_max);
+        let older = self.ids().skip_while(|other| *other != id).nth(1);
+        self.check =
+            if progress == CheckProgress::Continues { Some(check) } else { older.map(SnapshotCheck::new) };
+        match progress {
+            CheckProgress::Damaged(_) => self.stored.retain(|stored| *stored != id),
+            CheckProgress::Complete if older.is_some() => return CheckProgress::Continues,
+            _ => {}
+        }
+        progress
     }
 
     /// The snapshot that ends at this position.

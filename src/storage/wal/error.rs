@@ -101,12 +101,19 @@ pub enum ReadError {
 
 /// Advice for a node with an unusable log. The other nodes have its data.
 const ADVICE_TO_REPLACE: &str = "Do not change the files. Remove this node from the cluster and add a new \
-                                 one with an empty directory";
+                                 one with an empty directory; for a single node, see docs/repair.md";
 
 /// Advice for an administrator whose disk has no space for `bytes` more bytes.
 fn advice_to_free(bytes: u64) -> String {
     let megabytes = bytes.max(FREE_BYTES_TO_START).div_ceil(1_000_000);
     format!("free at least {megabytes} MB and start again")
+}
+
+impl OpenError {
+    /// The message without the advice, for damage that the node repairs.
+    pub fn without_advice(&self) -> String {
+        self.to_string().trim_end_matches(ADVICE_TO_REPLACE).trim_end_matches(". ").to_owned()
+    }
 }
 
 impl fmt::Display for OpenError {

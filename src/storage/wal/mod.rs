@@ -12,7 +12,8 @@
 //!
 //! A record is only started when the previous one is durable. So if a valid record follows an invalid one,
 //! the invalid one was durable before, and is damaged. An invalid last record can also be a torn write.
-//! Recovery cannot distinguish the two cases, and removes the record (R17).
+//! [`open`] cannot distinguish the two cases, and removes the record (R17). [`open_for_repair`] asks the sync
+//! mark (`sync_mark`), and lets the node replace a damaged log (`rebuild`, R38).
 //!
 //! Each record contains the checksum of the previous one, a batch number, and the checksum of the segment's
 //! header. So recovery recognizes stale sectors, misdirected writes and old segment files. A client cannot
@@ -63,28 +64,37 @@
 //!
 //! # Known limitations
 //!
-//! * If a disk loses the end of the log after it reported it as durable, this module cannot notice it. Only
-//!   the other nodes can.
+//! * If a disk loses the end of the log after it reported it as durable, and the sync mark too, this module
+//!   cannot notice it. Only the other nodes can.
 //! * On a full disk, terms and votes wait for earlier entries for which there is no space. So the node cannot
 //!   vote. Its vote would not help: a leader that needs it would also need the node to store new entries.
 
+mod check;
 mod error;
+mod extent;
+mod protection;
 mod reader;
+mod rebuild;
 mod record;
 mod recover;
+mod salvage;
 mod segment;
 mod segment_pool;
 mod sparse_index;
+mod sync_mark;
 mod terms;
 mod writer;
 
 pub use error::{OpenError, ReadError, WriteError};
+pub use protection::{DamageAtStart, LogDamage};
 use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_base::limits::{WAL_BATCH_BYTES, WAL_RESERVE_BYTES, WAL_SEGMENT_BYTES};
 use quorate_raft::{HardState, Index, NodeId, Position};
+pub use rebuild::{DamagedLog, OpenedLog, open_for_repair};
 pub use recover::open;
 pub use segment_pool::NextSegment;
 use sparse_index::SparseIndex;
+pub use sync_mark::SYNC_MARK_NAME;
 pub use writer::{DurableBatch, Writer, create};
 
 /// Identifies the node that a log belongs to. A node does not open the log of another node (R18).

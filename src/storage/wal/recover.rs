@@ -17,11 +17,13 @@ use std::iter;
 use quorate_raft::{HardState, Index, LogStart, Position};
 
 use super::error::OpenError;
+use super::extent::Extent;
 use super::record::{ALIGNMENT, EncodedEntry, Part, RECORD_HEADER_BYTES, Record, take_part};
 use super::segment::{
     Header, Link, PLACEHOLDER_NAME, PREPARED_NAME, SEGMENT_HEADER_BYTES, SegmentNumber, is_recycled,
 };
 use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
+use super::sync_mark::SyncMark;
 use super::terms::Terms;
 use super::writer::{ActiveSegment, LogState, OpenLog, SealedSegment, Segment, Writer};
 use super::{Identity, LogSizes, RecoveredLog, TornTail};
@@ -38,24 +40,80 @@ pub fn open<D: Disk>(
     identity: Identity,
     options: LogSizes,
 ) -> Result<(RecoveredLog, Writer<D>), OpenError> {
-    options.assert_valid();
     let names = disk.names().during("list", "the log's directory")?;
-    let files = SegmentFiles::of(&names)?;
+    verify(&mut disk, identity, options, &names)?.resume(disk, identity, options)
+}
+
+/// A log whose records were all read.
+pub(super) struct VerifiedLog {
+    names: Vec<String>,
+    files: SegmentFiles,
+    scan: ScanResult,
+    /// The content of the newest segment.
+    buffer: Vec<u8>,
+}
+
+/// Reads the log that consists of these files, and changes nothing.
+pub(super) fn verify<D: Disk>(
+    disk: &mut D,
+    identity: Identity,
+    options: LogSizes,
+    names: &[String],
+) -> Result<VerifiedLog, OpenError> {
+    options.assert_valid();
+    let files = SegmentFiles::of(names)?;
     let mut buffer = Vec::new();
-    let scan =
-        scan_segments(&mut disk, identity, &files.consecutive, options.new_sparse_index(), &mut buffer)?;
-    let has_prepared = names.iter().any(|name| name == PREPARED_NAME);
-    delete_unused(&mut disk, &names)?;
-    let active = repair(&mut disk, options, &files, &scan, &buffer, has_prepared)?;
-    let ScanResult { replay, segments: mut sealed, torn_tail, .. } = scan;
-    let written = sealed.iter().map(|sealed| sealed.end - SEGMENT_HEADER_BYTES as u64).sum();
-    // The newest segment is the active one.
-    sealed.pop_back();
-    let state = replay.state();
-    let Replay { hard_state, start, next, commit, sparse_index, .. } = replay;
-    let recovered = RecoveredLog { hard_state, start, last: next.previous(), commit, torn_tail };
-    let open_log = OpenLog { sealed, active, state, sparse_index, written };
-    Ok((recovered, Writer::resume(disk, identity, options, open_log)))
+    let scan = scan_segments(disk, identity, &files.consecutive, options.new_sparse_index(), &mut buffer)?;
+    Ok(VerifiedLog { names: names.to_vec(), files, scan, buffer })
+}
+
+impl VerifiedLog {
+    /// Checks that the log has all records that were synced; see [`open_for_repair`](super::open_for_repair).
+    pub(super) fn compare_with(
+        mut self,
+        mark: Option<SyncMark>,
+        has_peers: bool,
+    ) -> Result<VerifiedLog, OpenError> {
+        let Some(mark) = mark.filter(|mark| mark.batch >= self.scan.end.link.batch) else { return Ok(self) };
+        let (file, offset) = (mark.segment.file_name(), self.scan.end.offset);
+        if self.files.consecutive.last() != Some(&mark.segment) {
+            return Err(OpenError::MissingSegment { file });
+        }
+        let synced = usize::try_from(mark.end).ok().and_then(|end| self.buffer.get(..end));
+        if has_peers || !synced.is_some_and(|bytes| bytes.ends_with(&[0; 16])) {
+            return Err(damaged(&file, offset, "the record was synced, but is invalid"));
+        }
+        self.scan.torn_tail = Some(TornTail { file, offset: offset as u64 });
+        Ok(self)
+    }
+
+    /// The entries of the log.
+    pub(super) fn extent(&self) -> Extent {
+        let Replay { start, next, commit, ref terms, .. } = self.scan.replay;
+        Extent { next, commit, terms: terms.clone(), ..Extent::new(start.index.next(), Some(start.term)) }
+    }
+
+    /// Makes the log durable, and returns its state and a writer.
+    pub(super) fn resume<D: Disk>(
+        self,
+        mut disk: D,
+        identity: Identity,
+        options: LogSizes,
+    ) -> Result<(RecoveredLog, Writer<D>), OpenError> {
+        let VerifiedLog { names, files, scan, buffer } = self;
+        let has_prepared = names.iter().any(|name| name == PREPARED_NAME);
+        delete_unused(&mut disk, &names)?;
+        let active = repair(&mut disk, options, &files, &scan, &buffer, has_prepared)?;
+        let ScanResult { replay, segments: mut sealed, torn_tail, .. } = scan;
+        let written = sealed.iter().map(|sealed| sealed.end - SEGMENT_HEADER_BYTES as u64).sum();
+        // The newest segment is the active one.
+        sealed.pop_back();
+        let state = replay.state();
+        let Replay { hard_state, start, next, commit, sparse_index, .. } = replay;
+        let recovered = RecoveredLog { hard_state, start, last: next.previous(), commit, torn_tail };
+        let open_log = OpenLog { sealed, active, state, sparse_index, written };
+        Ok((recovered, Writer::resume(disk, identity, options, open_log)))
+    }
 }
 
 /// Higher indexes are invalid. Calculations with them could overflow.
@@ -352,7 +410,7 @@ impl Replay {
 
 /// Deletes old segments that an earlier process wanted to recycle. Their new names may not be durable, so
 /// writing to them is not safe. Also deletes the placeholder, whose space the repair may need.
-fn delete_unused<D: Disk>(disk: &mut D, names: &[String]) -> Result<(), DiskFailure> {
+pub(super) fn delete_unused<D: Disk>(disk: &mut D, names: &[String]) -> Result<(), DiskFailure> {
     for name in names.iter().filter(|name| is_recycled(name) || *name == PLACEHOLDER_NAME) {
         disk.remove(name).during("remove", name)?;
     }
@@ -422,7 +480,7 @@ fn copy_newest_segment<D: Disk>(
 }
 
 /// Converts a failed write that needed this many bytes. Distinguishes a full disk from other failures.
-fn full_or_failed(failure: DiskFailure, bytes: u64) -> OpenError {
+pub(super) fn full_or_failed(failure: DiskFailure, bytes: u64) -> OpenError {
     if failure.is_full() { OpenError::Full { bytes } } else { OpenError::Failed(failure) }
 }
 

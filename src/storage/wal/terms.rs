@@ -30,6 +30,18 @@ impl Terms {
         self.first_entries.truncate(kept_count);
     }
 
+    /// Forgets the terms that end before the entry `first`.
+    pub(super) fn remove_before(&mut self, first: Index) {
+        let count = self.first_entries.partition_point(|(index, _)| *index <= first);
+        self.first_entries.drain(..count.saturating_sub(1));
+    }
+
+    /// The first entry with a higher term than this one.
+    pub(super) fn first_above(&self, term: Term) -> Option<Index> {
+        let count = self.first_entries.partition_point(|(_, other)| *other <= term);
+        self.first_entries.get(count).map(|(index, _)| *index)
+    }
+
     /// Records the term of a new last entry.
     pub(super) fn push(&mut self, index: Index, term: Term) {
         if self.last() != Some(term) {

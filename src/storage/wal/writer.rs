@@ -16,6 +16,8 @@ use quorate_raft::{
 };
 
 use super::error::{OpenError, ReadError, WriteError};
+use super::extent::Extent;
+use super::protection::Protection;
 use super::reader::{PendingRead, Reader, Segments};
 use super::record::{
     HARD_STATE_BYTES, LOG_START_BYTES, PREAMBLE_BYTES, RECORD_HEADER_BYTES, RecordBuilder, record_bytes,
@@ -42,16 +44,18 @@ const AVERAGED_RECORDS: usize = 16;
 /// Appends to a log and reads its entries.
 #[derive(Debug)]
 pub struct Writer<D: Disk> {
-    disk: D,
-    identity: Identity,
-    options: LogSizes,
+    pub(super) disk: D,
+    pub(super) identity: Identity,
+    pub(super) options: LogSizes,
     /// Older segments that are still needed, oldest first.
-    sealed: VecDeque<SealedSegment>,
-    active: ActiveSegment<D::File>,
+    pub(super) sealed: VecDeque<SealedSegment>,
+    pub(super) active: ActiveSegment<D::File>,
     reader: Reader<D::File>,
     /// Files for the next segments.
     segment_pool: SegmentPool<D::File>,
-    state: LogState,
+    pub(super) state: LogState,
+    /// `None` unless the log was opened with [`open_for_repair`](super::open_for_repair).
+    pub(super) protection: Option<Protection<D::File>>,
     /// The total size of all records, in bytes, including those in deleted segments.
     written: u64,
     /// The record that is being written. Its buffers are reused.
@@ -177,7 +181,7 @@ fn is_unused<D: Disk>(
 }
 
 /// Converts an error that has prevented the creation of a log.
-fn open_error(error: WriteError) -> OpenError {
+pub(super) fn open_error(error: WriteError) -> OpenError {
     match error {
         WriteError::Full { bytes } => OpenError::Full { bytes },
         WriteError::Failed(failure) => OpenError::Failed(failure),
@@ -198,6 +202,7 @@ impl<D: Disk> Writer<D> {
             reader,
             segment_pool: SegmentPool::new(),
             state,
+            protection: None,
             written,
             record: RecordBuilder::default(),
             average_record_bytes: 0,
@@ -227,7 +232,24 @@ impl<D: Disk> Writer<D> {
             self.append(bytes, reserved, |record| batch.iter().for_each(|write| record.add_write(write)))?;
         }
         self.state = state;
+        if let Some(Protection { extent, .. }) = &mut self.protection {
+            for LogAppend { first, entries, commit } in
+                batch.iter().filter_map(|write| write.entries.as_ref())
+            {
+                extent.append(*first, entries.iter().map(|entry| entry.term), *commit);
+            }
+        }
+        let noted = self.note_sync().map_err(WriteError::from);
+        self.remember_failure(noted)?;
         Ok(durable_batch(waiting.drain(..count)))
+    }
+
+    /// Begins the next segment although the present one has space.
+    pub(super) fn begin_next_segment(&mut self) -> Result<(), WriteError> {
+        self.check_failed()?;
+        self.append(0, self.active.length, |_| ())?;
+        let noted = self.note_sync().map_err(WriteError::from);
+        self.remember_failure(noted)
     }
 
     /// Writes the term and vote, then the new start of the log. Each is durable before the next one is
@@ -252,6 +274,7 @@ impl<D: Disk> Writer<D> {
     ///
     /// [`ReadError::Compacted`] or [`ReadError::Unavailable`] if the log does not contain `first`. All other
     /// errors are final, as for [`Writer::write`]: a node must not use a log that it cannot read (D5, D6).
+    /// Only a writer from [`open_for_repair`](super::open_for_repair) continues after [`ReadError::Damaged`].
     pub fn read(&mut self, first: Index, bytes_max: usize) -> Result<EntryRange, ReadError> {
         if let Some(failure) = &self.failed {
             return Err(ReadError::Failed(failure.clone()));
@@ -267,7 +290,8 @@ impl<D: Disk> Writer<D> {
         let request = PendingRead::new(first, start, next, bytes_max);
         let result = self.reader.read(&mut self.disk, &segments, request);
         self.reader.shrink(2 * self.options.batch_bytes);
-        self.failed = result.as_ref().err().and_then(ReadError::failure);
+        let can_repair = self.protection.is_some() && matches!(result, Err(ReadError::Damaged { .. }));
+        self.failed = result.as_ref().err().filter(|_| !can_repair).and_then(ReadError::failure);
         result
     }
 
@@ -308,6 +332,12 @@ impl<D: Disk> Writer<D> {
         }
         self.append(LOG_START_BYTES, 0, |record| record.add_log_start(start))?;
         self.state.start = after;
+        if let Some(Protection { extent, .. }) = &mut self.protection {
+            if !keeps_tail {
+                *extent = Extent::new(after.index.next(), None);
+            }
+            extent.start_after(after);
+        }
         if !keeps_tail {
             self.state.next = after.index.next();
             self.reader.sparse_index.clear();
@@ -408,9 +438,13 @@ impl<D: Disk> Writer<D> {
         reserved: u64,
         fill: impl FnOnce(&mut RecordBuilder),
     ) -> Result<(), WriteError> {
-        let fits = self.active.offset + record_bytes(parts_bytes) as u64 + reserved <= self.active.length;
+        // With the term and vote in every record, they survive damage in any earlier one (R38).
+        let repeated = self.protection.as_ref().map(|_| self.state.hard_state);
+        let bytes = record_bytes(repeated.map_or(0, |_| HARD_STATE_BYTES) + parts_bytes);
+        let fits = self.active.offset + bytes as u64 + reserved <= self.active.length;
         self.record.reset();
         let result = if fits {
+            repeated.into_iter().for_each(|hard_state| self.record.add_hard_state(hard_state));
             fill(&mut self.record);
             self.write_record().map_err(WriteError::from)
         } else {
@@ -564,7 +598,7 @@ fn durable_batch(mut batch: impl Iterator<Item = LogWrite>) -> DurableBatch {
 
 /// Writes the header and the first record to a prepared file and renames it to its segment name. After a
 /// crash, there is either no segment of that name or a valid one.
-fn begin_segment<D: Disk>(
+pub(super) fn begin_segment<D: Disk>(
     disk: &mut D,
     prepared: PreparedFile<D::File>,
     header: &Header,

@@ -21,7 +21,7 @@ pub(super) fn is_unusable(report: &Report) -> bool {
     !["ok", "-"].contains(&report.text("data_condition"))
 }
 
-/// Why a node does not use its data, and what an administrator can do.
+/// Why a node does not use its data, or that its files were damaged, and what an administrator can do.
 pub(super) fn condition_warning(address: &Address, report: &Report) -> Option<String> {
     let entry = report.text("failed_entry");
     let problem = match report.text("data_condition") {
@@ -33,6 +33,10 @@ pub(super) fn condition_warning(address: &Address, report: &Report) -> Option<St
             "cannot execute log entry {entry}, and waits for the others. If this lasts, restart it to try \
              again; RAFT.SKIP {entry} gives up that write"
         ),
+        _ if report.text("file_condition") == "incomplete" => {
+            "has lost log entries through damage, and waits for the copies of other nodes".to_owned()
+        }
+        _ if report.number("file_damages") > Some(0) => "has found damaged files: check its disk".to_owned(),
         _ => return None,
     };
     Some(format!("WARNING: the node at {address} {problem}; see docs/repair.md."))

@@ -1,0 +1,163 @@
+//! Copies log entries between nodes that have no leader, because their logs are damaged (R38).
+//!
+//! A node that lacks entries asks all nodes, itself included, once per heartbeat interval. After a useful
+//! reply, it asks the same node again as soon as the entries are on its disk. A node with an intact log asks,
+//! too, while a damaged node would not vote for it: it may be the only one with a usable snapshot.
+
+use std::collections::BTreeSet;
+
+use quorate_base::time::Instant;
+use quorate_commands::FileHealth;
+use quorate_raft::{LogFragment, LogOutline, NodeId, Position};
+use quorate_storage::wal::DamageAtStart;
+use quorate_store::Rule;
+use serde::{Deserialize, Serialize};
+
+use crate::group::send_if_supported;
+use crate::peers::{PeerMessage, Peers};
+use crate::workers::LogRequest;
+use crate::{Group, Notice};
+
+/// After this many election timeouts without a leader or new entries, the operator is told.
+const FIRST_WARNING: u64 = 5;
+
+/// The warning is repeated after this many election timeouts.
+const NEXT_WARNING: u64 = 300;
+
+/// A message about the repair of a log.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum RepairMessage {
+    /// Asks for the entries that continue this log. If it is damaged, it ended at this position.
+    Request(LogOutline, Option<Position>),
+    /// The reply, if there are such entries.
+    Reply(LogFragment),
+}
+
+/// The requests of a node for entries, and its replies.
+#[derive(Debug, Default)]
+pub(crate) struct LogRepair {
+    /// Whether the log of this node lacked entries in the last turn.
+    was_incomplete: bool,
+    /// The highest lost end of another node, and until when it counts.
+    needed_by_others: Option<(Position, Instant)>,
+    next_request: Instant,
+    next_warning: Instant,
+    /// The node whose reply has extended the log.
+    source: Option<NodeId>,
+    /// The nodes for which the log worker reads.
+    reading: BTreeSet<NodeId>,
+    outbox: Vec<(NodeId, RepairMessage)>,
+}
+
+impl Group {
+    /// Starts the checks of the files, and the repair of the log if it needs one. Must be called before the
+    /// first turn. From then on, the caller must execute [`Group::log_requests`].
+    pub fn protect_files(&mut self, now: Instant, damage: DamageAtStart) {
+        let election_timeout = self.integrity.election_timeout;
+        self.replica.set_lost_end(damage.lost_end);
+        self.log_repair.was_incomplete = damage.lost_end.is_some();
+        self.log_repair.next_warning = now + election_timeout.times(FIRST_WARNING);
+        self.file_checks.start(now, election_timeout, damage.is_found);
+    }
+
+    /// Whether this node asks for entries.
+    fn wants_entries(&self) -> bool {
+        let (status, others) = (self.replica.status(), self.log_repair.needed_by_others);
+        status.leader.is_none()
+            && (self.replica.lost_end().is_some() || others.is_some_and(|(end, _)| status.last < end))
+    }
+
+    /// When [`Group::request_entries`] has to be called next.
+    pub(crate) fn repair_deadline(&self) -> Option<Instant> {
+        self.wants_entries().then_some(self.log_repair.next_request)
+    }
+
+    /// Asks for entries if that is due.
+    pub(crate) fn request_entries(&mut self, now: Instant) {
+        self.log_repair.needed_by_others.take_if(|(_, until)| *until <= now);
+        if !self.wants_entries() {
+            return;
+        }
+        let is_due = self.log_repair.next_request <= now;
+        if is_due {
+            self.log_repair.next_request = now + self.integrity.heartbeat;
+        }
+        // Entries must not collect in memory.
+        let status = self.replica.status();
+        if status.durable < status.last.index || status.applied < status.commit && self.replica.is_log_full()
+        {
+            return;
+        }
+        let nodes = match self.log_repair.source.take() {
+            _ if is_due => self.replica.peers().into_iter().chain([self.id()]).collect(),
+            source => Vec::from_iter(source),
+        };
+        for node in nodes {
+            let request = RepairMessage::Request(self.replica.log_outline(), self.replica.lost_end());
+            self.send_repair(now, node, request);
+        }
+    }
+
+    fn send_repair(&mut self, now: Instant, to: NodeId, message: RepairMessage) {
+        if to == self.id() {
+            self.receive_repair(now, to, message);
+        } else {
+            self.log_repair.outbox.push((to, message));
+        }
+    }
+
+    /// Handles a message of another node, or of this one.
+    pub(crate) fn receive_repair(&mut self, now: Instant, from: NodeId, message: RepairMessage) {
+        let election_timeout = self.integrity.election_timeout;
+        match message {
+            RepairMessage::Request(outline, lost_end) => {
+                let (repair, new) = (&mut self.log_repair, lost_end.map(|end| (end, now + election_timeout)));
+                repair.needed_by_others = repair.needed_by_others.max(new);
+                // A leader sends the entries by itself, to the nodes that can have it as their leader.
+                if self.replica.status().leader.is_none() && repair.reading.insert(from) {
+                    self.log_requests.push_back(LogRequest::ReadFragment(from, outline));
+                }
+            }
+            RepairMessage::Reply(fragment) => {
+                if self.wants_entries() && self.replica.add_fragment(now, fragment) {
+                    self.log_repair.source = Some(from);
+                    self.log_repair.next_warning = now + election_timeout.times(FIRST_WARNING);
+                }
+            }
+        }
+    }
+
+    /// Handles the entries that the log worker has read for a node.
+    pub(crate) fn fragment_read(&mut self, now: Instant, to: NodeId, fragment: Option<LogFragment>) {
+        self.log_repair.reading.remove(&to);
+        if let Some(fragment) = fragment {
+            self.send_repair(now, to, RepairMessage::Reply(fragment));
+        }
+    }
+
+    /// Sends the messages of this turn, and tells the operator about damage. Returns the state of the files.
+    pub fn report_repairs(
+        &mut self,
+        now: Instant,
+        peers: &mut Peers,
+        notices: &mut Vec<Notice>,
+    ) -> FileHealth {
+        let (repair, lost_end) = (&mut self.log_repair, self.replica.lost_end());
+        for (to, message) in repair.outbox.drain(..) {
+            send_if_supported(to, Rule::LogRepair, &PeerMessage::Repair(message), peers);
+        }
+        if std::mem::replace(&mut repair.was_incomplete, lost_end.is_some()) && lost_end.is_none() {
+            notices.push(Notice::LogRepaired);
+        }
+        if let Some(end) = lost_end {
+            let (status, election_timeout) = (self.replica.status(), self.integrity.election_timeout);
+            if status.leader.is_some() {
+                repair.next_warning = now + election_timeout.times(FIRST_WARNING);
+            } else if repair.next_warning <= now {
+                repair.next_warning = now + election_timeout.times(NEXT_WARNING);
+                notices.push(Notice::EntriesMissing { first: status.last.index.next(), last: end.index });
+            }
+        }
+        FileHealth { lacks_entries: lost_end.is_some(), ..self.file_checks.report(notices) }
+    }
+}

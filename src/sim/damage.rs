@@ -1,0 +1,357 @@
+//! Damaged files on any number of nodes (R38).
+//!
+//! Bits flip, ranges become zeros, and files disappear, also while the node runs or repairs earlier damage.
+//! Left out is what a node takes for a torn write: the last record is damaged, and the sync mark is damaged
+//! or older (`bit_flips.rs` has that case); or the last record of a single node ends with zeros.
+//!
+//! After the faults, the simulator reads the files itself. If their good copies are enough, the nodes must
+//! elect a leader (L13), and then repair all files (L14). Otherwise only the other invariants apply.
+
+use quorate_base::prng::Prng;
+use quorate_base::time::Span;
+use quorate_group::recovery::{StorageError, load_snapshot};
+use quorate_group::workers::{LogReport, SnapshotReport};
+use quorate_node::Node;
+use quorate_raft::{Index, NodeId, Position, SnapshotId};
+use quorate_replica::Replica;
+use quorate_storage::disk::{CheckProgress, SimDisk, Survival};
+use quorate_storage::snapshot::Snapshots;
+use quorate_storage::wal::{DamageAtStart, SYNC_MARK_NAME};
+
+use crate::bug::Bug;
+use crate::events::Event;
+use crate::fault::Fault;
+use crate::log_image::{LogImage, REPAIR_FILE};
+use crate::machine::Process;
+use crate::options::RunOptions;
+use crate::oracle::{Checked, Violation, fail};
+use crate::settings::{ELECTION_TIMEOUT, Settings};
+use crate::world::World;
+
+/// Together with the seed of a run, this decides whether it has damage.
+const SEED: u64 = 0xDA3A;
+
+/// How often the simulator looks at the nodes while they repair their files, and how many times at most.
+const ROUND: Span = ELECTION_TIMEOUT.times(5);
+const ROUNDS_MAX: usize = 80;
+
+/// A change of a file.
+#[derive(Debug)]
+enum Damage {
+    Flip { offset: usize, bit: u8 },
+    Zeros { offset: usize, length: usize },
+    Deletion,
+}
+
+impl Damage {
+    fn apply(&self, disk: &SimDisk, file: &str) {
+        match *self {
+            Damage::Flip { offset, bit } => disk.flip(file, offset, bit),
+            Damage::Zeros { offset, length } => {
+                let bytes = disk.content(file).unwrap_or_default().into_iter().enumerate();
+                for (offset, byte) in bytes.skip(offset).take(length) {
+                    (0..8).filter(|bit| byte >> bit & 1 == 1).for_each(|bit| disk.flip(file, offset, bit));
+                }
+            }
+            Damage::Deletion => disk.tamper(file, None),
+        }
+    }
+}
+
+/// A copy of a disk as a power failure would leave it.
+fn durable(disk: &SimDisk) -> SimDisk {
+    let copy = disk.fork();
+    copy.set_capacity(None);
+    copy.cut_power(Survival::Nothing);
+    copy
+}
+
+impl Settings {
+    pub(super) fn has_damage(&self) -> bool {
+        self.injected_faults.contains(&Fault::DamageFiles)
+    }
+
+    /// Adds lost disks, damage or both to some ordinary runs.
+    pub(super) fn choose_disk_faults(&mut self, options: &RunOptions) {
+        self.choose_auto_membership(options);
+        let is_usual = |fault: &Fault| *fault < Fault::ChangeRelease || *fault == Fault::LoseDisk;
+        let is_ordinary = !(self.is_fast || self.hides_failures || self.has_long_commands)
+            && self.injected_faults.iter().all(is_usual);
+        let is_open = options.bug.is_none() && options.faults.is_none() && options.shards.is_none();
+        let mut prng = Prng::new(options.seed ^ SEED);
+        if is_open && is_ordinary && prng.chance(400) {
+            self.injected_faults.extend(std::iter::repeat_n(Fault::DamageFiles, 1 + prng.place(3)));
+        }
+    }
+}
+
+impl World {
+    /// Damages the files of one node, or of all.
+    pub(super) fn damage_files(&mut self, at: usize) -> Checked {
+        let is_calm = (0..self.machines.len()).all(|other| !self.oracle.lacks_entries(other));
+        let is_for_all = self.prng.chance(if is_calm { 400 } else { 50 });
+        let restarts = self.prng.chance(if is_for_all { 800 } else { 500 });
+        for at in if is_for_all { 0..self.machines.len() } else { at..at + 1 } {
+            if self.lifecycle.empty.contains_key(&at) {
+                continue;
+            }
+            // Usually the kernel has written the mark by now.
+            if self.prng.chance(900) {
+                self.machines[at].data.log_disk.write_back(SYNC_MARK_NAME);
+            }
+            if restarts {
+                let loses_power = self.prng.chance(300);
+                self.kill(at, loses_power.then_some(Survival::Nothing))?;
+            }
+            match self.prng.below(10) {
+                0..2 => self.damage_last_record(at),
+                2..7 => self.damage_any(at, true, 1),
+                7..9 => self.damage_any(at, false, 1),
+                _ => self.damage_any(at, false, 4),
+            }
+        }
+        Ok(())
+    }
+
+    fn damage_last_record(&mut self, at: usize) {
+        let image = LogImage::of(&durable(&self.machines[at].data.log_disk));
+        let Some((file, start, end)) = image.last_record else { return };
+        let offset = start + self.prng.place(end - start);
+        let damage = match self.prng.chance(700) {
+            true => Damage::Flip { offset, bit: 0 },
+            false => Damage::Zeros { offset, length: end - offset },
+        };
+        self.inject_damage(at, true, &file, &damage);
+    }
+
+    /// Damages `count` random places of the log, or of the snapshots.
+    fn damage_any(&mut self, at: usize, is_log: bool, count: usize) {
+        for _ in 0..count {
+            let data = &self.machines[at].data;
+            let copy = durable(if is_log { &data.log_disk } else { &data.snapshot_disk });
+            let mut files = copy.file_names();
+            files.retain(|name| {
+                name.ends_with(".wal") || name.ends_with(".snapshot") || name == SYNC_MARK_NAME
+            });
+            if files.is_empty() {
+                return;
+            }
+            let file = files.swap_remove(self.prng.place(files.len()));
+            let last_byte = copy.content(&file).and_then(|bytes| bytes.iter().rposition(|byte| *byte != 0));
+            let offset = self.prng.place(last_byte.unwrap_or(0) + 1);
+            let damage = match self.prng.below(10) {
+                0 if self.machines[at].process.is_none() && file != REPAIR_FILE => Damage::Deletion,
+                1..3 => Damage::Zeros { offset, length: 1 + self.prng.place(512) },
+                _ => Damage::Flip { offset, bit: self.prng.pick(&[0, 3, 7]) },
+            };
+            self.inject_damage(at, is_log, &file, &damage);
+        }
+    }
+
+    /// Changes a file, unless no node could notice that afterwards.
+    fn inject_damage(&mut self, at: usize, is_log: bool, file: &str, damage: &Damage) {
+        let has_peers = self.has_peers();
+        let machine = &mut self.machines[at];
+        let disk = if is_log { &machine.data.log_disk } else { &machine.data.snapshot_disk };
+        let hides_end = |copy: SimDisk| {
+            let before = LogImage::of(&copy);
+            damage.apply(&copy, file);
+            let ends_with_zeros = |(file, _, end): &(String, usize, usize)| {
+                copy.content(file).is_some_and(|bytes| bytes[..*end].ends_with(&[0; 16]))
+            };
+            let is_beyond_records = before.is_mark_ahead() && matches!(damage, Damage::Zeros { .. });
+            let looks_torn = is_beyond_records || before.last_record.as_ref().is_some_and(ends_with_zeros);
+            LogImage::of(&copy).known_batch() < before.known_batch() || !has_peers && looks_torn
+        };
+        // In the simulated disk, a pending write would undo the damage.
+        let is_pending = disk.content(file) != durable(disk).content(file);
+        if is_pending || is_log && (hides_end(durable(disk)) || hides_end(disk.fork())) {
+            return;
+        }
+        damage.apply(disk, file);
+        machine.was_damaged = true;
+        machine.has_damaged_repair_file |= file == REPAIR_FILE;
+        self.sometimes.files_damaged += 1;
+        self.trace_line(|| format!("node {at} has damage in {file}: {damage:?}"));
+    }
+
+    /// Whether the run has damaged any files. A damaged snapshot may then be sent several times.
+    pub(super) fn has_damaged_files(&self) -> bool {
+        self.machines.iter().any(|machine| machine.was_damaged)
+    }
+
+    /// Whether a node knows of others. A single one must not start with a log that lacks entries.
+    pub(super) fn has_peers(&self) -> bool {
+        self.machines.len() > 1
+    }
+
+    /// L13: checks that a node with damaged files has a reason not to start.
+    pub(super) fn check_refusal(&self, at: usize, error: &StorageError) -> Checked {
+        let machine = &self.machines[at];
+        let is_excused = !self.has_peers()
+            || machine.has_damaged_repair_file
+            || !LogImage::of(&machine.data.log_disk).has_known_end();
+        if is_excused { Ok(()) } else { fail("L13", format!("node {at} does not start: {error}")) }
+    }
+
+    /// Tells a node that starts about the damage in its log, like the server.
+    pub(super) fn protect_files(&self, at: usize, node: &mut Node, mut damage: DamageAtStart) {
+        let now = self.local_time(at).monotonic;
+        match self.bug {
+            Some(Bug::ForgetLostEntries) => damage.lost_end = None,
+            Some(Bug::ForgetLastLostEntry) => {
+                damage.lost_end.iter_mut().for_each(|end| end.index = end.index.previous());
+            }
+            _ => {}
+        }
+        node.group.protect_files(now, damage);
+        if self.settings.has_damage() {
+            let step_bytes = if self.settings.clients.has_large_values { 1 << 18 } else { 1_000 };
+            node.group.file_checks.set_pace(now, step_bytes, Span(2_000), ELECTION_TIMEOUT.times(8));
+        }
+    }
+
+    /// Injects bugs into the files of a node that is about to start.
+    pub(super) fn inject_bugs_into_files(&self, at: usize) {
+        let disk = &self.machines[at].data.log_disk;
+        match self.bug {
+            Some(Bug::TakeDamageForTornWrite) => disk.tamper(SYNC_MARK_NAME, None),
+            Some(Bug::ForgetRepairAtRestart) => disk.tamper(REPAIR_FILE, None),
+            _ => {}
+        }
+    }
+
+    /// Counts a report of the log worker about damage, and injects bugs into it.
+    pub(super) fn note_repair_report(&mut self, report: &mut LogReport) {
+        match (self.bug, report) {
+            (Some(Bug::LoseFragments), LogReport::Fragment(_, fragment)) => *fragment = None,
+            (Some(Bug::MisplaceFragment), LogReport::Fragment(_, Some(fragment))) => {
+                let skipped = usize::from(fragment.entries.len() > 1);
+                fragment.entries.drain(..skipped);
+            }
+            (Some(Bug::IgnoreDamagedLog), LogReport::Checked(progress @ CheckProgress::Damaged(_))) => {
+                *progress = CheckProgress::Continues;
+            }
+            (_, LogReport::Fragment(_, Some(_))) => self.sometimes.fragments_read += 1,
+            (_, LogReport::Checked(CheckProgress::Damaged(_))) => self.sometimes.damaged_logs_found += 1,
+            (_, LogReport::Damaged(_)) => self.sometimes.damaged_reads += 1,
+            _ => {}
+        }
+    }
+
+    /// Counts a report of the snapshot worker about damage.
+    pub(super) fn note_checked_snapshot(&mut self, report: &SnapshotReport) {
+        let is_damaged = matches!(report, SnapshotReport::Checked(CheckProgress::Damaged(_)));
+        self.sometimes.damaged_snapshots_found += u64::from(is_damaged);
+    }
+
+    /// L13, L14: after the faults, waits until these nodes have a leader and intact files. Removes the nodes
+    /// that do not start. Returns `false` if the run cannot continue, because too much is lost.
+    pub(super) fn await_repairs(&mut self, nodes: &mut Vec<usize>) -> Result<bool, Violation> {
+        if !self.has_damaged_files() {
+            return Ok(true);
+        }
+        let (is_dynamic, mut has_leader) = (self.settings.changes_members(), false);
+        let is_dynamic = is_dynamic || self.settings.has_auto_membership();
+        for round in 0..ROUNDS_MAX {
+            let end = self.now + ROUND;
+            while self.step(end)? {}
+            nodes.retain(|at| !self.machines[*at].is_lost);
+            if is_dynamic && self.machines.iter().any(|machine| machine.is_lost) {
+                return Ok(false);
+            }
+            let running = self.running_among(nodes);
+            has_leader = running.iter().any(|at| self.leads(*at)) || self.leader_of(&running).is_some();
+            if round > 0 && !has_leader && !self.can_repair(&running, is_dynamic)? {
+                self.sometimes.clusters_beyond_repair += 1;
+                return Ok(false);
+            }
+            if round > 0 && has_leader && self.damaged_among(nodes).is_empty() {
+                // A node outside may have been needed for the election, and may fail to lead.
+                let is_majority = is_dynamic || nodes.len() * 2 > self.machines.len();
+                self.sometimes.clusters_repaired += u64::from(is_majority);
+                return Ok(is_majority);
+            }
+            // Damaged entries that were replaced stay until the log has grown past them.
+            (0..self.clients.len()).filter(|_| has_leader).for_each(|client| self.create_requests(client));
+        }
+        let damaged = self.damaged_among(nodes);
+        match has_leader {
+            true => fail("L14", format!("the files of nodes {damaged:?} are still damaged")),
+            false => fail("L13", format!("nodes {nodes:?} have no leader; {damaged:?} have damaged files")),
+        }
+    }
+
+    fn running_among(&self, nodes: &[usize]) -> Vec<usize> {
+        nodes.iter().copied().filter(|at| self.machines[*at].process.is_some()).collect()
+    }
+
+    /// The members among these nodes that could not start from their files alone.
+    fn damaged_among(&self, nodes: &[usize]) -> Vec<usize> {
+        let is_damaged = |at: &usize| {
+            let machine = &self.machines[*at];
+            let newest = machine.process.as_ref().and_then(|process| process.replica().snapshot());
+            let index = |snapshot: Option<SnapshotId>| snapshot.map(|id| id.last.index);
+            machine.was_damaged
+                && !self.lifecycle.empty.contains_key(at)
+                && !machine.data.durable().is_ok_and(|found| {
+                    found.findings.torn_tail.is_none() && index(found.recovered.snapshot) >= index(newest)
+                })
+        };
+        self.members_among(nodes).into_iter().filter(is_damaged).collect()
+    }
+
+    /// Whether the files of these nodes contain a log for which a majority of them may vote.
+    fn can_repair(&self, nodes: &[usize], is_dynamic: bool) -> Result<bool, Violation> {
+        let replica = |at: usize| self.machines[at].process.as_ref().map(Process::replica);
+        if is_dynamic {
+            // A node reaches only the members that its remaining log names, and votes only as one of them.
+            let members = |at: &usize| replica(*at).map(Replica::membership);
+            let is_common = nodes.iter().all(|at| members(at) == members(&nodes[0]));
+            if !is_common || nodes.len() < self.machines.len() || self.sometimes.disks_lost > 0 {
+                return Ok(false);
+            }
+            let is_member =
+                |at: &usize| members(at).is_some_and(|it| it.get(NodeId(self.machines[*at].id())).is_some());
+            if !nodes.iter().all(is_member) {
+                return Ok(false);
+            }
+        }
+        let images: Vec<_> = nodes.iter().map(|at| LogImage::of(&self.machines[*at].data.log_disk)).collect();
+        let has_copy = |previous: Position, entry: Position| {
+            let copies = |image: &'_ LogImage| match previous.term == entry.term {
+                true => image.entries.contains(&entry),
+                false => image.linked.contains(&entry),
+            };
+            images.iter().any(copies)
+        };
+        let snapshot = nodes.iter().filter_map(|at| self.readable_snapshot(*at)).max().unwrap_or_default();
+        let last = self.oracle.restorable(nodes, snapshot, has_copy)?;
+        let claimed = |at| replica(at).and_then(Replica::lost_end).unwrap_or_default();
+        Ok(last.index > Index(0) && self.oracle.can_elect(nodes, last, claimed))
+    }
+
+    /// The end of the newest snapshot of a node that is intact.
+    fn readable_snapshot(&self, at: usize) -> Option<Position> {
+        let disk = durable(&self.machines[at].data.snapshot_disk);
+        let (mut snapshots, found) = Snapshots::open(disk, self.cluster()).ok()?;
+        found.snapshots.into_iter().find(|id| load_snapshot(&mut snapshots, *id).is_ok()).map(|id| id.last)
+    }
+
+    /// The fault for the bugs in repairs: a follower falls behind, and then the other nodes are damaged.
+    pub(super) fn damage_beside_lagging_node(&mut self, follower: usize) -> Checked {
+        if self.network.cut.is_empty() {
+            let others = (0..self.machines.len()).filter(|other| *other != follower);
+            self.network.cut.extend(others.flat_map(|other| [(follower, other), (other, follower)]));
+            return Ok(());
+        }
+        for at in 0..self.machines.len() {
+            self.machines[at].data.log_disk.write_back(SYNC_MARK_NAME);
+            self.kill(at, None)?;
+            self.damage_last_record(at);
+            self.enqueue(Span(0), Event::Start(at));
+        }
+        self.heal();
+        Ok(())
+    }
+}

@@ -1,0 +1,189 @@
+//! Nodes repair damaged files: from the other nodes when they start, and from their memory while they run.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use super::client::Reply;
+use super::nodes::{Nodes, wait_until};
+
+const KEYS: usize = 30;
+
+fn value(number: usize) -> String {
+    format!("value number {number:02}")
+}
+
+fn write_keys(nodes: &Nodes, id: u16) {
+    let mut client = nodes.client(id);
+    for number in 0..KEYS {
+        assert_eq!(client.run(&["SET", &format!("k{number}"), &value(number)]), Reply::ok());
+        // So each node has each key in a record of its own.
+        assert_eq!(
+            client.run(&["WAIT", &(nodes.size - 1).to_string(), "0"]),
+            Reply::Integer((nodes.size - 1).into())
+        );
+    }
+}
+
+fn assert_keys(nodes: &Nodes, id: u16) {
+    let mut client = nodes.client(id);
+    wait_until("there is a leader", || matches!(client.run(&["DBSIZE"]), Reply::Integer(_)));
+    for number in 0..KEYS {
+        assert_eq!(client.run(&["GET", &format!("k{number}")]), Reply::bulk(&value(number)), "k{number}");
+    }
+}
+
+/// Flips a bit in the first place of a file that has this text.
+fn flip(path: &Path, text: &str) {
+    let bytes = fs::read(path).expect("a file of the node");
+    let offset =
+        bytes.windows(text.len()).position(|it| it == text.as_bytes()).expect("the file has the text");
+    let file = fs::OpenOptions::new().write(true).open(path).expect("a file of the node");
+    file.write_all_at(&[bytes[offset] ^ 4], offset as u64).and_then(|()| file.sync_all()).expect("space");
+}
+
+fn flip_in_log(nodes: &Nodes, id: u16, text: &str) {
+    flip(&nodes.files(id, "log", ".wal")[0], text);
+}
+
+fn await_intact(nodes: &Nodes, id: u16) {
+    wait_until("the files are repaired", || nodes.info(id, "file_condition") == "ok");
+}
+
+fn take_snapshot(nodes: &Nodes, id: u16) {
+    let count = || nodes.log(id).matches("took a snapshot").count();
+    let before = count();
+    nodes.client(id).run(&["BGSAVE"]);
+    wait_until("the snapshot is complete", || count() > before);
+}
+
+#[test]
+fn a_flipped_bit_in_each_log_loses_no_write() {
+    let mut nodes = Nodes::new("repair-all", 3).started();
+    write_keys(&nodes, nodes.leader());
+    (1..=3).for_each(|id| nodes.kill(id));
+    for (id, number) in [(1, 3), (2, 17), (3, KEYS - 1)] {
+        flip_in_log(&nodes, id, &value(number));
+    }
+    // The loss is still known after a restart in the middle of the repair.
+    for _ in 0..2 {
+        nodes.start(1, &[]);
+        nodes.await_log(1, "listening for clients");
+        assert_eq!(nodes.info(1, "file_condition"), "incomplete");
+        nodes.kill(1);
+    }
+    (1..=3).for_each(|id| nodes.start(id, &[]));
+    (1..=3).for_each(|id| nodes.await_ready(id));
+    for id in 1..=3 {
+        assert_keys(&nodes, id);
+        await_intact(&nodes, id);
+        assert_eq!(nodes.info(id, "file_damages"), "1");
+        assert_eq!(nodes.files(id, "log", ".wal").len(), 1, "the damaged segment is deleted");
+    }
+}
+
+#[test]
+#[ignore = "waits for several election timeouts"]
+fn a_node_with_a_damaged_last_record_elects_no_node_that_lacks_it() {
+    let mut nodes = Nodes::new("repair-last", 3).started();
+    let (leader, followers) = nodes.roles();
+    let (damaged, behind) = (followers[0], followers[1]);
+    write_keys(&nodes, leader);
+    nodes.kill(behind);
+    assert_eq!(nodes.client(leader).run(&["SET", "last", "acknowledged"]), Reply::ok());
+    [damaged, leader].into_iter().for_each(|id| nodes.kill(id));
+    flip_in_log(&nodes, damaged, "acknowledged");
+    [damaged, behind].into_iter().for_each(|id| nodes.start(id, &[]));
+    nodes.await_log(damaged, "Start the members that are down");
+    assert_eq!([damaged, behind].map(|id| nodes.info(id, "leader")), ["none", "none"]);
+    nodes.restart(leader);
+    assert_keys(&nodes, behind);
+    assert_eq!(nodes.client(behind).run(&["GET", "last"]), Reply::bulk("acknowledged"));
+    await_intact(&nodes, damaged);
+}
+
+#[test]
+#[ignore = "waits for several election timeouts"]
+fn nodes_without_snapshots_give_their_entries_to_the_node_that_has_one() {
+    let mut nodes = Nodes::new("repair-snapshots", 3).started();
+    let leader = nodes.leader();
+    // After the second snapshot, the log starts at the first one.
+    for round in ["first round", "second round"] {
+        assert_eq!(nodes.client(leader).run(&["SET", "early", round]), Reply::ok());
+        for id in 1..=3 {
+            assert_eq!(nodes.client(id).run(&["GET", "early"]), Reply::bulk(round));
+            take_snapshot(&nodes, id);
+        }
+    }
+    write_keys(&nodes, leader);
+    (1..=3).for_each(|id| nodes.kill(id));
+    for id in [1, 2] {
+        nodes.files(id, "snapshots", ".snapshot").iter().for_each(|path| flip(path, "round"));
+        flip_in_log(&nodes, id, "first round");
+    }
+    flip_in_log(&nodes, 3, &value(9));
+    (1..=3).for_each(|id| nodes.start(id, &[]));
+    (1..=3).for_each(|id| nodes.await_ready(id));
+    for id in 1..=3 {
+        assert_keys(&nodes, id);
+        assert_eq!(nodes.client(id).run(&["GET", "early"]), Reply::bulk("second round"));
+        await_intact(&nodes, id);
+    }
+}
+
+#[test]
+fn damage_that_a_snapshot_covers_does_not_stop_a_single_node() {
+    let mut nodes = Nodes::new("repair-covered", 1).started();
+    write_keys(&nodes, 1);
+    take_snapshot(&nodes, 1);
+    assert_eq!(nodes.client(1).run(&["SET", "later", "v"]), Reply::ok());
+    nodes.kill(1);
+    flip_in_log(&nodes, 1, &value(7));
+    nodes.restart(1);
+    assert!(nodes.log(1).contains("no entry is lost"), "{}", nodes.log(1));
+    assert_keys(&nodes, 1);
+    assert_eq!(nodes.client(1).run(&["GET", "later"]), Reply::bulk("v"));
+}
+
+#[test]
+fn a_single_node_gives_up_a_damaged_last_record_only_on_request() {
+    let mut nodes = Nodes::new("repair-alone", 1).started();
+    write_keys(&nodes, 1);
+    assert_eq!(nodes.client(1).run(&["SET", "last", "acknowledged"]), Reply::ok());
+    let last = nodes.info(1, "last");
+    nodes.kill(1);
+    flip_in_log(&nodes, 1, "acknowledged");
+    let (code, said) = nodes.start_refused(1, &[]);
+    assert!(code == Some(65) && said.contains("the record was synced, but is invalid"), "{said}");
+    let recover = |more: &[&str]| {
+        let mut command = std::process::Command::new(super::nodes::program());
+        command.args(["recover", "--id", "1", "--yes", "--data"]).arg(nodes.data(1)).args(more);
+        let output = command.output().expect("the program exists");
+        (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    let (code, said) = recover(&[]);
+    assert!(code == Some(65) && said.contains(&format!("--skip {last}")), "{said}");
+    assert_eq!(recover(&["--skip", &last]).0, Some(0));
+    nodes.restart(1);
+    assert_keys(&nodes, 1);
+    assert_eq!(nodes.client(1).run(&["GET", "last"]), Reply::Nil);
+}
+
+#[test]
+#[ignore = "waits for the background check"]
+fn a_running_node_finds_and_replaces_damaged_files() {
+    let mut nodes = Nodes::new("repair-running", 1).with_election_timeout(100).started();
+    write_keys(&nodes, 1);
+    take_snapshot(&nodes, 1);
+    flip_in_log(&nodes, 1, &value(7));
+    flip(&nodes.files(1, "snapshots", ".snapshot")[0], &value(8));
+    let damaged = nodes.files(1, "log", ".wal");
+    wait_until("both files were checked", || nodes.info(1, "file_damages") == "2");
+    await_intact(&nodes, 1);
+    wait_until("the segment is deleted", || !damaged[0].exists());
+    assert!(nodes.log(1).contains("a new snapshot has replaced the damaged data"), "{}", nodes.log(1));
+    nodes.kill(1);
+    nodes.restart(1);
+    assert_eq!(nodes.info(1, "file_damages"), "0");
+    assert_keys(&nodes, 1);
+}

@@ -55,7 +55,10 @@ impl World {
                 self.machines[small].is_lost = true;
             }
             ForgetVote => self.pause(leader),
-            ForgetLastLostEntry | TakeDamageForTornWrite => self.damage_beside_lagging_node(follower)?,
+            ForgetLastLostEntry | TakeDamageForTornWrite | ForgetRepairAtRestart => {
+                self.damage_beside_lagging_node(follower)?;
+            }
+            IgnoreDamagedLog => self.damage_any(follower, true, 1),
             _ => return Ok(false),
         }
         Ok(true)

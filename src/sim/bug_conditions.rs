@@ -63,7 +63,7 @@ impl Bug {
             OmitMoveFromSnapshots => &[Crash],
             AcceptOtherCluster => &[OtherCluster],
             SkipChecksum => &[Corrupt],
-            ForgetRepairAtRestart => &[DamageFiles, CrashAll, Crash],
+            ForgetRepairAtRestart => &[DamageFiles, Crash, Crash, Crash],
             ForgetLostEntries
             | ForgetLastLostEntry
             | TakeDamageForTornWrite

@@ -125,7 +125,7 @@ impl World {
     }
 
     /// Damages `count` random places of the log, or of the snapshots.
-    fn damage_any(&mut self, at: usize, is_log: bool, count: usize) {
+    pub(super) fn damage_any(&mut self, at: usize, is_log: bool, count: usize) {
         for _ in 0..count {
             let data = &self.machines[at].data;
             let copy = durable(if is_log { &data.log_disk } else { &data.snapshot_disk });
@@ -253,7 +253,8 @@ impl World {
         }
         let (is_dynamic, mut has_leader) = (self.settings.changes_members(), false);
         let is_dynamic = is_dynamic || self.settings.has_auto_membership();
-        for round in 0..ROUNDS_MAX {
+        // The conditions for bugs are mild, and those about repairs use up this time.
+        for round in 0..ROUNDS_MAX / if self.bug.is_some() { 16 } else { 1 } {
             let end = self.now + ROUND;
             while self.step(end)? {}
             nodes.retain(|at| !self.machines[*at].is_lost);

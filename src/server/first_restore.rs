@@ -46,8 +46,9 @@ pub fn reason_not_to_restore(settings: &Settings) -> Result<Option<String>, Fail
         .map(|id| format!("node {} has data, and this node joins its cluster", id.0)))
 }
 
-/// Asks the other nodes until one has data, or all are empty. They cannot create a cluster meanwhile, because
-/// that needs this node.
+/// Asks the other nodes until one has a leader, or all are empty. They cannot create a cluster meanwhile,
+/// because that needs this node. Data without a leader decides nothing: if it were deleted later, the waiting
+/// nodes would create an empty cluster.
 fn find_node_with_data(settings: &Settings) -> Result<Option<NodeId>, Failure> {
     let others: Vec<_> = settings.peers.iter().filter(|(id, _)| id.0 != settings.id).collect();
     if others.is_empty() {
@@ -73,7 +74,7 @@ fn find_node_with_data(settings: &Settings) -> Result<Option<NodeId>, Failure> {
             return Ok(None);
         }
         for (id, cause) in unknown.iter().filter(|it| !reported.contains(*it)) {
-            eprintln!("waiting until node {id} says whether it has data: {cause}");
+            eprintln!("waiting until node {id} is empty or has a leader: {cause}");
         }
         reported = unknown;
         thread::sleep(PAUSE);
@@ -105,6 +106,9 @@ fn has_data(
     let bytes = ask(address, tls, &inquiry.encode(key), ANSWER_TIMEOUT).map_err(|error| error.to_string())?;
     match Answer::decode(&bytes, inquiry.nonce, key)? {
         Answer::Empty(..) => Ok(false),
+        Answer::NoLeader => {
+            Err("it has data, but no leader; start or recover its cluster, or empty its nodes".into())
+        }
         Answer::Refused(reason) if *reason != *OTHER_CLUSTER => Err(reason.into()),
         _ => Ok(true),
     }

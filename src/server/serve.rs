@@ -106,7 +106,7 @@ fn serve_in(
     settings.warn_of_missing_secret();
     let secret = read_peer_secret(settings)?;
     let (first_password, declaration) = read_users(settings, declared, owns_process)?;
-    let (user_files, mut certificates) = (UserFiles::read(settings)?, load_certificates(settings)?);
+    let (mut user_files, mut certificates) = (UserFiles::read(settings)?, load_certificates(settings)?);
     let tls = certificates.as_ref().map(|certificates| certificates.loaded.clone());
     let mut listeners = Listeners { tls, ..Listeners::default() };
     let opened = data_directory::open(settings, &secret, (&mut listeners, &mut certificates), &mut signals)?;
@@ -118,6 +118,8 @@ fn serve_in(
         data_directory::check_peers(settings, &founders, &known_members(&storage, &founders))?;
         // Listen only now: clients that connected earlier would wait until the log is read.
         listeners = listen(settings, listeners.tls)?;
+    } else if founders.is_empty() {
+        user_files.skip_present_content();
     }
     warn_of_loopback(settings);
     let is_locked = first_password.is_some() || declaration.as_ref().is_some_and(Declaration::has_password);

@@ -2,8 +2,8 @@
 //!
 //! Nodes get a changed file at different times. So a node sends the content of a file only if it differs from
 //! the last one that this node has sent, which a record in its data directory identifies: a restart with an
-//! old file changes nothing. A node without a record always sends it. The cluster ignores a declaration that
-//! equals the last one, so a new node does not undo a change by ACL SETUSER either.
+//! old file changes nothing. A node without a record sends it, unless it joins a cluster: its file may be
+//! outdated. The cluster ignores a declaration that equals the last one, so that undoes no ACL SETUSER.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -60,6 +60,13 @@ impl UserFiles {
         files.collect::<Result<_, _>>().map(UserFiles)
     }
 
+    /// For a node that has just joined a cluster: only later changes of its files are sent.
+    pub(super) fn skip_present_content(&mut self) {
+        for file in &mut self.0 {
+            file.confirm(file.last.as_ref().map(UserDeclaration::digest));
+        }
+    }
+
     /// Starts the thread if there are files. It needs the replies to its declarations, and ends when the
     /// returned sender is dropped.
     pub(super) fn start(
@@ -88,6 +95,8 @@ impl UserFiles {
     ) -> Result<(), Gone> {
         for file in &mut self.0 {
             let Some(declaration) = file.changed() else { continue };
+            // Until the reply, the cluster can have either content.
+            file.confirm(None);
             node.send(Report::Declaration(declaration.batch())).map_err(|_| Gone)?;
             let reply = loop {
                 match replies.receive(clock.real(clock.now() + PATIENCE))? {
@@ -142,9 +151,17 @@ impl UserFile {
             }
             _ => info!("the cluster has got {name} before"),
         }
-        self.confirmed = Some(declaration.digest());
+        self.confirm(Some(declaration.digest()));
+    }
+
+    /// Records the digest of the content that need not be sent.
+    fn confirm(&mut self, digest: Option<u64>) {
+        if std::mem::replace(&mut self.confirmed, digest) == digest {
+            return;
+        }
+        let name = self.source.name();
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&self.record);
-        let line = format!("{}\n", declaration.digest());
+        let line = digest.map(|digest| format!("{digest}\n")).unwrap_or_default();
         if let Err(error) =
             file.and_then(|mut file| file.write_all(line.as_bytes()).and_then(|()| file.sync_all()))
         {

@@ -116,6 +116,8 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
 /// Removes the members that are not listed, except for learners.
 fn keep(mut node: Connection, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let ids: Vec<i64> = required::<Vec<u16>>(matches, "ids").into_iter().map(i64::from).collect();
+    // Without a linearizable read, a node that is cut off could answer with an old list.
+    node.change(&["DBSIZE"])?;
     let mut members = node.members()?;
     if !members.iter().any(|member| ids.contains(&member.id) && member.role == "voter") {
         return Err(failed("nothing was done: none of these nodes is a voter".to_owned()));

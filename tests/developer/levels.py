@@ -27,7 +27,7 @@ TEST_SECONDS = 600
 STEP_SECONDS = 3600
 
 WITH_CLUSTERS = {"bench_command", "command_line", "course", "embedded", "etcd_difference",
-                 "faults", "kills", "redis_difference"}
+                 "faults", "hosts", "kills", "redis_difference"}
 WITH_DEFAULT_PORTS = {"bench", "cluster", "compatibility"}
 QUICK_SUITES = ["paper", "scripts", "tidy", "documentation"]
 # Texts of the attribute `ignore`.
@@ -52,6 +52,7 @@ ON_REQUEST = [
     "clients --require haproxy single-server etcd-administration etcd-failover",
     "clients --require kubernetes kube-apiserver control-plane",
     "monitoring --require", "queue", "shards move large cost", "patroni", "packages --require",
+    "clients --require secured-hosts", "pods",
     # Only a build with assertions can be stopped in each step of a move.
     "shards resize --program target/checked/quorate",
 ]

@@ -117,6 +117,16 @@ fn the_members_follow_the_setting_peers() {
         assert!(kept.status.success(), "{kept:?}");
     }
     await_voters(&mut nodes, &[1, 2, 3]);
+    // A removed node does not return at once, even if it restarts.
+    nodes.kill(4);
+    nodes.start(4, &[]);
+    await_log(&nodes, 4, "it was just removed");
+    (2..=3).for_each(|id| nodes.kill(id));
+    assert_eq!(
+        tool(&nodes, "member keep 1,2,3 --connect unix:c1").status.code(),
+        Some(1),
+        "the list may be old"
+    );
 }
 
 #[test]

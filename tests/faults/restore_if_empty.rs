@@ -61,7 +61,7 @@ fn only_the_first_node_restores_and_only_while_all_others_are_empty() {
     expect(restore(2, "true").end(), 0, "only node 1 restores");
     nodes.start(2, &[]);
     let first = restore(1, "true");
-    first.await_log("waiting until node 3 says whether it has data");
+    first.await_log("waiting until node 3 is empty or has a leader");
     assert!(!nodes.data(1).exists());
     nodes.start(3, &[]);
     expect(first.end(), 0, "restored copy to d1");
@@ -79,8 +79,10 @@ fn only_the_first_node_restores_and_only_while_all_others_are_empty() {
     let first = restore(1, "true");
     first.await_log("waiting until node 2");
     nodes.start(2, &[]);
-    expect(first.end(), 0, "nothing was restored: node 2 has data");
-    [3, 1].into_iter().for_each(|id| nodes.start(id, &[]));
+    first.await_log("it has data, but no leader");
+    nodes.start(3, &[]);
+    expect(first.end(), 0, "has data, and this node joins its cluster");
+    nodes.start(1, &[]);
     nodes.await_ready(1);
     wait_until("it has joined", || nodes.client(1).run(&["GET", "k"]) == Reply::bulk("new"));
 }

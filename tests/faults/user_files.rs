@@ -57,6 +57,23 @@ fn a_changed_file_changes_the_password_and_a_restart_does_not() {
 }
 
 #[test]
+fn a_node_that_joins_with_an_old_file_brings_back_no_old_password() {
+    let mut nodes = Nodes::new("old-password", 1).with(&["--auto-membership", "--watch-password"]);
+    write(&nodes, "password1", "new");
+    write(&nodes, "password2", "old");
+    nodes.start(1, &["--password-file", "password1"]);
+    await_record(&nodes, 1, "");
+    nodes.size = 2;
+    nodes.start(2, &["--password-file", "password2"]);
+    let old = await_record(&nodes, 2, "");
+    nodes.await_ready(2);
+    assert!(accepts(&nodes, "default", "new") && !accepts(&nodes, "default", "old"));
+    write(&nodes, "password2", "newer");
+    await_record(&nodes, 2, &old);
+    assert!(accepts(&nodes, "default", "newer"));
+}
+
+#[test]
 fn the_users_follow_their_file() {
     let mut nodes =
         Nodes::new("users-file", 1).with(&["--users-file", "users", "--password-file", "password"]);

@@ -18,6 +18,7 @@
 mod inquirer;
 pub mod message;
 mod newcomer;
+mod removals;
 mod running;
 mod waiting;
 

@@ -7,16 +7,14 @@ use quorate_replica::Replica;
 
 use super::InquirySettings;
 use super::inquirer::Inquirer;
-use super::message::{Answer, Formatted, Inquiry, OTHER_CLUSTER};
+use super::message::{Answer, Formatted, INQUIRIES, Inquiry, OTHER_CLUSTER};
+use super::removals::Removals;
 use super::waiting::Waiting;
 use crate::Notice;
 use crate::peers::Peers;
 
 /// After how many election timeouts without a leader a node asks. Most elections end earlier.
 const TIMEOUTS: u64 = 2;
-
-/// The same for a node that has received its removal: an administrator is probably about to stop it.
-const TIMEOUTS_AFTER_REMOVAL: u64 = 120;
 
 /// The part of a running node that deals with inquiries.
 #[derive(Debug)]
@@ -27,8 +25,7 @@ pub struct AutoMembership {
     waiting: Waiting,
     /// The initial voters; empty if this node has joined later.
     founders: Vec<NodeId>,
-    /// Whether this process has been a member with a leader.
-    was_member: bool,
+    removals: Removals,
     /// When this node begins to ask; `None` while it has no reason to.
     asks_from: Option<Instant>,
 }
@@ -41,13 +38,20 @@ impl AutoMembership {
             waiting: Waiting::new(settings.election_timeout),
             inquirer: Inquirer::new(settings, seed),
             founders,
-            was_member: false,
+            removals: Removals::default(),
             asks_from: Some(Instant(0)),
         }
     }
 
     /// Answers the inquiries that have arrived, and takes the next steps of this node.
     pub fn turn(&mut self, now: Now, replica: &mut Replica, peers: &mut Peers) {
+        if self.is_enabled {
+            self.removals.update(
+                now.monotonic,
+                replica.membership(),
+                self.inquirer.settings.election_timeout,
+            );
+        }
         for (connection, bytes) in std::mem::take(&mut peers.inquiries.received) {
             let answer = self.answer(now, &bytes, replica, peers);
             peers.actions.push(crate::Action::Close(connection, answer));
@@ -69,7 +73,6 @@ impl AutoMembership {
         let InquirySettings { id, election_timeout, .. } = self.inquirer.settings;
         let is_listed = replica.membership().get(id).is_some();
         let has_leader = replica.status().leader.is_some();
-        self.was_member |= is_listed && has_leader && peers.identities.own_added_by().is_some();
         // The log of a founder that has lost its disk may come from another cluster with the same settings.
         if is_listed && has_leader || peers.identities.has_lost_disk() {
             peers.inquiries.replies.clear();
@@ -79,8 +82,7 @@ impl AutoMembership {
             }
             return;
         }
-        let timeouts = if self.was_member && !is_listed { TIMEOUTS_AFTER_REMOVAL } else { TIMEOUTS };
-        if now < *self.asks_from.get_or_insert(now + election_timeout.times(timeouts)) {
+        if now < *self.asks_from.get_or_insert(now + election_timeout.times(TIMEOUTS)) {
             return peers.inquiries.replies.clear();
         }
         for reply in std::mem::take(&mut peers.inquiries.replies) {
@@ -103,32 +105,37 @@ impl AutoMembership {
     }
 
     /// As the leader, removes a member that is down and not in the setting `peers`. Learners stay.
-    fn remove_unlisted(&self, now: Now, replica: &mut Replica, peers: &mut Peers) {
+    fn remove_unlisted(&mut self, now: Now, replica: &mut Replica, peers: &mut Peers) {
         let is_unwanted = |member: &&Member| {
             member.role != MemberRole::Learner
                 && self.inquirer.settings.peers.iter().all(|(id, _)| *id != member.id)
                 && replica.has_stopped_replying(now.monotonic, member.id)
         };
         if let Some(node) = replica.membership().members().iter().find(is_unwanted).map(|member| member.id) {
-            change(now, &removal(node), Notice::RemovingUnlisted { node }, replica, peers);
+            self.remove(now, node, Notice::RemovingUnlisted { node }, replica, peers);
         }
     }
 
     /// Returns what to send back for the inquiry of another node.
-    pub fn answer(&self, now: Now, bytes: &[u8], replica: &mut Replica, peers: &mut Peers) -> Vec<u8> {
-        let own = &self.inquirer.settings;
-        match Inquiry::decode(bytes, own) {
-            Ok(inquiry) => self.decide(now, &inquiry, replica, peers).encode(inquiry.nonce, &own.key),
+    pub fn answer(&mut self, now: Now, bytes: &[u8], replica: &mut Replica, peers: &mut Peers) -> Vec<u8> {
+        match Inquiry::decode(bytes, &self.inquirer.settings) {
+            Ok(inquiry) => {
+                self.decide(now, &inquiry, replica, peers).encode(inquiry.nonce, &self.inquirer.settings.key)
+            }
             Err(refusal) => refusal,
         }
     }
 
-    fn decide(&self, now: Now, inquiry: &Inquiry, replica: &mut Replica, peers: &mut Peers) -> Answer {
+    fn decide(&mut self, now: Now, inquiry: &Inquiry, replica: &mut Replica, peers: &mut Peers) -> Answer {
         let unique_id = replica.store().unique_id().map(|unique| unique.id);
         let is_foreign = |directory: Formatted| {
             directory.cluster != peers.cluster()
                 || directory.unique_id.zip(unique_id).is_some_and(|(a, b)| a != b)
         };
+        // `restore --if-empty` asks with a directory of no cluster, and has to know whether it can join.
+        if inquiry.directory.is_some_and(|it| it.cluster == INQUIRIES) && replica.status().leader.is_none() {
+            return Answer::NoLeader;
+        }
         if inquiry.directory.is_some_and(is_foreign) {
             return refused(OTHER_CLUSTER);
         }
@@ -142,8 +149,8 @@ impl AutoMembership {
             }
             Some(_) if !self.is_enabled => refused("it is the leader, and lacks the setting auto-membership"),
             Some(_) => match replica.membership().get(inquiry.from).cloned() {
-                Some(member) => replace(now, inquiry, &member, replica, peers),
-                None => add(now, inquiry, replica, peers),
+                Some(member) => self.replace(now, inquiry, &member, replica, peers),
+                None => self.add(now, inquiry, replica, peers),
             },
         }
     }
@@ -161,42 +168,72 @@ impl AutoMembership {
         let founders = self.founders.iter().map(|id| (*id, directory(*id)));
         is_founder.then(|| Answer::Founder(peers.cluster(), founders.collect()))
     }
-}
 
-/// The leader's answer to a node that is no member.
-fn add(now: Now, inquiry: &Inquiry, replica: &mut Replica, peers: &mut Peers) -> Answer {
-    let Some(removed_at) = replica.removed_at(inquiry.from) else { return Answer::InProgress };
-    // The log may contain entries that have added an earlier directory with this id.
-    if inquiry.directory.is_none_or(|directory| directory.first_entry <= removed_at) {
-        return Answer::Join(peers.cluster(), removed_at.next());
+    /// The leader's answer to a node that is no member.
+    fn add(&self, now: Now, inquiry: &Inquiry, replica: &mut Replica, peers: &mut Peers) -> Answer {
+        let Some(removed_at) = replica.removed_at(inquiry.from) else { return Answer::InProgress };
+        // The log may contain entries that have added an earlier directory with this id.
+        if inquiry.directory.is_none_or(|directory| directory.first_entry <= removed_at) {
+            if inquiry.directory.is_some() && self.removals.is_recent(now.monotonic, inquiry.from) {
+                return refused("it was just removed. Stop it, or it is added again soon");
+            }
+            return Answer::Join(peers.cluster(), removed_at.next());
+        }
+        let (node, note) = (inquiry.from, (&*inquiry.address).into());
+        change(
+            now,
+            &Change::AddVoter { id: node, note, replaces: None },
+            Notice::Adding { node },
+            replica,
+            peers,
+        )
     }
-    let (node, note) = (inquiry.from, (&*inquiry.address).into());
-    change(now, &Change::AddVoter { id: node, note, replaces: None }, Notice::Adding { node }, replica, peers)
-}
 
-/// The leader's answer to a node with the id of a member: removes the member if it has another directory.
-fn replace(now: Now, inquiry: &Inquiry, member: &Member, replica: &mut Replica, peers: &mut Peers) -> Answer {
-    let node = member.id;
-    let recorded = peers.identities.recorded().get(&node).filter(|known| known.added_by == member.since);
-    let is_member = match (recorded, inquiry.directory) {
-        (Some(known), _) => known.incarnation == inquiry.incarnation,
-        // Only a learner can lack the entry that has added it.
-        (None, Some(directory)) => member.role.is_learner() || directory.added_by >= Some(member.since),
-        (None, None) => false,
-    };
-    if is_member {
-        Answer::InProgress
-    } else if member.role == MemberRole::Learner {
-        refused("a learner has its id; remove the learner, or start this node with the setting join")
-    } else if !replica.has_stopped_replying(now.monotonic, node) {
-        refused("a member with its id is running, and has another data directory")
-    } else {
-        change(now, &removal(node), Notice::Replacing { node }, replica, peers)
+    /// The leader's answer to a node with the id of a member: removes the member if it has another directory.
+    fn replace(
+        &mut self,
+        now: Now,
+        inquiry: &Inquiry,
+        member: &Member,
+        replica: &mut Replica,
+        peers: &mut Peers,
+    ) -> Answer {
+        let node = member.id;
+        let recorded = peers.identities.recorded().get(&node).filter(|known| known.added_by == member.since);
+        let is_member = match (recorded, inquiry.directory) {
+            (Some(known), _) => known.incarnation == inquiry.incarnation,
+            // Only a learner can lack the entry that has added it.
+            (None, Some(directory)) => member.role.is_learner() || directory.added_by >= Some(member.since),
+            (None, None) => false,
+        };
+        if is_member {
+            Answer::InProgress
+        } else if member.role == MemberRole::Learner {
+            refused("a learner has its id; remove the learner, or start this node with the setting join")
+        } else if !replica.has_stopped_replying(now.monotonic, node) {
+            refused("a member with its id is running, and has another data directory")
+        } else {
+            self.remove(now, node, Notice::Replacing { node }, replica, peers)
+        }
     }
-}
 
-fn removal(node: NodeId) -> Change {
-    Change::PromoteAndRemove { promote: Vec::new(), remove: vec![node] }
+    fn remove(
+        &mut self,
+        now: Now,
+        node: NodeId,
+        notice: Notice,
+        replica: &mut Replica,
+        peers: &mut Peers,
+    ) -> Answer {
+        self.removals.automatic = Some(node);
+        change(
+            now,
+            &Change::PromoteAndRemove { promote: Vec::new(), remove: vec![node] },
+            notice,
+            replica,
+            peers,
+        )
+    }
 }
 
 /// Begins a membership change if that is possible now, and logs `notice` then.

@@ -761,6 +761,7 @@ impl Group {
 
     /// Removes the state of nodes that are no longer peers.
     pub fn configure(&mut self, peers: &[NodeId]) {
+        peers.clone_into(&mut self.log_repair.peers);
         self.full_peers.retain(|id| peers.contains(id));
         self.peers_with_caches.retain(|id| peers.contains(id));
     }

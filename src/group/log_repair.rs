@@ -36,6 +36,8 @@ pub enum RepairMessage {
 /// The requests of a node for entries, and its replies.
 #[derive(Debug, Default)]
 pub(crate) struct LogRepair {
+    /// The nodes to ask.
+    pub(crate) peers: Vec<NodeId>,
     /// Whether the log of this node lacked entries in the last turn.
     was_incomplete: bool,
     /// The highest lost end of another node, and until when it counts.
@@ -56,6 +58,7 @@ impl Group {
         let election_timeout = self.integrity.election_timeout;
         self.replica.set_lost_end(damage.lost_end);
         self.log_repair.was_incomplete = damage.lost_end.is_some();
+        self.output.members_changed |= damage.lost_end.is_some();
         self.log_repair.next_warning = now + election_timeout.times(FIRST_WARNING);
         self.file_checks.start(now, election_timeout, damage.is_found);
     }
@@ -89,7 +92,7 @@ impl Group {
             return;
         }
         let nodes = match self.log_repair.source.take() {
-            _ if is_due => self.replica.peers().into_iter().chain([self.id()]).collect(),
+            _ if is_due => self.log_repair.peers.iter().copied().chain([self.id()]).collect(),
             source => Vec::from_iter(source),
         };
         for node in nodes {
@@ -148,6 +151,7 @@ impl Group {
         }
         if std::mem::replace(&mut repair.was_incomplete, lost_end.is_some()) && lost_end.is_none() {
             notices.push(Notice::LogRepaired);
+            self.output.members_changed = true;
         }
         if let Some(end) = lost_end {
             let (status, election_timeout) = (self.replica.status(), self.integrity.election_timeout);

@@ -251,7 +251,13 @@ impl Node {
 
     /// Applies the latest membership and the known addresses to the connections and the group.
     fn configure(&mut self, now: Instant) {
-        let (membership, peers) = (self.group.replica.membership(), self.group.replica.peers());
+        let (membership, mut peers) = (self.group.replica.membership(), self.group.replica.peers());
+        // A damaged log may have lost the entries that added the nodes with good copies.
+        if self.group.replica.lost_end().is_some() {
+            peers.extend(self.peers.listed());
+            peers.sort_unstable();
+            peers.dedup();
+        }
         self.peers.configure(now, &peers, membership);
         let members = |uses_tls| {
             let members = membership.members().iter().map(|member| Member {

@@ -214,7 +214,7 @@ impl World {
     fn forget_first_entries(&mut self) {
         for node in self.machines.iter_mut().filter_map(|it| it.process.as_mut()).map(|it| &mut it.node) {
             let (id, old) = (node.id(), &node.peers.identities);
-            if old.must_abstain() && node.group.replica.status().leader.is_some() {
+            if old.must_abstain(false) && node.group.replica.status().leader.is_some() {
                 let mut new = PeerIdentities::new(id, old.incarnation(), false, BTreeMap::new());
                 new.versions = old.versions;
                 node.peers.identities = new;
@@ -263,7 +263,7 @@ impl World {
                 members.len() == wanted.len()
                     && members.iter().all(|member| member.role == MemberRole::Voter)
                     && status.leader.is_some()
-                    && !process.node.peers.identities.must_abstain()
+                    && !process.node.peers.identities.must_abstain(false)
             })
         })
     }

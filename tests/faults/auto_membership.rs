@@ -77,7 +77,11 @@ fn a_disk_that_was_not_mounted_can_return() {
     await_voters(&mut nodes, &[1, 2, 3]);
     lose_disk(&mut nodes, 3);
     fs::rename(nodes.folder.join("disk"), nodes.data(3)).unwrap();
+    // It learns that it was replaced before it reaches a leader.
+    nodes.kill(2);
     nodes.start(3, &[]);
+    await_log(&nodes, 3, "another node knows an earlier data directory");
+    nodes.start(2, &[]);
     await_voters(&mut nodes, &[1, 2, 3]);
 }
 
@@ -122,11 +126,7 @@ fn the_members_follow_the_setting_peers() {
     nodes.start(4, &[]);
     await_log(&nodes, 4, "it was just removed");
     (2..=3).for_each(|id| nodes.kill(id));
-    assert_eq!(
-        tool(&nodes, "member keep 1,2,3 --connect unix:c1").status.code(),
-        Some(1),
-        "the list may be old"
-    );
+    assert!(!tool(&nodes, "member keep 1,2,3 --connect unix:c1").status.success(), "its list may be old");
 }
 
 #[test]

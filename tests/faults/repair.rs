@@ -57,6 +57,35 @@ fn take_snapshot(nodes: &Nodes, id: u16) {
     wait_until("the snapshot is complete", || count() > before);
 }
 
+/// Node 1 gets the keys, and then the other two join it. All are stopped in the end.
+fn grown_cluster(name: &str) -> Nodes {
+    let mut nodes = Nodes::new(name, 1).with_election_timeout(400).with(&["--auto-membership"]);
+    nodes.restart(1);
+    write_keys(&nodes, 1);
+    nodes.size = 3;
+    (2..=3).for_each(|id| nodes.restart(id));
+    wait_until("all are voters", || nodes.info(nodes.leader(), "tolerated_failures") == "1");
+    assert_eq!(nodes.client(1).run(&["SET", "later", "value"]), Reply::ok());
+    wait_until("all have the log", || {
+        (2..=3).all(|id| nodes.info(id, "applied") == nodes.info(1, "applied"))
+    });
+    (1..=3).for_each(|id| nodes.kill(id));
+    nodes
+}
+
+#[test]
+fn nodes_that_have_lost_the_entries_that_added_them_find_each_other() {
+    for damaged in [[1, 2], [2, 3]] {
+        let mut nodes = grown_cluster("repair-grown");
+        for id in damaged {
+            flip_in_log(&nodes, id, &value(3));
+        }
+        (1..=3).for_each(|id| nodes.start(id, &[]));
+        (1..=3).for_each(|id| nodes.await_ready(id));
+        (1..=3).for_each(|id| assert_keys(&nodes, id));
+    }
+}
+
 #[test]
 fn a_flipped_bit_in_each_log_loses_no_write() {
     let mut nodes = Nodes::new("repair-all", 3).started();

@@ -4,6 +4,7 @@
 use quorate_base::time::{Instant, Now};
 use quorate_raft::{Change, ChangeOutcome, ChangeRejection, Index, Member, MemberRole, NodeId, VOTERS_MAX};
 use quorate_replica::Replica;
+use quorate_store::Rule;
 
 use super::InquirySettings;
 use super::inquirer::Inquirer;
@@ -74,7 +75,10 @@ impl AutoMembership {
         let is_listed = replica.membership().get(id).is_some();
         let has_leader = replica.status().leader.is_some();
         // The log of a founder that has lost its disk may come from another cluster with the same settings.
-        if is_listed && has_leader || peers.identities.has_lost_disk() {
+        // Without a unique id, the leader would not notice that.
+        let is_doubtful = peers.identities.has_lost_disk()
+            && replica.store().version_of_data().is_some_and(|version| !version.has(Rule::UniqueIds));
+        if is_listed && has_leader || is_doubtful {
             peers.inquiries.replies.clear();
             if self.asks_from.take().is_some() {
                 self.inquirer.cancel();

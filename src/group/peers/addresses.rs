@@ -38,6 +38,11 @@ impl PeerAddresses {
         PeerAddresses { from_settings, ..PeerAddresses::default() }
     }
 
+    /// The nodes in the settings of this node.
+    pub(super) fn listed(&self) -> impl Iterator<Item = NodeId> {
+        self.from_settings.keys().copied()
+    }
+
     /// Replaces the addresses from the configuration of the cluster.
     pub(super) fn configure(&mut self, membership: &Membership) {
         let members = membership.members().iter();

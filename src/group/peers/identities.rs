@@ -209,9 +209,11 @@ impl PeerIdentities {
         self.has_lost_disk
     }
 
-    /// Whether this node must not vote or lead, whatever its log says.
-    pub fn must_abstain(&self) -> bool {
-        self.has_lost_disk || self.first_entry > Index(0) && self.added_by.is_none()
+    /// Whether this node must not vote or lead, whatever its log says. A node that repairs its log (R38) may
+    /// have lost the entry that added it. It does not campaign anyway, and its vote only counts at nodes that
+    /// have recorded its data directory.
+    pub fn must_abstain(&self, is_repairing: bool) -> bool {
+        self.has_lost_disk || self.first_entry > Index(0) && self.added_by.is_none() && !is_repairing
     }
 
     /// Records that no log entry before this one adds this node. [`PeerIdentities::recorded`] must be stored.

@@ -201,6 +201,11 @@ impl Peers {
         address.map(|address| address.to_string())
     }
 
+    /// The other nodes in the setting `peers`.
+    pub fn listed(&self) -> impl Iterator<Item = NodeId> {
+        self.addresses.listed().filter(|id| *id != self.id)
+    }
+
     /// Where clients reach a node, with or without TLS; empty if that is unknown.
     pub fn client_address(&self, id: NodeId, uses_tls: bool) -> Box<str> {
         self.client_addresses.get(&id).map_or("", |addresses| addresses.for_client(uses_tls)).into()

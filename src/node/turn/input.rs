@@ -101,7 +101,8 @@ impl Node {
             self.group.replica.data_lost();
         }
         self.auto_membership.turn(now, &mut self.group.replica, &mut self.peers);
-        self.group.replica.abstain(now, self.peers.identities.must_abstain());
+        let is_repairing = self.group.replica.lost_end().is_some();
+        self.group.replica.abstain(now, self.peers.identities.must_abstain(is_repairing));
         for peer in self.peers.accepted.drain(..) {
             self.group.pending.replies_lost(now.monotonic, peer);
         }

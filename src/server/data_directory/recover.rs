@@ -124,7 +124,9 @@ fn accept_damage(storage: &Storage<Directory>, skipped: &mut BTreeSet<Index>) ->
     let (first, last) = (storage.writer.range().1, end.index.0);
     let loss = format!("the log had entries up to {last}, and those from {} on cannot be used", first.0);
     if skipped.remove(&first) {
-        return Ok(format!("The files are damaged: {loss}.\n"));
+        return Ok(format!(
+            "The files are damaged: {loss}. Changes of passwords and users in them are lost, too.\n"
+        ));
     }
     Err(Failure::damaged(format!(
         "the files are damaged: {loss}. Choose another node or a backup, or give up all these entries with \

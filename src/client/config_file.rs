@@ -81,7 +81,7 @@ impl ConfigFile {
         let file = || text_of(value).map(|text| folder.join(path(&text)));
         match (key, value) {
             ("connect", DeValue::Array(addresses)) => {
-                for address in addresses.iter() {
+                for address in addresses {
                     self.connect.push(parse_address(&text_of(address.get_ref())?)?);
                 }
             }

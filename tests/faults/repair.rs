@@ -29,7 +29,7 @@ fn assert_keys(nodes: &Nodes, id: u16) {
     let mut client = nodes.client(id);
     wait_until("there is a leader", || matches!(client.run(&["DBSIZE"]), Reply::Integer(_)));
     for number in 0..KEYS {
-        assert_eq!(client.run(&["GET", &format!("k{number}")]), Reply::bulk(&value(number)), "k{number}");
+        assert_eq!(client.run(&["GET", &format!("k{number}")]), Reply::bulk(value(number)), "k{number}");
     }
 }
 

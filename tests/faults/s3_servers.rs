@@ -268,7 +268,7 @@ fn large_backup(kind: Kind) {
     assert_eq!(tools.restored(file, "k"), Reply::bulk("old"));
     with_little_memory(&tools, &["backup", file]);
     with_little_memory(&tools, &["export", "--backup", file, "/dev/null"]);
-    assert!(tools.restored(file, "177") == Reply::bulk(&value(177)));
+    assert!(tools.restored(file, "177") == Reply::bulk(value(177)));
 }
 
 fn outage_of_an_archive(kind: Kind) {

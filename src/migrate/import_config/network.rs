@@ -118,7 +118,7 @@ fn convert_tls(source: &mut Source, output: &mut Output) -> Result<(), Failure> 
     if let Some(directive) = source.take_used("tls-auth-clients-user")? {
         match &directive.values()?[..] {
             [field] if field == "cn" && certificates != "none" => {
-                output.set("tls-certificate-users", true, "")
+                output.set("tls-certificate-users", true, "");
             }
             [field] if field == "cn" || field == "off" => {}
             _ => output.problem(&directive, "tls-auth-clients-user is only supported with CN"),

@@ -52,6 +52,9 @@ fn a_node_starts_when_the_host_name_of_another_one_cannot_be_looked_up() {
     let (code, said) = nodes.start_refused(3, &["--bootstrap"]);
     assert_eq!(code, Some(74), "a service manager starts the node again: {said}");
     assert!(said.contains(&format!("cannot look up tcp:{unknown}")), "{said}");
+    // With auto-membership, the node waits for its name.
+    nodes.start(3, &["--auto-membership"]);
+    nodes.await_log(3, "trying again for 45 s");
 }
 
 #[test]

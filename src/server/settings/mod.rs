@@ -7,6 +7,7 @@
 
 mod example;
 mod for_redis;
+mod own_names;
 mod sources;
 mod value;
 
@@ -390,8 +391,9 @@ pub fn read(
     // A variable replaces the value from the file, and a flag replaces both.
     given.0.extend(variables.0);
     given.0.extend(flags.0);
-    let mut settings = Settings::parse(&given)?;
-    Ok(match matches.get_flag("check-config") {
+    let is_check = matches.get_flag("check-config");
+    let mut settings = if is_check { Settings::parse(&given)? } else { own_names::await_lookup(&given)? };
+    Ok(match is_check {
         true => {
             let text = settings.print(&given);
             Action::Check(Box::new(settings), text)

@@ -81,7 +81,10 @@ impl World {
     /// Chooses the setting `peers` for a new process: the number of its nodes, which begin with node 0.
     pub(super) fn choose_peers(&mut self, at: usize) {
         let founders = self.settings.config.voters.len();
-        let is_outdated = !self.faults_stopped && at < founders && self.prng.chance(400);
+        // Empty nodes that list only each other rightly create a cluster, whatever other nodes have.
+        let may_be_outdated =
+            !self.faults_stopped && at < founders && !self.lifecycle.empty.contains_key(&at);
+        let is_outdated = may_be_outdated && self.prng.chance(400);
         let count = if is_outdated { founders } else { self.wanted_peers(at) };
         self.lifecycle.listed.insert(at, count);
     }

@@ -121,11 +121,8 @@ fn serve_in(
     } else if founders.is_empty() {
         user_files.skip_present_content();
     }
-    warn_of_loopback(settings);
     let is_locked = first_password.is_some() || declaration.as_ref().is_some_and(Declaration::has_password);
-    if settings.protected_mode && !is_locked && storage.store.users().needs_no_password() {
-        warn_of_protected_mode(&listeners.clients);
-    }
+    warn_of_addresses(settings, &listeners, is_locked || !storage.store.users().needs_no_password());
     let Announced { roles, clients, for_sentinel, etcd_url, http_url } = Announced::new(settings, &listeners);
     let options = Options { roles, for_sentinel, http_url, declaration, user_files, ..Options::of(settings) };
     let peers = PeerSettings {
@@ -200,6 +197,14 @@ fn read_users(
 fn announce_ready(owns_process: bool, id: NodeId) {
     if owns_process {
         announce(&format!("ready: node {}", id.0));
+    }
+}
+
+/// Warns of addresses at which other machines will not be served.
+fn warn_of_addresses(settings: &Settings, listeners: &Listeners, has_password: bool) {
+    warn_of_loopback(settings);
+    if settings.protected_mode && !has_password {
+        warn_of_protected_mode(&listeners.clients);
     }
 }
 

@@ -201,10 +201,11 @@ def await_archives(namespace: Namespace, client: Client, prefix: str, shards: in
     """Waits until the archives have all writes so far."""
     # The first key is in the last half of the slots, and the second one in the first half.
     keys = ["{a}" + prefix, "{b}" + prefix]
-    for key in keys:
-        client.insist("SET", key, 1)
 
     def has_keys(number: int) -> bool:
+        # They are written again, because an archive lists no write from before its base backup.
+        for key in keys:
+            client.insist("SET", key, 1)
         line = ("kubectl exec deployment/quorate-backup -- /quorate archive list "
                 f"s3://bucket/{prefix}/shard-{number}")
         listed = namespace.attempt(line)[1]

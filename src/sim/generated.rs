@@ -56,7 +56,9 @@ impl CommandMix {
         let is_read = first.batch.is_read_only();
         // The reply to another read is only known if the read is in the log.
         let can_be_alone = !is_read || tag.is_none() && generator::has_stable_reply(first.command);
-        if can_be_alone && prng.chance(600) {
+        // Outside a transaction, XREAD could wait for longer than the client does.
+        let may_wait = is_read && first.words.iter().any(|word| word.eq_ignore_ascii_case(b"block"));
+        if can_be_alone && !may_wait && prng.chance(600) {
             let token = if is_read { Vec::new() } else { vec!["once".into(), number.to_string().into()] };
             return GeneratedRequest { commands: vec![[token, first.words].concat()], batch: first.batch };
         }

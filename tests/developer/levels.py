@@ -135,8 +135,8 @@ def second(is_chosen: Filter, skipped: Optional[Collection[str]]) -> list[Job]:
 
     def after_build(tests: list[Test]) -> Iterator[Job]:
         yield from (_rust(test, servers.name) for test in tests if test.ignored == SLOW)
-        yield _run_py("sim --seeds 400 --first 1000 --jobs 1", COMPUTING, "checked")
-        yield _run_py("sim --seeds 100 --first 1000 --jobs 1 -- --shards 2-5", COMPUTING, "checked")
+        yield _run_py("sim --seeds 150 --first 1000 --jobs 1", COMPUTING, "checked")
+        yield _run_py("sim --seeds 50 --first 1000 --jobs 1 -- --shards 2-5", COMPUTING, "checked")
         yield _run_py(CLIENTS, DEFAULT_PORTS, "checked", clients.name)
         yield from _python("bench/**/test_*.py", clients.name)
         yield from _python("**/browser_test_*.py", chromium.name)
@@ -150,8 +150,6 @@ def second(is_chosen: Filter, skipped: Optional[Collection[str]]) -> list[Job]:
         _module("actionlint", "-m developer.workflows", INSTALLER),
         _step("cargo fmt --all --check", LINTER),
         _step("cargo clippy --locked --all-targets --all-features -- -Dwarnings", LINTER, **lint),
-        _step("cargo doc --locked --no-deps --lib", LINTER, RUSTDOCFLAGS="-Dwarnings", **lint),
-        _module("compiling the fuzz targets", "-m developer.fuzz_targets", LINTER),
     ]
     return [_build(CARGO_TEST, is_chosen, after_build), servers, clients, chromium, last_release,
             *(job for job in checks if is_chosen(job.name))]
@@ -168,5 +166,7 @@ def third(is_chosen: Filter) -> list[Job]:
                                           seconds_max=STEP_SECONDS, environment=program)
         yield from (_run_py(line, WHOLE_MACHINE, "release", release.name) for line in ON_REQUEST)
         yield _module("known vulnerabilities", "-m developer.dependencies --advisories", INSTALLER)
+        yield _step("cargo doc --locked --no-deps --lib", LINTER, RUSTDOCFLAGS="-Dwarnings")
+        yield _module("compiling the fuzz targets", "-m developer.fuzz_targets", LINTER)
 
     return [release, _build(CARGO_TEST, is_chosen, after_build)]

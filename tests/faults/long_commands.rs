@@ -80,7 +80,7 @@ fn workers_lose_no_job_during_a_long_union() {
 }
 
 #[test]
-#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+#[ignore = "takes half a minute of CPU time"]
 fn workers_lose_no_job_during_a_long_script() {
     let _alone = heavy_test();
     let nodes = Nodes::new("long-script", 3).with_election_timeout(1_000).started();

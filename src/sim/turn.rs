@@ -218,6 +218,8 @@ impl Surroundings for SimulatedMachine<'_> {
         let SimulatedMachine { world, at, violation, .. } = self;
         *violation = violation.take().or(world.check_alarm(*at, &notice).err());
         world.note_notice(*at, &notice);
+        // A disk that cannot keep up with the clients justifies another leader (R36).
+        world.must_keep_leader &= !matches!(notice, Notice::TransferBecauseDiskSlow { .. });
         world.upgrade_if_rejected(*at, &notice);
         world.trace_line(|| format!("node {at} reports: {notice}"));
     }

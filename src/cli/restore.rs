@@ -84,7 +84,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Nobody may be watching, so the directory stays unusable after a failure.
+/// This runs unattended, so after a failure no node may start with the directory.
 fn restore_if_empty(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let settings = read_settings(matches)?;
     let (data, id) = (Path::new(&settings.data), NodeId(settings.id));

@@ -5,7 +5,7 @@
 //!
 //! If the damaged nodes are too many to elect a leader, they copy entries from each other: a node describes
 //! its log in a [`LogOutline`], and gets a [`LogFragment`] that continues it. Each fragment is a part of the
-//! log of some leader, so it has the effect of a late append. Nobody acknowledges it.
+//! log of some leader, so it has the effect of a late append. It is never acknowledged.
 
 use quorate_base::time::Instant;
 use serde::{Deserialize, Serialize};

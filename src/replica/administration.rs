@@ -31,7 +31,7 @@ impl Replica {
         }
     }
 
-    /// Starts a membership change for whose end nobody waits, if that is possible now.
+    /// Starts a membership change if that is possible now. Unlike a request, it is not queued or answered.
     pub fn try_change(&mut self, now: Now, change: &Change) -> ChangeOutcome {
         self.raft.change(now.monotonic, change)
     }

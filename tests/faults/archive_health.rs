@@ -39,7 +39,7 @@ fn a_damaged_base_backup_is_reported_and_replaced() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_deleted_directory_is_reported_and_ends_the_archiver() {
     let nodes = Nodes::new("archive-deleted", 1).started();
     let mut archiver = Archiver::start(&nodes, &[1], "1h");

@@ -117,8 +117,8 @@ impl Newcomer {
             None => Answer::Empty(own.incarnation, own.ids()),
         };
         let bytes = answer.encode(inquiry.nonce, &own.key);
-        // An answer that is on its way may come from an earlier directory of that node, whose cluster nobody
-        // else knows.
+        // That node may have lost its disk. A delayed answer from before that could name a cluster that no
+        // other node knows.
         if inquiry.from == own.peers[0].0
             && self.creator.replace(inquiry.incarnation) != Some(inquiry.incarnation)
         {

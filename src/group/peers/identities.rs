@@ -38,7 +38,7 @@
 //!
 //! # Known limitations
 //!
-//! Nodes with `auto-membership` have neither.
+//! These do not apply to nodes with `auto-membership`.
 //!
 //! * If an id was added, removed and added again, twice with new disks, then two entries have added it. While
 //!   the newest node receives the log, it may take the first of them for its own.

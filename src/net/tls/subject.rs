@@ -1,4 +1,4 @@
-//! Reads whom a certificate is for: the common name, and the kind of the key. rustls does not tell these.
+//! Reads the common name and the key type of a certificate, which rustls does not expose.
 
 #![allow(
     clippy::redundant_closure_for_method_calls,

@@ -116,7 +116,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         write_node(&top, &issuer, &plan, id, host)?;
     }
     for id in plan.removed_ids() {
-        // Nobody must install the old settings again.
+        // The settings of a removed node must not be installed again.
         Directory(top.0.join(format!("node{id}"))).remove("install")?;
     }
     let clients = values::<String>(matches, "client");

@@ -99,8 +99,10 @@ mod faults {
     mod s3_servers;
     mod scripts;
     mod shard_backups;
+    mod shard_clients;
     mod shard_imports;
     mod shard_sharing;
+    mod shard_subscribers;
     mod shard_tools;
     mod shard_users;
     mod shards;

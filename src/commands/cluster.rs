@@ -1,6 +1,6 @@
 //! Commands about the cluster: those of Redis Cluster, and those that show and change its members.
 
-use quorate_store::{ClusterVersion, Keyspace, Store, UniqueId, Value};
+use quorate_store::{ClusterVersion, Keyspace, Rule, Store, UniqueId, Value};
 use quorate_wire::resp::ReplyWriter;
 use quorate_wire::resp::hash_slot::{SLOTS, hash_slot};
 
@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         syntax "subcommand [argument ...]"
         => Run::Local(container);
     "cluster|countkeysinslot" 3 [STALE] [] Keys::None,
-        "cluster" "3.0.0" "O(N) with N keys"
+        "cluster" "3.0.0" "O(1) in a shard, else O(N) with N keys"
         "Returns the number of keys in a hash slot."
         syntax "slot"
         => Run::Read(count_keys_in_slot);
@@ -40,7 +40,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "5.0.0" "O(1)"
         "Lists the subcommands."
         => Run::Local(|call| help(call, COMMANDS));
-    "cluster|info" 2 [STALE] [] Keys::None,
+    "cluster|info" 2 [STALE SHOWS_SLOTS] [] Keys::None,
         "cluster" "3.0.0" "O(1)"
         "Returns information about the cluster."
         => Run::Local(topology::info),
@@ -64,7 +64,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Returns the shard id of this node."
         => Run::Local(topology::my_shard_id),
         tips: &[tips::VARYING_OUTPUT];
-    "cluster|nodes" 2 [STALE] [] Keys::None,
+    "cluster|nodes" 2 [STALE SHOWS_SLOTS] [] Keys::None,
         "cluster" "3.0.0" "O(N) with N replicas"
         "Returns the nodes in the format of the cluster configuration file."
         => Run::Local(topology::nodes),
@@ -75,12 +75,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
         syntax "node-id"
         => Run::Local(topology::replicas),
         tips: &[tips::VARYING_OUTPUT];
-    "cluster|shards" 2 [LOADING STALE] [] Keys::None,
+    "cluster|shards" 2 [LOADING STALE SHOWS_SLOTS] [] Keys::None,
         "cluster" "7.0.0" "O(N) with N replicas"
         "Returns the hash slots and nodes of each shard."
         => Run::Local(topology::shards),
         tips: &[tips::VARYING_OUTPUT];
-    "cluster|slots" 2 [LOADING STALE] [] Keys::None,
+    "cluster|slots" 2 [LOADING STALE SHOWS_SLOTS] [] Keys::None,
         "cluster" "3.0.0" "O(N) with N replicas"
         "Returns the nodes of each range of hash slots."
         => Run::Local(topology::slots),
@@ -212,7 +212,7 @@ fn to_slot(args: &Arguments<'_>) -> Result<u16, CommandError> {
     slot.ok_or_else(|| CommandError::new("Invalid slot"))
 }
 
-/// All keys whose names have this hash slot.
+/// All keys whose names have this hash slot, before cluster version 7. It fails where KEYS does.
 fn keys_in_slot(store: &Keyspace, slot: u16) -> Result<Vec<Value>, CommandError> {
     let Value::Array(keys) = scan::keys(store, b"*")? else { unreachable!("KEYS returns an array") };
     let is_in_slot = |key: &Value| matches!(key, Value::Bytes(key) if hash_slot(key) == slot);
@@ -220,13 +220,20 @@ fn keys_in_slot(store: &Keyspace, slot: u16) -> Result<Vec<Value>, CommandError>
 }
 
 fn count_keys_in_slot(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    Ok(Value::count(keys_in_slot(store, to_slot(args)?)?.len()))
+    let slot = to_slot(args)?;
+    Ok(Value::count(match store.version().has(Rule::SlotsInLargeDatabases) {
+        true => store.len_of_hash_slot(slot),
+        false => keys_in_slot(store, slot)?.len(),
+    }))
 }
 
 fn get_keys_in_slot(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let slot = to_slot(args)?;
     let count = usize::try_from(args.integer(1)?);
     let count = count.map_err(|_| CommandError::new("Invalid slot or number of keys"))?;
+    if store.version().has(Rule::SlotsInLargeDatabases) {
+        return scan::names(store.keys_of_hash_slot(slot).take(count));
+    }
     let mut keys = keys_in_slot(store, slot)?;
     keys.truncate(count);
     Ok(Value::Array(keys))

@@ -124,6 +124,6 @@ pub use migrate::{MigrateRequest, first_migrate_secret};
 pub use pubsub::{end_moved_subscriptions, write_message};
 pub use sentinel::switch_master;
 pub use server::{Wait, parse_wait};
-pub use shards::shard_operation;
+pub use shards::{STILL_MOVING, publishes_to_all_shards, shard_operation, without_sealed};
 pub use spec::{Categories, Command, Flags, KeyUse, Keys, Outcome, Run, Special};
 pub use table::{COMMANDS, find, find_again, find_name, find_named};

@@ -134,6 +134,12 @@ impl ClientState {
         self.subscriptions != [0; 3]
     }
 
+    /// Whether the client has subscriptions to channels or patterns, whose messages can come from any shard.
+    pub fn has_global_subscriptions(&self) -> bool {
+        let [channels, patterns, _] = self.subscriptions;
+        channels + patterns > 0
+    }
+
     /// Whether the client may only change its subscriptions, as in Redis: a client that uses RESP2 and has
     /// subscriptions could not distinguish a message from the reply to another command.
     pub(super) fn is_limited_to_subscriptions(&self) -> bool {

@@ -9,7 +9,8 @@ use super::arguments::Arguments;
 use super::batch::Batch;
 use super::cluster::NODE_CHANGES;
 use super::error::CommandError;
-use super::execute::redirection;
+use super::execute::{redirection, uses_sealed_slot};
+use super::invocation::Invocation;
 use super::spec::{Command, Keys, Outcome, Run, commands};
 use super::table::find_name;
 
@@ -69,7 +70,43 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "1.0.0" "O(N)"
         "Like _shard, for keys that arrive. It fails if the memory is full."
         => Run::WriteStore(execute);
+    "_sealed" 1 [READONLY INTERNAL VERSION_7] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Replaces a command that was refused, because its slot has been sealed for too long."
+        => Run::Read(|_, _| Err(CommandError(STILL_MOVING.into())));
 };
+
+/// The reply to a command whose slot has been sealed for too long.
+pub const STILL_MOVING: &str =
+    "TRYAGAIN nothing was done: the slot is moving to a shard that does not answer";
+
+/// The same commands, with the error [`STILL_MOVING`] in place of those that would wait for a seal. `None` if
+/// no others are left, or if the cluster version cannot refuse a part of a batch.
+pub fn without_sealed(store: &Store, batch: &Batch) -> Option<Batch> {
+    let refusal = find_name(b"_sealed").expect("it is in the table");
+    let is_sealed = |invocation: &Invocation<'_>| uses_sealed_slot(store, invocation);
+    if refusal.version() > store.version() || batch.commands().all(|invocation| is_sealed(&invocation)) {
+        return None;
+    }
+    let mut altered = batch.for_same_client();
+    for invocation in batch.commands() {
+        altered.select(invocation.database);
+        let pushed = match is_sealed(&invocation) {
+            true => altered.push(refusal, &[]),
+            false => altered.push_marked(invocation.mark(), invocation.command, &invocation.arguments()),
+        };
+        pushed.expect("the command was in a batch already, so it is not too large");
+    }
+    Some(altered)
+}
+
+/// Whether a batch contains PUBLISH, also in a transaction.
+pub fn publishes_to_all_shards(batch: &Batch) -> bool {
+    let is_publish = |it: &Invocation<'_>| matches!(it.command.run, Run::Publish { is_sharded: false });
+    batch
+        .commands()
+        .any(|it| is_publish(&it) || it.transaction().is_some_and(|mut all| all.any(|it| is_publish(&it))))
+}
 
 /// The command that executes an operation.
 ///

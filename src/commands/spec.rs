@@ -284,6 +284,8 @@ impl Flags {
     pub const AFTER_PUSHES: Flags = Flags(1 << 30);
     /// The same, but the node waits only for a moment, because operators need the reply during a failure.
     pub const SHOWS_DATA: Flags = Flags(1 << 29);
+    /// The same, but only in a shard: the reply names the owners of slots.
+    pub const SHOWS_SLOTS: Flags = Flags(1 << 57);
     /// Is a subcommand. Not reported to clients.
     const SUBCOMMAND: Flags = Flags(1 << 19);
 

@@ -35,6 +35,8 @@ struct ShardView {
     epoch: u64,
     /// How much of its log is committed; 0 for other shards.
     offset: u64,
+    /// Whether it is another shard, and the leader of this one cannot reach it.
+    has_failed: bool,
     /// The master comes first.
     nodes: Vec<NodeView>,
 }
@@ -86,6 +88,7 @@ fn own_shard(node: &NodeInfo, uses_tls: bool) -> ShardView {
         slots: node.shard.as_ref().map_or_else(SlotSet::all, |shard| shard.slots()),
         epoch: claim.map_or(node.status.term.0, |claim| epoch(node, claim)),
         offset: node.status.commit.0,
+        has_failed: false,
         nodes: members.into_iter().map(view).collect(),
     }
 }
@@ -107,6 +110,7 @@ fn all_shards(call: &Call<'_, '_>) -> Vec<ShardView> {
             slots: own.directory.slots_of(id),
             epoch: epoch(node, claim),
             offset: 0,
+            has_failed: own.unreachable.contains(&id),
             nodes: nodes.collect(),
         }
     };
@@ -133,7 +137,8 @@ impl ShardView {
     fn line(&self, NodeView { name, host, port, has_failed, is_myself }: &NodeView) -> String {
         let master = &self.nodes[0].name;
         let (role, master) = if name == master { ("master", "-") } else { ("slave", &**master) };
-        let (failure, link) = if *has_failed { (",fail", "disconnected") } else { ("", "connected") };
+        let (failure, link) =
+            if *has_failed || self.has_failed { (",fail", "disconnected") } else { ("", "connected") };
         let (myself, epoch) = (if *is_myself { "myself," } else { "" }, self.epoch);
         let mut line =
             format!("{name} {host}:{port}@{port} {myself}{role}{failure} {master} 0 0 {epoch} {link}");
@@ -144,11 +149,14 @@ impl ShardView {
     }
 }
 
-/// `CLUSTER INFO`: the slots of this node's shard are served if it has a leader.
+/// `CLUSTER INFO`: the slots of this node's shard are served if it has a leader. The state is `ok` while any
+/// slots are served, as with `cluster-require-full-coverage no`: otherwise clients would not use these.
 pub(super) fn info(call: &mut Call<'_, '_>) {
     let (node, shards) = (call.node, all_shards(call));
     let own = own_shard(node, false);
-    let (state, failed) = if node.status.leader.is_some() { ("ok", 0) } else { ("fail", own.slots.len()) };
+    let others: usize = shards.iter().filter(|shard| shard.has_failed).map(|shard| shard.slots.len()).sum();
+    let failed = others + if node.status.leader.is_some() { 0 } else { own.slots.len() };
+    let state = if failed < usize::from(SLOTS) { "ok" } else { "fail" };
     let text = format!(
         "cluster_enabled:{}\r\ncluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\n\
          cluster_slots_ok:{}\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:{failed}\r\n\
@@ -183,7 +191,8 @@ pub(super) fn nodes(call: &mut Call<'_, '_>) {
     });
 }
 
-/// `CLUSTER SLOTS`: each range of slots with its nodes. As in Redis, failed replicas are left out.
+/// `CLUSTER SLOTS`: each range of slots with its nodes. As in Redis, failed replicas are left out. A shard
+/// that has failed keeps its nodes, so that clients find it when it is back.
 pub(super) fn slots(call: &mut Call<'_, '_>) {
     answer(call, |shards, reply| {
         let ranges = shards.iter().flat_map(|shard| shard.slots.ranges().map(move |range| (range, shard)));
@@ -228,7 +237,11 @@ pub(super) fn shards(call: &mut Call<'_, '_>) {
                 write_text_field(reply, "role", if at == 0 { "master" } else { "replica" });
                 reply.bulk(b"replication-offset");
                 reply.integer(i64::try_from(shard.offset).unwrap_or(i64::MAX));
-                write_text_field(reply, "health", if node.has_failed { "fail" } else { "online" });
+                write_text_field(
+                    reply,
+                    "health",
+                    if node.has_failed || shard.has_failed { "fail" } else { "online" },
+                );
             }
         }
     });

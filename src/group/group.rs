@@ -73,6 +73,8 @@ pub struct Group {
     pub(crate) has_flushed: bool,
     /// Whether a request was submitted since the replica's last turn began, so that it needs another turn.
     pub(crate) has_new_requests: bool,
+    /// See [`ClusterView::hold_publishers`](crate::ClusterView::hold_publishers).
+    pub(crate) holds_publishers: bool,
     /// The clock reading of this turn. Every message to another replica contains it.
     clocks: ClockReading,
     /// Whether the log's disk is full.
@@ -138,6 +140,7 @@ impl Group {
             output: Output::default(),
             has_flushed: false,
             has_new_requests: false,
+            holds_publishers: false,
             clocks: ClockReading::default(),
             is_disk_full: false,
             must_report_disk: false,
@@ -436,8 +439,13 @@ impl Group {
         if let Some(values) = self.answer_without_leader(now.monotonic, &batch) {
             return self.pending.respond(now.monotonic, number, Response::Done(values));
         }
-        if quorate_commands::must_wait(self.replica.store(), batch.request.batch.commands()) {
-            return self.hold_for_seal(number, batch);
+        let batch = match quorate_commands::must_wait(self.replica.store(), batch.request.batch.commands()) {
+            true => self.hold_for_seal(now.monotonic, number, batch),
+            false => Some(batch),
+        };
+        let Some(batch) = batch else { return };
+        if self.holds_publishers && quorate_commands::publishes_to_all_shards(&batch.request.batch) {
+            return self.pending.enqueue(number, batch);
         }
         let Some(leader) = self.leader(now.monotonic, peers) else {
             return self.pending.enqueue(number, batch);
@@ -696,7 +704,7 @@ impl Group {
         self.replica.take_progress(now.monotonic, |to, progress| {
             peers.supports(to, Rule::FollowerCommits) && peers.send(to, &PeerMessage::Progress(progress))
         });
-        self.check_sealed();
+        self.check_sealed(now.monotonic);
         self.check_timeouts(now.monotonic, peers);
         self.limit_replication(now.monotonic, peers);
     }

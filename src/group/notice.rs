@@ -86,6 +86,10 @@ pub enum SubscriberLoss {
     Removed,
     /// After a change of permissions, the users of the subscribers may not use the channels any more.
     Permission,
+    /// Messages of another shard will never arrive.
+    OtherShard,
+    /// This shard was removed, so the others send it no messages.
+    ShardRemoved,
 }
 
 impl SubscriberLoss {
@@ -103,6 +107,10 @@ impl SubscriberLoss {
             }
             SubscriberLoss::Removed => "this node was removed from its cluster",
             SubscriberLoss::Permission => "their users may not use the channels any more",
+            SubscriberLoss::OtherShard => {
+                "they may have missed messages of another shard, which was lost, cut off, or too far ahead"
+            }
+            SubscriberLoss::ShardRemoved => "this shard was removed",
         }
     }
 }
@@ -126,7 +134,7 @@ impl Notice {
                 | Notice::OutputLimit { .. }
                 | Notice::HttpClient { .. }
                 | Notice::Paused { .. }
-                | Notice::SubscribersLost { cause: SubscriberLoss::Slow, .. }
+                | Notice::SubscribersLost { cause: SubscriberLoss::Slow | SubscriberLoss::OtherShard, .. }
                 | Notice::ClockWrong { .. }
                 | Notice::PasswordNotReset { .. }
                 | Notice::Incident(_)

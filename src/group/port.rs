@@ -75,6 +75,10 @@ pub struct Changes {
     pub has_stale_caches: bool,
     /// Whether this node has known no leader for so long that further changes may never arrive.
     pub is_cut_off: bool,
+    /// If this node leads a shard: up to which [`Directory::moves`] all other shards know its slots. Else 0.
+    ///
+    /// [`Directory::moves`]: quorate_store::shards::Directory::moves
+    pub announced_moves: u64,
 }
 
 /// A port whose clients read and write keys. In a turn, the node calls [`handle_requests`], [`answer`] for

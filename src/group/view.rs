@@ -332,6 +332,11 @@ impl ClusterView<'_> {
         (&mut self.shared.actions, &mut self.shared.unsent)
     }
 
+    /// Sets whether requests with PUBLISH wait on this node, because another shard is far behind.
+    pub fn hold_publishers(&mut self, is_behind: bool) {
+        self.group.holds_publishers = is_behind;
+    }
+
     /// Tells the operator about an event.
     pub fn notify(&mut self, notice: Notice) {
         self.shared.notices.push(notice);

@@ -509,7 +509,8 @@ impl Replica {
         let has_more = can_apply || !self.postponed_reads.is_empty() || has_large_work;
         self.clock.advance_to(now.monotonic, self.store.clock());
         let has_garbage = !self.health.is_store_broken && self.store.databases_mut().free_garbage();
-        let garbage_deadline = (has_garbage || has_more).then_some(now.monotonic);
+        let is_counting = !self.health.is_store_broken && self.store.count_hash_slots();
+        let garbage_deadline = (has_garbage || is_counting || has_more).then_some(now.monotonic);
         let (eviction, held_writes) = (self.eviction_deadline(now), self.held_writes_deadline(now));
         let deadlines =
             [self.expiry_deadline(now.monotonic, has_committed), eviction, held_writes, garbage_deadline];

@@ -134,6 +134,11 @@ impl Databases {
         self.spaces[0].hidden = slots;
     }
 
+    /// See [`Store::count_hash_slots`](crate::Store::count_hash_slots).
+    pub(super) fn count_hash_slots(&mut self, is_wanted: bool) -> bool {
+        self.spaces[0].entries.count_hash_slots(is_wanted)
+    }
+
     /// Starts or stops recording changes for [`Databases::take_changes`].
     pub(super) fn record_changes(&mut self, are_wanted: bool) {
         if self.records_changes != are_wanted {

@@ -16,6 +16,7 @@ use std::ops::{Bound, Range};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_base::prng::Prng;
+use quorate_wire::resp::hash_slot::hash_slot;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::access_times::{AccessTimes, Usage};
@@ -566,6 +567,27 @@ impl Keyspace {
         self.see_all_keys();
         let emptied = if self.has_hidden_fields() { self.hash_ends.count(self.clock) } else { 0 };
         self.entries.len() - self.expirations.count_expired(self.clock) - emptied
+    }
+
+    /// The same for one hash slot. Without shards, it visits all keys.
+    pub fn len_of_hash_slot(&self, slot: u16) -> usize {
+        self.see_all_keys();
+        if self.hidden.as_ref().is_some_and(|slots| slots.contains(slot)) {
+            return 0;
+        }
+        let expired = self.expirations().take_while(|(time, _)| *time <= self.clock).map(|(_, key)| key);
+        let is_emptied = |key: &&Key| {
+            self.entries.get(key).is_some_and(|entry| !entry.is_expired(self.clock) && !self.is_live(entry))
+        };
+        let hashes = self.field_expirations.iter().take_while(|(time, _)| *time <= self.clock);
+        let ended = expired.chain(hashes.map(|(_, key)| key).filter(is_emptied).map(Key::view));
+        self.entries.len_of_hash_slot(slot) - ended.filter(|key| hash_slot(key.as_bytes()) == slot).count()
+    }
+
+    /// The keys of a hash slot, in order. The search ends with the last one.
+    pub fn keys_of_hash_slot(&self, slot: u16) -> impl Iterator<Item = KeyRef<'_>> {
+        let found = self.scan(Bound::Unbounded).filter(move |(key, _)| hash_slot(key.as_bytes()) == slot);
+        found.filter(|(_, entry)| self.is_live(*entry)).map(|(key, _)| key).take(self.len_of_hash_slot(slot))
     }
 
     /// The number of keys, and how many of them expire. Both include expired keys that were not deleted yet.

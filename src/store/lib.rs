@@ -47,6 +47,7 @@ mod expirations;
 mod extension;
 mod garbage;
 mod hash_ends;
+mod hash_slot_counts;
 mod key;
 mod keyspace;
 mod messages;

@@ -212,5 +212,9 @@ rules! {
         IdleTimes,
         /// Nodes without a leader copy log entries from each other, to repair damaged logs.
         LogRepair,
+        /// A shard records that messages of another one will never arrive.
+        SkippedMessages,
+        /// The keys of a hash slot can be counted and listed in a database of any size.
+        SlotsInLargeDatabases,
     }
 }

@@ -196,6 +196,12 @@ impl Store {
         self.shard = shard.map(Arc::new);
     }
 
+    /// In a shard, takes a step in counting the keys of each hash slot. Returns whether more remain. Must be
+    /// called in each turn of the event loop.
+    pub fn count_hash_slots(&mut self) -> bool {
+        self.databases.count_hash_slots(self.shard.is_some())
+    }
+
     pub(super) fn change_shard<R>(&mut self, change: impl FnOnce(&mut Shard) -> R) -> Result<R, ShardError> {
         let mut shard = Arc::unwrap_or_clone(self.shard.take().ok_or_else(ShardError::no_shard)?);
         let result = change(&mut shard);

@@ -17,9 +17,12 @@
 
 use std::ops::{Bound, Range};
 
+use quorate_wire::resp::hash_slot::hash_slot;
+
 use super::bucket::Bucket;
 use super::buckets::Buckets;
 use super::entry::{Entry, EntryRef};
+use super::hash_slot_counts::HashSlotCounts;
 use super::key::{Key, KeyRef};
 use super::object::Removed;
 use super::slots::{Slot, Slots};
@@ -38,6 +41,8 @@ pub(super) struct Table {
     pub(super) slots: Slots,
     /// The number of keys.
     len: usize,
+    /// `None` unless these are the keys of a shard.
+    hash_slots: Option<HashSlotCounts>,
 }
 
 /// The number of cells to prefetch together. Their entries fit into the L1 cache.
@@ -59,6 +64,7 @@ impl Default for Table {
             unchecked: 0..0,
             slots: Slots::default(),
             len: 0,
+            hash_slots: None,
         }
     }
 }
@@ -83,6 +89,26 @@ impl Table {
     #[inline]
     pub(super) fn get(&self, key: &Key) -> Option<EntryRef<'_>> {
         self.find(key).map(|slot| self.at(slot))
+    }
+
+    /// Takes a step in counting the keys of each hash slot, or drops the counts. Returns whether more remain.
+    pub(super) fn count_hash_slots(&mut self, is_wanted: bool) -> bool {
+        let counts = self.hash_slots.take();
+        if !is_wanted {
+            return false;
+        }
+        let mut counts = counts.unwrap_or_else(HashSlotCounts::new);
+        let has_more = counts.step(|from| self.scan(from).map(|(key, _)| key));
+        self.hash_slots = Some(counts);
+        has_more
+    }
+
+    /// The number of keys in a hash slot. Visits those that [`Table::count_hash_slots`] has not counted.
+    pub(super) fn len_of_hash_slot(&self, slot: u16) -> usize {
+        let counts = self.hash_slots.as_ref();
+        let (counted, rest) = counts.map_or((0, Some(Key::first_of(0))), |it| (it.get(slot), it.uncounted()));
+        let rest = rest.iter().flat_map(|first| self.scan(Bound::Included(first)));
+        counted + rest.filter(|(key, _)| hash_slot(key.as_bytes()) == slot).count()
     }
 
     /// Whether several keys have this hash.
@@ -148,6 +174,7 @@ impl Table {
         }
         self.buckets[bucket].insert(key.view(), slot, &self.slots);
         self.len += 1;
+        self.hash_slots.iter_mut().for_each(|counts| counts.update(key, 1));
         if !self.unchecked.is_empty() {
             self.check_next_bucket();
         }
@@ -161,6 +188,7 @@ impl Table {
         self.buckets[bucket].remove(key, slot);
         self.release(slot);
         self.len -= 1;
+        self.hash_slots.iter_mut().for_each(|counts| counts.update(key, -1));
         if self.buckets[bucket].is_small() {
             self.shrink(key.hash());
         }
@@ -398,6 +426,23 @@ mod tests {
 
     fn view<'a>((key, entry): (&'a Key, &'a Entry)) -> (KeyRef<'a>, EntryRef<'a>) {
         (key.view(), entry.view())
+    }
+
+    #[test]
+    fn the_keys_of_hash_slots_are_counted_while_they_change() {
+        let (mut table, mut prng) = (Table::default(), Prng::new(1));
+        let key = |number: u64| Key::from(&*format!("{{{}}}{number}", number % 3));
+        (0..9_000).for_each(|number| put(&mut table, &key(number), number));
+        for is_wanted in [false, true, true, true, false, true] {
+            table.count_hash_slots(is_wanted);
+            table.count_hash_slots(is_wanted);
+            for number in 0..500 {
+                table.remove(&key(prng.below(12_000)));
+                put(&mut table, &key(prng.below(12_000)), number);
+            }
+            let counts = [b"0", b"1", b"2"].map(|tag| table.len_of_hash_slot(hash_slot(tag)));
+            assert_eq!(counts.iter().sum::<usize>(), table.len());
+        }
     }
 
     /// Checks that the table has the same entries as `naive`, also in iterations that start at `from`, and

@@ -268,8 +268,6 @@ fn the_other_tools_know_of_shards() {
     let replies = String::from_utf8(cli.wait_with_output().unwrap().stdout).unwrap();
     assert!(replies.starts_with("OK\nMOVED") && replies.ends_with("OK\n1\nOK\n"), "{replies}");
     assert_has(&run(first, "cli xreadgroup count 1 group b streams streams a >", 1), &["MOVED 15495"]);
-    let bench = format!("bench {} --requests 100", address(first));
-    assert_has(&run(first, &bench, 1), &["belong to other shards"]);
 
     let status = || tool(first, "status --json").output().unwrap();
     wait_until("all voters work", || status().status.success());

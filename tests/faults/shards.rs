@@ -161,7 +161,7 @@ fn sealed_slots_wait_for_the_verdict_while_all_others_are_served() {
     assert_eq!(run(&mut client, "INCR a"), Reply::Integer(3));
     let reply = client.run_once(&["GET", "b"]);
     assert!(reply.is_error("TRYAGAIN nothing was done: the slot is moving"), "{reply:?}");
-    assert!(set.state(0).problem.starts_with("cannot reach the shard 00000002"));
+    wait_until("it reports why", || set.state(0).problem.starts_with("cannot reach the shard 00000002"));
     set.0[1].restart(1);
     assert!(run(&mut client, "INCR b").is_error("MOVED 3300"));
     assert_eq!(set.router().run(&["INCR", "b"]), Reply::Integer(2));

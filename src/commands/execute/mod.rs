@@ -45,6 +45,7 @@ use quorate_base::limits::{
 };
 use quorate_store::{Database, Key, RequestId, Rule, Store, Value};
 use quorate_wire::resp::errors::ErrorKind;
+pub(crate) use routing::uses_sealed_slot;
 pub use routing::{Slots, common_slot, must_wait, redirection, slots_of};
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 

@@ -97,18 +97,24 @@ pub(super) fn deletes_all_keys(invocation: &Invocation<'_>) -> bool {
 /// sent again when the move is decided.
 #[inline]
 pub fn must_wait(store: &Store, mut commands: Commands<'_>) -> bool {
+    store.shard().is_some_and(|shard| shard.sealed().is_some())
+        && commands.any(|invocation| uses_sealed_slot(store, &invocation))
+}
+
+/// The same for one command.
+pub(crate) fn uses_sealed_slot(store: &Store, invocation: &Invocation<'_>) -> bool {
     let Some(sealed) = store.shard().and_then(|shard| shard.sealed()) else { return false };
     let may_use_any_key =
         |it: &Invocation<'_>| deletes_all_keys(it) || matches!(it.command.run, Run::Script { .. });
-    commands.any(|invocation| match slots_of(&invocation) {
+    match slots_of(invocation) {
         Slots::One(slot) => {
-            sealed.contains(slot) || inner_commands(&invocation).any(|it| deletes_all_keys(&it))
+            sealed.contains(slot) || inner_commands(invocation).any(|it| deletes_all_keys(&it))
         }
         Slots::None => {
-            may_use_any_key(&invocation) || inner_commands(&invocation).any(|it| may_use_any_key(&it))
+            may_use_any_key(invocation) || inner_commands(invocation).any(|it| may_use_any_key(&it))
         }
         Slots::Several => false,
-    })
+    }
 }
 
 /// Whether this shard may execute a command. A script may also use keys that it has not declared, if this

@@ -83,8 +83,14 @@ pub(crate) fn check_key_count(space: &Keyspace, count: impl FnOnce() -> usize) -
 pub(crate) fn keys(space: &Keyspace, pattern: &[u8]) -> Outcome {
     check_key_count(space, || space.len())?;
     let filter = Filter { pattern: Some(pattern), ..Filter::default() };
+    let found = space.walk(Bound::Unbounded).filter(|(key, entry)| filter.accepts(space, *key, *entry));
+    names(found.map(|(key, _)| key))
+}
+
+/// A reply with the names of these keys.
+pub(crate) fn names<'a>(keys: impl Iterator<Item = KeyRef<'a>>) -> Outcome {
     let (mut found, mut bytes) = (Vec::new(), 0);
-    for (key, _) in space.walk(Bound::Unbounded).filter(|(key, entry)| filter.accepts(space, *key, *entry)) {
+    for key in keys {
         let name = Value::bytes(key.as_bytes());
         bytes += name.size();
         if crate::allowance::exceeds(bytes, reply_room::bytes_max()) {

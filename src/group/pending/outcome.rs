@@ -21,8 +21,6 @@ pub const UNCERTAIN: &str =
     "UNCERTAIN the request may or may not be executed: the leader is slow, or the connection to it was lost";
 pub(super) const READ_LOST: &str =
     "TRYAGAIN nothing was done: the connection to the leader was lost, try again";
-pub(super) const STILL_MOVING: &str =
-    "TRYAGAIN nothing was done: the slot is moving to a shard that does not answer";
 
 /// How a request ended.
 #[derive(Clone, Debug)]

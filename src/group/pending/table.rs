@@ -10,6 +10,7 @@ use quorate_replica::RequestNumber;
 use super::attempts::Forwarded;
 use super::clock::{RequestClock, additional_timeout};
 use super::outcome::{BUSY, Outcome};
+use super::sealed::Seal;
 use super::state::{Pending, RequestState};
 use crate::request::{CatchUp, ClientBatch, Requester};
 
@@ -35,6 +36,7 @@ pub struct PendingRequests {
     pub(super) leader: Option<NodeId>,
     /// The digest of the shard when the oldest of the sealed requests began to wait.
     pub(super) shard_digest: u64,
+    pub(super) seal: Option<Seal>,
     /// The clients of the requests that have ended in this turn. At its end, they get the replies.
     pub outcomes: Vec<(Requester, Outcome)>,
     /// For reads that have ended in this turn: the last log entry that the reply takes into account.
@@ -132,6 +134,7 @@ impl PendingRequests {
             not_leader: None,
             leader: None,
             shard_digest: 0,
+            seal: None,
             outcomes: Vec::new(),
             read_at: Vec::new(),
             timeout,

@@ -14,12 +14,13 @@
 use std::collections::BTreeMap;
 
 use quorate_base::time::{Instant, Span};
+use quorate_commands::STILL_MOVING;
 use quorate_raft::NodeId;
 use quorate_replica::{ReplyTo, RequestNumber};
 use quorate_store::Rule;
 use quorate_wire::resp::errors::NO_LEADER;
 
-use super::outcome::{NO_ANSWER, STILL_MOVING, UNCERTAIN};
+use super::outcome::{NO_ANSWER, UNCERTAIN};
 use super::state::{End, Pending, RequestState};
 use super::table::PendingRequests;
 use crate::group::{Group, send_if_supported};
@@ -162,7 +163,8 @@ impl PendingRequests {
         let timeout = self.indexes.first_deadline.filter(|_| self.backlog_at.is_none());
         let timer = self.indexes.timers.first().map(|(at, _)| *at);
         let notice = self.has_waited.then_some(self.next_notice);
-        [pause_end, timeout.map(|time| self.clock.reaches(time)), timer, notice].into_iter().flatten().min()
+        let timeout = timeout.map(|time| self.clock.reaches(time));
+        [pause_end, timeout, timer, notice, self.seal_deadline()].into_iter().flatten().min()
     }
 }
 

@@ -77,6 +77,7 @@ impl Node {
             has_gap: std::mem::take(&mut output.has_message_gap),
             has_stale_caches: std::mem::take(&mut self.group.has_stale_caches),
             is_cut_off,
+            announced_moves: self.ports.shards.announced_moves(),
         };
         self.for_each_port(|port, cluster| port.deliver_changes(now, &changes, cluster));
         let (ports, cluster) = self.parts();

@@ -27,6 +27,7 @@ mod session;
 #[cfg(test)]
 mod session_tests;
 mod shard_logins;
+mod shard_subscribers;
 mod shared_replies;
 mod subscribers;
 pub mod up_to_date;

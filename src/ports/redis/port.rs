@@ -19,7 +19,7 @@ use crate::login::PROTECTED;
 use crate::long_replies::LongReplies;
 use crate::other_nodes::OtherNodes;
 use crate::shard_logins::ShardLogins;
-use crate::subscribers::OwnSlots;
+use crate::shard_subscribers::KnownShard;
 use crate::up_to_date::UpToDateCheck;
 
 /// The reply to a client that connects when there are too many.
@@ -55,7 +55,7 @@ pub struct RedisPort {
     pub up_to_date: UpToDateCheck,
     /// The latest denied requests.
     denials: Arc<DenialLog>,
-    pub(crate) own_slots: OwnSlots,
+    pub(crate) known_shard: KnownShard,
     pub(crate) shard_logins: ShardLogins,
     pub(crate) others: OtherNodes,
     /// The password in the settings. Until it is replicated, it lets a client read the state of this node.
@@ -71,7 +71,7 @@ impl RedisPort {
             long_replies: LongReplies::default(),
             up_to_date: UpToDateCheck::default(),
             denials: Arc::default(),
-            own_slots: OwnSlots::default(),
+            known_shard: KnownShard::default(),
             shard_logins: ShardLogins::default(),
             others: OtherNodes::default(),
             first_password: None,
@@ -263,7 +263,8 @@ impl Port for RedisPort {
     }
 
     fn deadline(&self, now: Instant) -> Option<Instant> {
-        self.clients.deadline(now).into_iter().chain(self.deadline_for_other_nodes(now)).min()
+        let moved = self.known_shard.deadline();
+        [self.clients.deadline(now), self.deadline_for_other_nodes(now), moved].into_iter().flatten().min()
     }
 }
 
@@ -330,8 +331,9 @@ impl ClientPort for RedisPort {
         self.deliver_monitored(now, cluster);
         self.count_script_calls(cluster);
         self.deliver_invalidations(changes, cluster);
+        self.check_other_shards(now.monotonic, cluster);
         self.deliver_messages(changes, cluster);
-        self.end_moved_subscriptions(cluster.store());
+        self.end_moved_subscriptions(now.monotonic, changes);
         self.clients
             .exceed_output_limits(now.monotonic)
             .into_iter()

@@ -1,8 +1,10 @@
-//! SYNC: sends all keys and functions as an RDB file, for `redis-cli --rdb`.
+//! SYNC: sends all keys and functions as an RDB file, for `redis-cli --rdb` and `--cluster backup`.
 //!
 //! The node makes the requests of a backup on behalf of the client (see `quorate_group::backup`), and
 //! converts each block of the snapshot. It reads the next chunk only when the client has received most of the
 //! output.
+//!
+//! A client that accepts no end mark needs the size of the file first. Then the snapshot is converted twice.
 //!
 //! # Known limitations
 //!
@@ -39,8 +41,17 @@ pub(super) struct RdbTransfer {
     reader: KeyReader,
     writer: FileWriter,
     omits_keys: bool,
-    /// The random text before and after the file.
-    end_mark: String,
+    framing: Framing,
+}
+
+/// How the client finds the end of the file.
+enum Framing {
+    /// This random text stands before and after it.
+    EndMark(String),
+    /// Nothing is sent yet. The blocks so far have this size in the file.
+    Measuring(usize),
+    /// This size stands before it.
+    Size(usize),
 }
 
 /// What follows a step of a transfer.
@@ -49,7 +60,7 @@ pub(super) enum Next {
     Request(Box<RdbTransfer>, Span),
     /// Nothing was sent, and the client gets this error.
     Error(String),
-    /// The connection is closed. If the file is incomplete, the client notices that its end mark is missing.
+    /// The connection is closed. If the file is incomplete, the client notices that its end is missing.
     Close,
 }
 
@@ -60,22 +71,31 @@ impl RdbTransfer {
     ///
     /// If the client is a replica, which would wait for changes after the file.
     pub(super) fn new(options: SyncOptions, node: &NodeInfo) -> Result<RdbTransfer, CommandError> {
-        if !options.is_file_only || !options.accepts_end_mark {
-            let text = "replicas are not supported; SYNC needs REPLCONF rdb-only 1 capa eof, \
-                        as redis-cli --rdb sends it";
+        // Every replica announces that it accepts an end mark.
+        if options.accepts_end_mark && !options.is_file_only {
+            let text =
+                "replicas are not supported; SYNC needs REPLCONF rdb-only 1, as redis-cli --rdb sends it";
             return Err(CommandError::new(text));
         }
         let mut random = [0; 20];
         (node.process.random)(&mut random);
-        Ok(RdbTransfer {
+        let framing = match options.accepts_end_mark {
+            true => Framing::EndMark(hexadecimal::encode(&random)),
+            false => Framing::Measuring(0),
+        };
+        Ok(RdbTransfer::with_framing(framing, options.omits_keys))
+    }
+
+    fn with_framing(framing: Framing, omits_keys: bool) -> RdbTransfer {
+        RdbTransfer {
             request: None,
             snapshot: None,
             has_skipped_members: false,
             reader: KeyReader::default(),
             writer: FileWriter::new(FORMAT_VERSION),
-            omits_keys: options.omits_keys,
-            end_mark: hexadecimal::encode(&random),
-        })
+            omits_keys,
+            framing,
+        }
     }
 
     /// The next request.
@@ -108,11 +128,7 @@ impl RdbTransfer {
             (Some(BackupRequest::Read(last, offset)), Some(Value::Bytes(chunk)), _) if !chunk.is_empty() => {
                 match self.convert(chunk, output) {
                     Some(true) => BackupRequest::Read(last, offset + chunk.len() as u64),
-                    Some(false) => {
-                        output.extend(self.writer.finish());
-                        output.extend(self.end_mark.as_bytes());
-                        return Next::Close;
-                    }
+                    Some(false) => return self.finish(last, output),
                     None => return self.fail(DAMAGED),
                 }
             }
@@ -121,8 +137,24 @@ impl RdbTransfer {
         Next::Request(self, Span(0))
     }
 
+    /// Ends the file, or begins to send it if it was only measured. `last` names the snapshot.
+    fn finish(self, last: Position, output: &mut Vec<u8>) -> Next {
+        let end = self.writer.finish();
+        match self.framing {
+            Framing::Measuring(size) => {
+                let mut sending = RdbTransfer::with_framing(Framing::Size(size + end.len()), self.omits_keys);
+                sending.request = Some(BackupRequest::Read(last, 0));
+                return Next::Request(Box::new(sending), Span(0));
+            }
+            Framing::EndMark(mark) => output.extend(end.into_iter().chain(mark.into_bytes())),
+            Framing::Size(_) => output.extend(end),
+        }
+        Next::Close
+    }
+
     fn fail(&self, error: &str) -> Next {
-        if self.snapshot.is_none() { Next::Error(error.to_owned()) } else { Next::Close }
+        let has_sent_nothing = self.snapshot.is_none() || matches!(self.framing, Framing::Measuring(_));
+        if has_sent_nothing { Next::Error(error.to_owned()) } else { Next::Close }
     }
 
     /// Converts the blocks that are complete with this chunk. Returns whether more follow; `None` if the
@@ -132,7 +164,11 @@ impl RdbTransfer {
             snapshot.push(chunk);
         } else {
             self.snapshot = Some(SnapshotStream::open(chunk.to_vec().into()).ok()?);
-            output.extend(format!("$EOF:{}\r\n", self.end_mark).as_bytes());
+            match &self.framing {
+                Framing::EndMark(mark) => output.extend(format!("$EOF:{mark}\r\n").as_bytes()),
+                Framing::Size(size) => output.extend(format!("${size}\r\n").as_bytes()),
+                Framing::Measuring(_) => {}
+            }
         }
         let (snapshot, writer, mut block) = (self.snapshot.as_mut()?, &mut self.writer, Vec::new());
         while snapshot.has_next_block() {
@@ -155,7 +191,10 @@ impl RdbTransfer {
                 writer.function(&library.code);
             }
         }
-        output.extend(writer.take());
+        match &mut self.framing {
+            Framing::Measuring(size) => *size += writer.take().len(),
+            Framing::EndMark(_) | Framing::Size(_) => output.extend(writer.take()),
+        }
         Some(true)
     }
 }

@@ -308,6 +308,7 @@ fn shutdown_has_no_reply_unless_it_fails() {
 #[test]
 fn unsupported_commands_get_an_error_that_says_so() {
     let mut client = TestClient::new(Some(2));
+    client.check(&[("REPLCONF capa eof", "+OK")]);
     for line in ["LATENCY GRAPH x", "SYNC", "CONFIG REWRITE"] {
         let answer = client.ask(line);
         assert!(answer.starts_with("-ERR ") && answer.contains("not supported"), "{line}: {answer}");

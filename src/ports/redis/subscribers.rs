@@ -10,8 +10,7 @@ use quorate_base::time::Now;
 use quorate_commands::{Access, AuthenticatedUser, ClientState, ListenerRole};
 use quorate_group::{Changes, ClusterView, ConnectionId, Notice, Port, SubscriberLoss};
 use quorate_raft::NodeId;
-use quorate_store::shards::SlotSet;
-use quorate_store::{Message, Store, Users};
+use quorate_store::{Message, Users};
 use quorate_wire::resp::ReplyWriter;
 
 use super::clients::Clients;
@@ -22,35 +21,7 @@ use crate::port::RedisPort;
 /// Beyond it, the subscribers with the most unread messages are disconnected.
 const TOTAL_FACTOR: usize = 8;
 
-/// The slots of this shard at the end of the last turn.
-#[derive(Debug, Default)]
-pub(crate) struct OwnSlots {
-    shard_digest: u64,
-    /// `None` without shards.
-    slots: Option<SlotSet>,
-}
-
 impl RedisPort {
-    /// Ends the subscriptions to shard channels whose slots have moved away, after their last messages.
-    pub(super) fn end_moved_subscriptions(&mut self, store: &Store) {
-        if std::mem::replace(&mut self.own_slots.shard_digest, store.shard_digest()) == store.shard_digest() {
-            return;
-        }
-        let before = std::mem::replace(&mut self.own_slots.slots, store.shard().map(|shard| shard.slots()));
-        let Some(slots) = self.own_slots.slots.as_ref().filter(|it| Some(*it) != before.as_ref()) else {
-            return;
-        };
-        let subscriptions = Rc::clone(&self.clients.subscriptions);
-        for id in self.clients.subscribers() {
-            let Some(client) = self.clients.get_mut(id) else { continue };
-            let messages = client.session.keep_shard_channels(slots, &mut subscriptions.borrow_mut());
-            if !messages.is_empty() {
-                let frame = Frame::new(messages, &self.clients.waiting);
-                self.clients.push(id, &frame);
-            }
-        }
-    }
-
     /// Passes the messages of this turn to the subscribers, after the replies. All subscribers are
     /// disconnected if earlier messages may be missing (`has_gap`), or if the next ones may never arrive
     /// (`is_cut_off`).
@@ -125,7 +96,7 @@ impl RedisPort {
 }
 
 impl Clients {
-    fn subscribers(&self) -> Vec<ConnectionId> {
+    pub(super) fn subscribers(&self) -> Vec<ConnectionId> {
         self.subscriptions.borrow().subscribers().into_iter().map(connection).collect()
     }
 

@@ -31,6 +31,8 @@ pub(crate) struct Announcements {
     learned: Option<Directory>,
     /// The errors with which shards have replied.
     refusals: BTreeMap<ShardId, Box<str>>,
+    /// The [`Directory::moves`] of the last time at which all shards knew `own`.
+    pub(crate) known_moves: u64,
 }
 
 /// The directory in a reply.
@@ -96,6 +98,9 @@ impl Announcements {
                 self.awaited.insert(to);
                 contacts.send(to, Purpose::Announcement, Operation::Merge(shard.directory.clone()));
             }
+        }
+        if self.awaited.is_empty() {
+            self.known_moves = shard.directory.moves();
         }
     }
 

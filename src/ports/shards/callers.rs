@@ -218,6 +218,12 @@ impl Caller {
                 lock.release(self.link.id);
                 self.reply(Value::Okay, cluster).map(|()| State::Ready(shard))
             }
+            (State::Ready(_), Message::Probe) if cluster.status().leader.is_none() => {
+                Err("it has no leader".to_owned())
+            }
+            (&State::Ready(shard), Message::Probe) => {
+                self.reply(Value::Okay, cluster).map(|()| State::Ready(shard))
+            }
             // It may still exchange directories, and so learn of its removal.
             (&State::Ready(shard), Message::Request(operation))
                 if !matches!(operation, Operation::Merge(_))

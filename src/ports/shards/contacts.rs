@@ -35,6 +35,7 @@ pub(crate) enum Purpose {
     Announcement,
     Sharing,
     Relay,
+    Probe,
     /// A step of the departure with this number.
     Move(u64),
     /// The verdict on the departure with this number.
@@ -206,7 +207,15 @@ impl Contact {
                     respond(self.awaited.pop_front().ok_or(UNEXPECTED)?.0, Some(reply));
                     self.failures = 0;
                 }
-                Message::Failed(cause) => return Err(cause.into()),
+                Message::Failed(cause) => {
+                    let is_unknown_probe =
+                        |it: &mut (Purpose, usize)| it.0 == Purpose::Probe && *cause == *UNEXPECTED;
+                    if self.awaited.pop_front_if(is_unknown_probe).is_some() {
+                        respond(Purpose::Probe, Some(Value::Okay));
+                        self.failures = 0;
+                    }
+                    return Err(cause.into());
+                }
                 _ => return Err(UNEXPECTED.to_owned()),
             }
         }

@@ -1,5 +1,7 @@
 //! What the leader of a shard does besides serving clients. It lasts for one term.
 
+use std::collections::BTreeMap;
+
 use quorate_base::time::{Instant, Now, Span};
 use quorate_group::{ClusterView, Notice};
 use quorate_raft::Term;
@@ -9,6 +11,7 @@ use crate::announcements::{Announcements, own_nodes};
 use crate::contacts::{Contacts, Purpose, Response};
 use crate::departure::Departures;
 use crate::own_requests::{OwnRequests, Task};
+use crate::probes::Probes;
 use crate::relay::Relay;
 use crate::sharing::Sharing;
 
@@ -24,7 +27,8 @@ pub(crate) struct Leader {
     pub(crate) contacts: Contacts,
     pub(crate) own: OwnRequests,
     pub(crate) departures: Departures,
-    announcements: Announcements,
+    pub(crate) announcements: Announcements,
+    pub(crate) probes: Probes,
     sharing: Sharing,
     relay: Relay,
     next_check: Instant,
@@ -40,6 +44,7 @@ impl Leader {
             own: OwnRequests::default(),
             departures: Departures::default(),
             announcements: Announcements::default(),
+            probes: Probes::default(),
             sharing: Sharing::default(),
             relay: Relay::default(),
             next_check: Instant(0),
@@ -49,7 +54,12 @@ impl Leader {
 
     /// When [`Leader::turn`] has work, unless the state of the shard changes before.
     pub(crate) fn deadline(&self) -> Instant {
-        let deadlines = [self.contacts.deadline(), self.own.deadline(), self.departures.deadline()];
+        let deadlines = [
+            self.contacts.deadline(),
+            self.probes.contacts.deadline(),
+            self.own.deadline(),
+            self.departures.deadline(),
+        ];
         deadlines.into_iter().flatten().fold(self.next_check, Instant::min)
     }
 
@@ -69,19 +79,22 @@ impl Leader {
                 }
                 Purpose::Sharing => self.sharing.handle(from, reply.as_ref(), cluster.store()),
                 Purpose::Relay => self.relay.handle(from, reply.as_ref()),
-                Purpose::Change(_) | Purpose::None => {}
+                Purpose::Change(_) | Purpose::Probe | Purpose::None => {}
             }
         }
+        self.probes.turn(now.monotonic, shard, cluster);
         if self.next_check <= now.monotonic {
             self.next_check = now.monotonic + CHECK_INTERVAL;
             self.announcements.retry();
             self.sharing.retry();
             self.relay.retry();
+            self.probes.check(now.monotonic, shard);
             self.refuse_stalled_arrival(now, shard, cluster);
             self.report_problem(now, shard, cluster);
         }
         self.sharing.proceed(now, shard, (&mut self.own, &mut self.contacts), cluster);
         self.relay.send(cluster.time(now.monotonic), shard, cluster, &mut self.contacts);
+        cluster.hold_publishers(self.relay.is_behind(cluster.time(now.monotonic), cluster.store()));
         self.departures.is_held = self.sharing.holds_departure();
         self.departures.proceed(now, shard, (&mut self.own, &mut self.contacts), cluster);
         let claimed = shard.directory.claim(shard.id).map_or(&[][..], |claim| &claim.nodes);
@@ -110,9 +123,11 @@ impl Leader {
 
     /// Writes to the log and to the replicated state when a problem begins, and to the state when it ends.
     fn report_problem(&mut self, now: Now, shard: &Shard, cluster: &mut ClusterView<'_>) {
-        let unreachable: Vec<ShardId> = self.contacts.unreachable(shard).map(|(id, _)| id).collect();
-        let first = self.contacts.unreachable(shard).next();
-        let problem = first.map(|(id, cause)| format!("cannot reach the shard {id}: {cause}"));
+        let causes: BTreeMap<ShardId, &str> =
+            self.probes.failed(now.monotonic, shard).chain(self.contacts.unreachable(shard)).collect();
+        let unreachable: Vec<ShardId> = causes.keys().copied().collect();
+        let problem =
+            causes.first_key_value().map(|(id, cause)| format!("cannot reach the shard {id}: {cause}"));
         let problem = problem.or_else(|| self.announcements.problem(shard));
         let problem = Shard::shorten(&problem.or_else(|| self.sharing.problem()).unwrap_or_default());
         if problem == shard.problem && unreachable == shard.unreachable {

@@ -17,6 +17,7 @@
 //! | `sharing` | gives all shards the same users, functions and settings |
 //! | `changes` | orders the changes of these by this node's clients, and confirms them |
 //! | `relay` | sends published messages to the other shards |
+//! | `probes` | finds the shards that have failed |
 //! | `leader` | what a leader does, and when |
 //! | `port` | what the node calls |
 
@@ -29,6 +30,7 @@ mod leader;
 mod link;
 mod own_requests;
 mod port;
+mod probes;
 mod relay;
 mod sharing;
 

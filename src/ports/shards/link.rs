@@ -45,6 +45,9 @@ pub(crate) enum Message {
     /// are ahead. Release 0.4.0 closes the connection.
     Lock,
     Unlock,
+    /// Asks whether the shard has a leader; if not, the connection fails. Release 0.4.0 closes the
+    /// connection.
+    Probe,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -50,6 +50,8 @@ impl ShardPort {
         let term = term_led(cluster);
         if let Some(former) = self.leader.take_if(|leader| Some(leader.term) != term) {
             former.contacts.close(cluster);
+            former.probes.contacts.close(cluster);
+            cluster.hold_publishers(false);
         }
         let has_news = std::mem::take(&mut self.has_news);
         let Some(term) = term else { return };
@@ -64,6 +66,11 @@ impl ShardPort {
     /// Whether [`ShardPort::deliver_changes`] needs the keys that log entries change.
     pub fn is_copying(&self) -> bool {
         self.leader.as_ref().is_some_and(|leader| leader.departures.is_copying())
+    }
+
+    /// See [`Changes::announced_moves`].
+    pub fn announced_moves(&self) -> u64 {
+        self.leader.as_ref().map_or(0, |leader| leader.announcements.known_moves)
     }
 
     /// Records the outcome of a request that this port has submitted.
@@ -109,10 +116,10 @@ impl ShardPort {
     }
 
     fn link(&mut self, id: ConnectionId) -> Option<&mut Link> {
-        self.callers
-            .link(id)
-            .or_else(|| self.changes.requests.contacts.link(id))
-            .or_else(|| self.leader.as_mut()?.contacts.link(id))
+        self.callers.link(id).or_else(|| self.changes.requests.contacts.link(id)).or_else(|| {
+            let Leader { contacts, probes, .. } = self.leader.as_deref_mut()?;
+            contacts.link(id).or_else(|| probes.contacts.link(id))
+        })
     }
 }
 
@@ -137,7 +144,10 @@ impl Port for ShardPort {
     fn contains(&self, id: ConnectionId) -> bool {
         self.callers.contains(id)
             || self.changes.requests.contacts.contains(id)
-            || self.leader.as_ref().is_some_and(|leader| leader.contacts.contains(id))
+            || self
+                .leader
+                .as_ref()
+                .is_some_and(|it| it.contacts.contains(id) || it.probes.contacts.contains(id))
     }
 
     fn mark_readable(&mut self, id: ConnectionId) {
@@ -147,7 +157,7 @@ impl Port for ShardPort {
     fn reads(&mut self, _: Instant, reads: &mut Vec<Read>) {
         reads.extend(self.callers.reads());
         reads.extend(self.changes.requests.contacts.reads());
-        reads.extend(self.leader.iter().flat_map(|leader| leader.contacts.reads()));
+        reads.extend(self.leader.iter().flat_map(|it| it.contacts.reads().chain(it.probes.contacts.reads())));
     }
 
     fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) {

@@ -2,6 +2,12 @@
 //!
 //! Each shard has one request at a time, and replies with the position of the last message that it has got.
 //! After an election or a failure, a request without messages asks for that position.
+//!
+//! A shard that is behind gets larger requests, so that it catches up. If this leader does not have the
+//! messages that a shard lacks, it sends a skip notice.
+//!
+//! While a shard that answers is far behind, the publishers at this node wait. One that does not answer stops
+//! nobody: it misses messages, and then disconnects its subscribers.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +15,7 @@ use quorate_base::budget::Consumer;
 use quorate_base::limits::{SHARED_REQUEST_BYTES, VALUE_BYTES_MAX};
 use quorate_group::ClusterView;
 use quorate_store::shards::{Operation, RelayPosition, RelayedMessage, Shard, ShardId};
-use quorate_store::{ClusterTime, Value};
+use quorate_store::{ClusterTime, Store, Value};
 
 use crate::contacts::{Contacts, Purpose};
 use crate::link::decode_reply;
@@ -17,8 +23,14 @@ use crate::link::decode_reply;
 /// Large messages wait while requests of this size are on the way, in bytes: each shard needs its own copy.
 const IN_FLIGHT_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 
+/// The size from which a request is full if there is room for it among those, in bytes.
+const LARGE_REQUEST_BYTES: usize = 1 << 20;
+
 /// On a small node, that size is its share for replication divided by this.
 const SHARE_DIVISOR: usize = 8;
+
+/// Publishers do not wait for a shard whose request has taken longer than this, in milliseconds.
+const REPLY_MILLISECONDS_MAX: u64 = 2_000;
 
 /// The other shards to which this leader has sent messages.
 #[derive(Debug, Default)]
@@ -28,8 +40,15 @@ pub(crate) struct Relay(BTreeMap<ShardId, Receiver>);
 enum Receiver {
     /// It has the messages up to this position.
     At(RelayPosition),
-    /// A request with messages of this size is on the way.
-    Busy(usize),
+    /// A request is on the way.
+    Busy {
+        /// The size of its messages.
+        bytes: usize,
+        /// The position that they follow, and when they were sent. `None` if it asks for the position.
+        after: Option<(RelayPosition, ClusterTime)>,
+    },
+    /// A skip notice up to this position is on the way. Before cluster version 7, the reply ignores it.
+    Skipping(RelayPosition),
     /// The connection has failed.
     Unknown,
     /// It has replied with an error.
@@ -38,7 +57,12 @@ enum Receiver {
 
 impl Relay {
     pub(crate) fn handle(&mut self, from: ShardId, reply: Option<&Value>) {
-        let position = |reply| decode_reply(reply).map_or(Receiver::Paused, Receiver::At);
+        let skipped = match self.0.get(&from) {
+            Some(Receiver::Skipping(position)) => *position,
+            _ => RelayPosition::default(),
+        };
+        let position =
+            |reply| decode_reply(reply).map_or(Receiver::Paused, |it| Receiver::At(skipped.max(it)));
         self.0.insert(from, reply.map_or(Receiver::Unknown, position));
     }
 
@@ -50,6 +74,17 @@ impl Relay {
             .for_each(|it| *it = Receiver::Unknown);
     }
 
+    /// Whether publishers must wait for a shard.
+    pub(crate) fn is_behind(&self, now: ClusterTime, store: &Store) -> bool {
+        let positions = self.0.values().filter_map(|receiver| match *receiver {
+            Receiver::Busy { after: Some((position, sent_at)), .. } => {
+                (now.0.saturating_sub(sent_at.0) <= REPLY_MILLISECONDS_MAX).then_some(position)
+            }
+            _ => None,
+        });
+        positions.min().is_some_and(|position| store.is_far_ahead_of(position, now))
+    }
+
     pub(crate) fn send(
         &mut self,
         now: ClusterTime,
@@ -58,27 +93,43 @@ impl Relay {
         contacts: &mut Contacts,
     ) {
         let store = cluster.store();
-        if self.0.is_empty() && !store.has_messages_after(RelayPosition::default(), now) {
+        if store.last_message_after(RelayPosition::default()).is_none() {
             return;
         }
         self.0.retain(|id, _| shard.directory.contains(*id));
-        let sizes = self.0.values().map(|it| if let Receiver::Busy(bytes) = it { *bytes } else { 0 });
+        let sizes = self.0.values().map(|it| if let Receiver::Busy { bytes, .. } = it { *bytes } else { 0 });
         let mut in_flight: usize = sizes.sum();
         let in_flight_max =
             IN_FLIGHT_BYTES_MAX.min(cluster.budget().share(Consumer::Replication) / SHARE_DIVISOR);
         for (to, _) in shard.directory.shards().filter(|(id, _)| *id != shard.id) {
             let messages = match self.0.get(&to) {
                 Some(&Receiver::At(position)) if store.has_messages_after(position, now) => {
-                    store.messages_after(position, now)
+                    let room = in_flight_max.saturating_sub(in_flight) / 2;
+                    store.messages_within(
+                        position,
+                        now,
+                        room.clamp(SHARED_REQUEST_BYTES, LARGE_REQUEST_BYTES),
+                    )
                 }
-                None if store.has_messages_after(RelayPosition::default(), now) => Vec::new(),
-                Some(Receiver::Unknown) => Vec::new(),
+                Some(&Receiver::At(position)) => {
+                    if let Some(last) = store.last_message_after(position) {
+                        self.0.insert(to, Receiver::Skipping(last));
+                        let notice = vec![RelayedMessage::skipping(last)];
+                        contacts.send(to, Purpose::Relay, Operation::Publish(shard.id, notice));
+                    }
+                    continue;
+                }
+                None | Some(Receiver::Unknown) => Vec::new(),
                 _ => continue,
             };
             let bytes = messages.iter().map(RelayedMessage::size).sum();
             if bytes <= SHARED_REQUEST_BYTES || in_flight < in_flight_max {
                 in_flight += bytes;
-                self.0.insert(to, Receiver::Busy(bytes));
+                let after = match self.0.get(&to) {
+                    Some(&Receiver::At(position)) => Some((position, now)),
+                    _ => None,
+                };
+                self.0.insert(to, Receiver::Busy { bytes, after });
                 contacts.send(to, Purpose::Relay, Operation::Publish(shard.id, messages));
             }
         }

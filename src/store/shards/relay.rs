@@ -3,6 +3,10 @@
 //! Each message has a position that is equal on all nodes of its shard, and every node keeps the latest
 //! messages in memory. A shard stores the position of the last message that it has got from each other one.
 //! So a leader can repeat a request, also one of the leader before it.
+//!
+//! The messages of a shard have consecutive numbers, so the receiver notices if some are missing, and its
+//! nodes disconnect their subscribers. If the latest ones are missing, the sender says so with a **skip
+//! notice**.
 
 use std::collections::VecDeque;
 
@@ -12,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::directory::ShardId;
+use crate::Rule;
 use crate::bytes::Bytes;
 use crate::state_machine::Store;
 use crate::types::ClusterTime;
@@ -54,6 +59,8 @@ pub(crate) struct Relay {
     /// The latest messages. They are not in snapshots, so a node may lack some.
     recent: VecDeque<RelayedMessage>,
     recent_bytes: usize,
+    /// How often this store has found that messages of another shard are missing. It is not replicated.
+    gaps: u64,
 }
 
 impl RelayedMessage {
@@ -62,8 +69,25 @@ impl RelayedMessage {
         self.channel.len() + self.payload.len() + MESSAGE_BYTES
     }
 
+    /// A skip notice: the messages up to this position will never be sent. It has the lowest position itself,
+    /// so release 0.4.0 ignores it.
+    pub fn skipping(last: RelayPosition) -> RelayedMessage {
+        let (channel, payload) = (b""[..].into(), codec::encode(&last).into());
+        RelayedMessage { position: RelayPosition::default(), channel, payload }
+    }
+
+    /// The position in a skip notice; `None` for other messages.
+    fn skipped(&self) -> Option<RelayPosition> {
+        (self.position == RelayPosition::default()).then(|| codec::decode(&self.payload).ok())?
+    }
+
     fn is_outdated(&self, now: ClusterTime) -> bool {
-        now.0.saturating_sub(self.position.time.0) > RELAY_MILLISECONDS_MAX
+        self.age(now) > RELAY_MILLISECONDS_MAX
+    }
+
+    /// The time since it was published, in milliseconds.
+    fn age(&self, now: ClusterTime) -> u64 {
+        now.0.saturating_sub(self.position.time.0)
     }
 }
 
@@ -121,14 +145,47 @@ impl Store {
         self.relay.recent.back().is_some_and(|last| last.position > position && !last.is_outdated(now))
     }
 
-    /// The first of these messages, for one request.
+    /// The position of the latest message, or a higher one that precedes all future messages. `None` if no
+    /// message was published after `position`, even one that this node does not have any more.
+    pub fn last_message_after(&self, position: RelayPosition) -> Option<RelayPosition> {
+        let number = self.relay.positions.published;
+        (number > position.number).then(|| RelayPosition { time: self.clock(), number })
+    }
+
+    /// Whether the messages after a position have used a quarter of the size or the time for which they are
+    /// kept.
+    pub fn is_far_ahead_of(&self, position: RelayPosition, now: ClusterTime) -> bool {
+        let first = self.relay.recent.partition_point(|it| it.position <= position);
+        let mut bytes = 0;
+        self.relay.recent.range(first..).any(|message| {
+            bytes += message.size();
+            bytes > RELAY_BYTES_MAX / 4 || message.age(now) > RELAY_MILLISECONDS_MAX / 4
+        })
+    }
+
+    /// A number that changes when the subscribers of this node miss messages of another shard.
+    pub fn relay_gaps(&self) -> u64 {
+        self.relay.gaps
+    }
+
+    /// The first of the messages after a position that are worth sending, for one request.
     pub fn messages_after(&self, position: RelayPosition, now: ClusterTime) -> Vec<RelayedMessage> {
+        self.messages_within(position, now, SHARED_REQUEST_BYTES)
+    }
+
+    /// The same for a request of another size. It contains at least one message, if there is any.
+    pub fn messages_within(
+        &self,
+        position: RelayPosition,
+        now: ClusterTime,
+        bytes_max: usize,
+    ) -> Vec<RelayedMessage> {
         let first = self.relay.recent.partition_point(|it| it.position <= position || it.is_outdated(now));
         let mut bytes = 0;
         let has_room = |message: &&RelayedMessage| {
             let is_first = bytes == 0;
             bytes += message.size();
-            is_first || bytes <= SHARED_REQUEST_BYTES
+            is_first || bytes <= bytes_max
         };
         self.relay.recent.range(first..).take_while(has_room).cloned().collect()
     }
@@ -145,8 +202,14 @@ impl Store {
         let mut last = known.map(|at| self.relay.positions.received.remove(at).1).unwrap_or_default();
         for message in messages {
             if message.position > last {
+                self.relay.gaps += u64::from(message.position.number != last.number.wrapping_add(1));
                 last = message.position;
                 self.publish(false, &message.channel, &message.payload);
+            } else if let Some(skipped) = message.skipped().filter(|it| it.number > last.number) {
+                self.relay.gaps += 1;
+                if self.version().has(Rule::SkippedMessages) {
+                    last = last.max(skipped);
+                }
             }
         }
         let received = &mut self.relay.positions.received;

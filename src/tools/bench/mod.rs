@@ -69,7 +69,7 @@ fn exit_code(outcome: &Outcome) -> Result<ExitCode, Failure> {
         return Err(Failure::io(format!("all connections were lost; the first one: {reason}")));
     }
     if outcome.statistics.codes.contains_key("MOVED") {
-        let message = "some keys belong to other shards; measure shards with redis-benchmark --cluster";
+        let message = "some keys belong to other shards, and their redirections could not be followed";
         return Err(Failure { code: EXIT_FAILED, message: message.to_owned() });
     }
     Ok(match outcome.checked.as_ref().map(|checked| &checked.judgement) {

@@ -35,11 +35,14 @@ const FAILURES_MAX: u32 = 12;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pending {
     pub(super) kind: Kind,
+    pub(super) key: u32,
+    /// How often it has got `MOVED`.
+    pub(super) redirections: u8,
     /// Whether the request is a part of the measurement.
     pub(super) is_measured: bool,
     /// When the request was sent, or its scheduled time, in nanoseconds.
     pub(super) since: u64,
-    /// The index of the request in the history, if the replies are checked.
+    /// The number of the value to write, and the index of the request in the history, if there is one.
     pub(super) index: u64,
 }
 
@@ -89,7 +92,7 @@ enum ConnectionState {
         /// Whether the connection is registered for write events.
         wants_write: bool,
     },
-    /// The connection has failed too often, and is not opened again.
+    /// The connection has failed too often, and is only opened again if a redirection names its server.
     Abandoned,
 }
 
@@ -185,7 +188,7 @@ impl Connection {
         let interests = Interest::READABLE | Interest::WRITABLE;
         registry.register(stream.source(), self.token, interests).map_err(ConnectionError::Failed)?;
         self.state = ConnectionState::Connecting(stream);
-        self.output.extend_from_slice(&self.login.0);
+        self.output.splice(..0, self.login.0.iter().copied());
         self.awaits_login = !self.login.0.is_empty();
         Ok(())
     }
@@ -239,8 +242,11 @@ impl Connection {
         Ok(if self.is_open() && is_readable { Readiness::Readable } else { Readiness::None })
     }
 
-    /// Adds a request, which `encode` appends to the output.
+    /// Adds a request, which `encode` appends to the output. If the connection is not open, it is sent later.
     pub(super) fn add(&mut self, pending: Pending, now: u64, encode: impl FnOnce(&mut Vec<u8>)) {
+        if self.is_abandoned() {
+            self.state = ConnectionState::Closed { retry_at: now + RETRY_DELAY_MAX };
+        }
         encode(&mut self.output);
         for command in self.wait.after(pending.kind) {
             self.output.extend_from_slice(command.as_bytes());

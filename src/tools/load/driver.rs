@@ -6,6 +6,9 @@
 //! In an open loop, all requests that are due are written together, on as few connections as have room for
 //! them, because that is how pipelining clients behave. One request on each of fifty connections would be
 //! fifty packets.
+//!
+//! A client has one connection, and one more for each server that a redirection has named. Its pipeline spans
+//! all of them.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,12 +16,15 @@ use std::time::Duration;
 
 use mio::{Events, Poll, Token};
 use quorate_runtime::{Clock, await_events};
+use quorate_wire::resp::ReplyView;
+use quorate_wire::resp::hash_slot::hash_slot;
 
-use super::connection::{Connection, ConnectionError, Readiness};
+use super::connection::{Connection, ConnectionError, Pending, Readiness};
 use super::plan::Plan;
+use super::routes::Routes;
 use super::timer::Timer;
 use super::wait::Wait;
-use super::workload::{Request, Stage, TIMEOUT, Workload};
+use super::workload::{Stage, TIMEOUT, Workload};
 use super::{BenchError, Outcome, Progress, cpu_time};
 
 /// Interval of progress reports and of checks for timeouts, in nanoseconds.
@@ -34,6 +40,9 @@ const EVENTS_MAX: usize = 1024;
 /// groups, because each write costs CPU time.
 const WRITE_INTERVAL_MIN: u64 = 50_000;
 
+/// A request that has been redirected this often fails with the next `MOVED`.
+const REDIRECTIONS_MAX: u8 = 16;
+
 /// The timer's token. Those of connections are their indices.
 const TIMER: Token = Token(usize::MAX);
 
@@ -41,7 +50,10 @@ struct Driver<'p> {
     clock: Clock,
     poll: Poll,
     timer: Timer,
+    /// Those of all clients to one server, then those to the next; see [`Routes`].
     connections: Vec<Connection>,
+    routes: Routes,
+    wait: Wait,
     workload: Workload<'p>,
     buffer: Box<[u8]>,
     /// The number of connections that are not open.
@@ -50,8 +62,8 @@ struct Driver<'p> {
     lost: u64,
     /// The address of the first lost connection, and the reason for the loss.
     first_loss: Option<String>,
-    /// The connection that gets the next scheduled request, if it has room.
-    next_connection: usize,
+    /// The client that gets the next scheduled request, if it has room.
+    next_client: usize,
     /// In an open loop, nothing is written to the connections before this time, in nanoseconds.
     earliest_write: u64,
     /// Connections with requests to write. Empty between turns; kept for its capacity.
@@ -90,6 +102,9 @@ pub(crate) fn run_with_wait(
         if now >= driver.next_report {
             driver.next_report = now + REPORT_INTERVAL;
             driver.check_timeouts(now)?;
+            // A client that has lost its requests with one connection may have others, on which nothing
+            // happens.
+            driver.fill_pipelines(now)?;
             report(&driver.progress(now));
         }
     }
@@ -111,12 +126,14 @@ impl<'p> Driver<'p> {
             timer: Timer::new(poll.registry(), TIMER).map_err(BenchError::EventLoop)?,
             poll,
             connections: (0..plan.clients).map(connection).collect(),
+            routes: Routes::default(),
+            wait: wait.clone(),
             workload: Workload::new(plan),
             buffer: vec![0; BUFFER_BYTES].into_boxed_slice(),
             closed: plan.clients,
             lost: 0,
             first_loss: None,
-            next_connection: 0,
+            next_client: 0,
             earliest_write: 0,
             to_write: Vec::new(),
             next_report: REPORT_INTERVAL,
@@ -153,37 +170,98 @@ impl<'p> Driver<'p> {
     fn handle(&mut self, event: &mio::event::Event) -> Result<(), BenchError> {
         let index = event.token().0;
         let Driver { connections, workload, buffer, clock, .. } = self;
-        let connection = &mut connections[index];
+        let (connection, mut moved) = (&mut connections[index], Vec::new());
         let result = match connection.handle(event, self.poll.registry()) {
             Ok(Readiness::Connected) => {
                 self.closed -= 1;
+                self.to_write.push(index);
                 Ok(())
             }
-            Ok(Readiness::Readable) => {
-                connection.read(buffer, clock, |pending, view, now| workload.complete(pending, view, now))
-            }
+            Ok(Readiness::Readable) => connection.read(buffer, clock, |pending, view, now| match view {
+                ReplyView::Error(error) if error.starts_with(b"MOVED ") => {
+                    moved.push((pending, error.to_vec()))
+                }
+                _ => workload.complete(pending, view, now),
+            }),
             Ok(Readiness::None) => Ok(()),
             Err(error) => Err(error),
         };
         let now = self.clock.nanoseconds();
-        match result.and_then(|()| self.fill_pipeline(index, now)) {
-            Ok(()) => Ok(()),
-            Err(error) => self.close(index, &error, now),
+        moved.into_iter().for_each(|(pending, error)| self.redirect(index, pending, &error, now));
+        if let Err(error) = result {
+            self.close(index, &error, now)?;
+        }
+        self.fill_pipeline(index % self.workload.plan.clients, now);
+        self.write(now)
+    }
+
+    /// Repeats a request that has got `MOVED` on a connection, or counts the error if that is impossible.
+    fn redirect(&mut self, index: usize, pending: Pending, error: &[u8], now: u64) {
+        let plan = self.workload.plan;
+        let named = self.routes.learn(error, self.connections[index].address());
+        let Some((server, address)) = named.filter(|_| pending.redirections < REDIRECTIONS_MAX) else {
+            return self.workload.complete(pending, ReplyView::Error(error), now);
+        };
+        if self.connections.len() <= server * plan.clients {
+            let address = address.clone().at_reachable(PROBE_TIMEOUT);
+            for token in (self.connections.len()..(server + 1) * plan.clients).map(Token) {
+                self.connections.push(Connection::new(address.clone(), token, plan, self.wait.clone()));
+                self.closed += 1;
+            }
+        }
+        let pending = Pending { redirections: pending.redirections + 1, ..pending };
+        self.add_to(server * plan.clients + index % plan.clients, pending, now);
+    }
+
+    /// The indices of the connections of a client.
+    fn connections_of(&self, client: usize) -> impl Iterator<Item = usize> + use<> {
+        (client..self.connections.len()).step_by(self.workload.plan.clients)
+    }
+
+    /// An open connection of a client, unless it has none, or at least `limit` requests without a reply.
+    fn free_connection(&self, client: usize, limit: usize) -> Option<usize> {
+        let in_flight: usize =
+            self.connections_of(client).map(|index| self.connections[index].in_flight()).sum();
+        self.connections_of(client).find(|index| in_flight < limit && self.connections[*index].is_open())
+    }
+
+    /// Adds a request to a connection, or to the one of the same client that leads to the server of its key.
+    fn add(&mut self, index: usize, pending: Pending, now: u64) {
+        let (clients, requests) = (self.workload.plan.clients, &self.workload.requests);
+        let server = self.routes.server(|| hash_slot(&requests.key(pending.kind, pending.key)));
+        self.add_to(server.map_or(index, |server| server * clients + index % clients), pending, now);
+    }
+
+    fn add_to(&mut self, index: usize, pending: Pending, now: u64) {
+        self.connections[index].add(pending, now, |output| {
+            self.workload.requests.encode(pending.kind, pending.key, pending.index, output);
+        });
+        if self.to_write.last() != Some(&index) {
+            self.to_write.push(index);
         }
     }
 
-    /// In a closed loop, sends the next requests on a connection that has received all replies.
-    fn fill_pipeline(&mut self, index: usize, now: u64) -> Result<(), ConnectionError> {
-        let Driver { connections, workload, .. } = self;
-        let connection = &mut connections[index];
-        if connection.in_flight() > 0 || !connection.is_open() || workload.is_scheduled() {
-            return Ok(());
+    /// Writes the requests that were added.
+    fn write(&mut self, now: u64) -> Result<(), BenchError> {
+        let mut to_write = std::mem::take(&mut self.to_write);
+        for index in to_write.drain(..) {
+            if let Err(error) = self.connections[index].write(self.poll.registry()) {
+                self.close(index, &error, now)?;
+            }
         }
-        for _ in 0..workload.pipeline() {
-            let Some(request) = workload.next(index, now) else { break };
-            add(connection, workload, &request, now);
+        self.to_write = to_write;
+        Ok(())
+    }
+
+    /// In a closed loop, adds the next requests of a client that has received all replies.
+    fn fill_pipeline(&mut self, client: usize, now: u64) {
+        let Some(index) = self.free_connection(client, 1).filter(|_| !self.workload.is_scheduled()) else {
+            return;
+        };
+        for _ in 0..self.workload.pipeline() {
+            let Some(pending) = self.workload.next(client, now) else { break };
+            self.add(index, pending, now);
         }
-        connection.write(self.poll.registry())
     }
 
     /// In an open loop, sends all requests that are due, and sets the timer for the next one.
@@ -202,41 +280,28 @@ impl<'p> Driver<'p> {
 
     /// Sends the scheduled requests that are due, on as few connections as possible.
     fn send_due(&mut self, now: u64) -> Result<(), BenchError> {
-        let mut to_write = std::mem::take(&mut self.to_write);
         while self.workload.due().is_some_and(|due| due <= now) {
             let Some(index) = self.find_free_connection() else { break };
-            let Some(request) = self.workload.next_due(index, now) else { break };
-            add(&mut self.connections[index], &self.workload, &request, now);
-            if to_write.last() != Some(&index) {
-                to_write.push(index);
-            }
+            let Some(pending) = self.workload.next_due(self.next_client, now) else { break };
+            self.add(index, pending, now);
         }
-        if !to_write.is_empty() {
+        if !self.to_write.is_empty() {
             // The next group of requests begins with another connection.
-            self.next_connection += 1;
+            self.next_client += 1;
         }
         // Limit the rate of writes, unless due requests are left because no connection was free.
         if self.workload.due().is_some_and(|due| due > now) {
             self.earliest_write = now + WRITE_INTERVAL_MIN;
         }
-        for index in to_write.drain(..) {
-            if let Err(error) = self.connections[index].write(self.poll.registry()) {
-                self.close(index, &error, now)?;
-            }
-        }
-        self.to_write = to_write;
-        Ok(())
+        self.write(now)
     }
 
-    /// The index of a connection with space in its pipeline, preferably of the last one that was used.
+    /// A connection of a client with space in its pipeline, preferably of the last one that was used.
     fn find_free_connection(&mut self) -> Option<usize> {
-        let (count, pipeline) = (self.connections.len(), self.workload.pipeline());
-        let mut indices = (self.next_connection..self.next_connection + count).map(|index| index % count);
-        let found = indices.find(|index| {
-            let connection = &self.connections[*index];
-            connection.is_open() && connection.in_flight() < pipeline
-        });
-        self.next_connection = found.unwrap_or(self.next_connection);
+        let (count, pipeline) = (self.workload.plan.clients, self.workload.pipeline());
+        let mut clients = (self.next_client..self.next_client + count).map(|client| client % count);
+        let found = clients.find_map(|client| self.free_connection(client, pipeline));
+        self.next_client = found.map_or(self.next_client, |index| index % count);
         found
     }
 
@@ -270,6 +335,7 @@ impl<'p> Driver<'p> {
         for pending in connection.close(now, self.poll.registry()) {
             self.workload.lose(pending, now);
         }
+        self.routes.forget(index / self.workload.plan.clients);
         Ok(())
     }
 
@@ -312,12 +378,11 @@ impl<'p> Driver<'p> {
         Ok(())
     }
 
-    /// Calls [`Driver::fill_pipeline`] for all connections, at the beginning of a stage.
+    /// Calls [`Driver::fill_pipeline`] for all clients, and sends their requests.
     fn fill_pipelines(&mut self, now: u64) -> Result<(), BenchError> {
-        for index in 0..self.connections.len() {
-            if let Err(error) = self.fill_pipeline(index, now) {
-                self.close(index, &error, now)?;
-            }
+        for client in 0..self.workload.plan.clients {
+            self.fill_pipeline(client, now);
+            self.write(now)?;
         }
         Ok(())
     }
@@ -362,11 +427,4 @@ impl<'p> Driver<'p> {
             checked: history.as_ref().map(|history| history.check(requests)),
         }
     }
-}
-
-/// Adds a request to the output of a connection.
-fn add(connection: &mut Connection, workload: &Workload<'_>, request: &Request, now: u64) {
-    connection.add(request.pending, now, |output| {
-        workload.requests.encode(request.kind, request.key, request.value, output);
-    });
 }

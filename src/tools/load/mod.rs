@@ -10,7 +10,8 @@
 //! every request has a scheduled time, and its latency is measured from that time, even if no connection was
 //! free.
 //!
-//! No request is repeated, and each is counted in exactly one field of [`Statistics`], so the sums show
+//! After `MOVED`, each client gets a connection to the server that it names, and the request is sent there.
+//! No other request is repeated, and each is counted in exactly one field of [`Statistics`], so the sums show
 //! whether a request was lost. A lost connection is reopened; the results of its requests are unknown.
 //!
 //! With `--check`, all requests for keys are recorded, including those that fill the store and warm up, and
@@ -21,10 +22,10 @@
 //! 2. `connection.rs`: a connection and its pipeline. `wait.rs`: the commands that follow a request.
 //! 3. `workload.rs`: chooses requests and evaluates replies. `statistics.rs` counts them, `history.rs`
 //!    records them.
-//! 4. `driver.rs`: the event loop. `timer.rs`: a precise timer for it.
+//! 4. `driver.rs`: the event loop. `timer.rs`: a precise timer for it. `routes.rs`: the server of each key.
 //!
 //! Known limitations: there is only one thread, which a server on two cores can keep busy. There are no
-//! commands with several keys, and redirections of Redis Cluster are not followed.
+//! commands with several keys, and `ASK` is not followed.
 
 mod connection;
 mod cpu_time;
@@ -33,6 +34,7 @@ mod history;
 mod keys;
 mod plan;
 mod requests;
+mod routes;
 mod statistics;
 mod timer;
 mod wait;

@@ -53,15 +53,6 @@ pub enum Stage {
     Done,
 }
 
-/// A request to send.
-pub(super) struct Request {
-    pub(super) kind: Kind,
-    pub(super) key: u32,
-    /// The number of the value to write.
-    pub(super) value: u64,
-    pub(super) pending: Pending,
-}
-
 #[derive(Debug)]
 pub(super) struct Workload<'p> {
     pub(super) plan: &'p Plan,
@@ -159,24 +150,24 @@ impl<'p> Workload<'p> {
     }
 
     /// The next scheduled request if it is due.
-    pub(super) fn next_due(&mut self, client: usize, now: u64) -> Option<Request> {
+    pub(super) fn next_due(&mut self, client: usize, now: u64) -> Option<Pending> {
         let due = self.due().filter(|due| *due <= now)?;
         self.scheduled += 1;
         let request = self.choose(client, due, now)?;
-        if request.pending.is_measured {
+        if request.is_measured {
             self.statistics.lateness.saturating_record(now - due);
         }
         Some(request)
     }
 
     /// The next request without a scheduled time.
-    pub(super) fn next(&mut self, client: usize, now: u64) -> Option<Request> {
+    pub(super) fn next(&mut self, client: usize, now: u64) -> Option<Pending> {
         self.choose(client, now, now)
     }
 
     /// Chooses the next request. Its latency is measured from `since`. `None` if this stage sends no more
     /// requests.
-    fn choose(&mut self, client: usize, since: u64, now: u64) -> Option<Request> {
+    fn choose(&mut self, client: usize, since: u64, now: u64) -> Option<Pending> {
         let is_measured = since >= self.measured_from;
         let (kind, key) = match &mut self.stage {
             Stage::Filling { next } if *next < self.plan.keys => {
@@ -207,7 +198,7 @@ impl<'p> Workload<'p> {
             let client = u32::try_from(client).expect("the number of clients is limited");
             index = history.invoke(client, kind, key, now);
         }
-        Some(Request { kind, key, value: index, pending: Pending { kind, is_measured, since, index } })
+        Some(Pending { kind, key, redirections: 0, is_measured, since, index })
     }
 
     /// Evaluates a reply.

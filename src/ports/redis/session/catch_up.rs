@@ -41,6 +41,7 @@ impl Session {
         batch: &mut ClientBatch,
     ) -> bool {
         let needed = match &self.transaction {
+            None if command.flags.has(Flags::SHOWS_SLOTS) => node.shard.as_ref().map(|_| CatchUp::Brief),
             None => self.needed_for(command, words),
             Some(transaction) if matches!(command.run, Run::Special(Special::Exec)) => {
                 transaction.commands.iter().filter_map(|queued| self.needed_for_queued(queued)).max()

@@ -1,0 +1,82 @@
+//! Finds the shards that have failed, even if this leader has nothing to send to them.
+//!
+//! The leader asks the other shards in turn whether they have a leader. That needs no log entry. A check
+//! sends a limited number of probes, so that many shards cost few connections; then a failure is noticed
+//! later.
+//!
+//! Release 0.4.0 closes the connection after a probe, which shows that it runs. Therefore probes have
+//! connections of their own.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_base::time::{Instant, Span};
+use quorate_group::ClusterView;
+use quorate_store::shards::{Shard, ShardId};
+
+use crate::contacts::{Contacts, Purpose, Response};
+use crate::link::Message;
+
+/// The shortest time between two probes of a shard that answers.
+const ROUND_INTERVAL: Span = Span::milliseconds(1_000);
+
+/// How many such shards get a probe in one check.
+const PROBES_PER_CHECK: usize = 4;
+
+/// A shard has failed if no node has answered for this time. That is enough for an election.
+const FAILURE_TIMEOUT: Span = Span::milliseconds(5_000);
+
+#[derive(Debug, Default)]
+pub(crate) struct Probes {
+    pub(crate) contacts: Contacts,
+    /// The shards that have not got a probe in this round.
+    round: Vec<ShardId>,
+    next_round: Instant,
+    /// The shards whose response is missing, and when their probe was sent.
+    awaited: BTreeMap<ShardId, Instant>,
+    /// The shards whose last probe has failed, and when the first of the failed probes was sent.
+    failing: BTreeMap<ShardId, Instant>,
+}
+
+impl Probes {
+    /// Serves the connections, and records the responses.
+    pub(crate) fn turn(&mut self, now: Instant, shard: &Shard, cluster: &mut ClusterView<'_>) {
+        // A node keeps one connection for each caller, and the id of the shard is that of its leader.
+        let alias = ShardId(!shard.id.0);
+        for Response { from, reply, .. } in self.contacts.turn(now, alias, shard, cluster) {
+            let sent_at = self.awaited.remove(&from).unwrap_or(now);
+            if reply.is_some() || !shard.directory.contains(from) {
+                self.failing.remove(&from);
+            } else {
+                self.failing.entry(from).or_insert(sent_at);
+            }
+        }
+    }
+
+    /// Sends the next probes. Called at regular intervals.
+    pub(crate) fn check(&mut self, now: Instant, shard: &Shard) {
+        if shard.has_left() {
+            return self.failing.clear();
+        }
+        if self.round.is_empty() && self.next_round <= now {
+            self.next_round = now + ROUND_INTERVAL;
+            self.round.extend(shard.directory.shards().map(|(id, _)| id).filter(|id| *id != shard.id));
+        }
+        let next = self.round.drain(self.round.len().saturating_sub(PROBES_PER_CHECK)..);
+        for to in next.chain(self.failing.keys().copied()).collect::<BTreeSet<_>>() {
+            if !self.awaited.contains_key(&to) {
+                self.awaited.insert(to, now);
+                self.contacts.send_message(to, Purpose::Probe, &Message::Probe);
+            }
+        }
+    }
+
+    /// The shards that have failed, each with the cause.
+    pub(crate) fn failed<'a>(
+        &'a self,
+        now: Instant,
+        shard: &'a Shard,
+    ) -> impl Iterator<Item = (ShardId, &'a str)> {
+        let is_old = move |id: &ShardId| self.failing.get(id).is_some_and(|it| *it + FAILURE_TIMEOUT <= now);
+        self.contacts.unreachable(shard).filter(move |(id, _)| is_old(id))
+    }
+}

@@ -109,7 +109,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     ("M7", "When its slot moves, a blocked client stops waiting, and no element is lost or taken twice."),
     ("M8", "After the last fault, all plans end, no foreign key remains, and all directories are equal."),
-    ("M9", "Idle shards send each other nothing."),
+    ("M9", "Idle shards send each other nothing but probes."),
     ("L1", "After the last fault a leader is elected within ten election timeouts."),
     ("L2", "After the last fault all connected nodes reach the same state."),
     ("L3", "Every request gets a reply."),

@@ -16,7 +16,7 @@ use crate::bug::Bug;
 use crate::shard_counters::MoveStep;
 
 /// The number of the variant `Request` among the messages between shards.
-const REQUEST: u32 = 3;
+pub(super) const REQUEST: u32 = 3;
 
 impl ShardSet {
     /// Injects bugs into the frames that a shard sends.

@@ -6,9 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_base::codec;
+use quorate_base::limits::FRAME_BYTES_MAX;
 use quorate_base::time::{Instant, Span};
-use quorate_wire::frame::FRAME_HEAD_BYTES;
+use quorate_group::peers::BETWEEN_SHARDS;
+use quorate_wire::frame::{FRAME_HEAD_BYTES, Frames};
 
+use super::bugs::REQUEST;
 use super::set::ShardSet;
 use crate::events::Event;
 use crate::shard_counters::Situation;
@@ -23,7 +27,7 @@ pub(super) struct Links {
     wires: BTreeMap<ShardWire, Half>,
     /// The paths from one shard to another that deliver nothing at the moment.
     pub(super) cut: BTreeSet<(usize, usize)>,
-    /// When a shard has last sent something to another one.
+    /// When a shard has last sent an operation to another one.
     pub(super) last_traffic: Instant,
 }
 
@@ -49,7 +53,6 @@ impl ShardSet {
                 Half { other, other_side, is_connected: false, is_stalled: false, held: Vec::new() },
             );
         }
-        self.links.last_traffic = self.now;
     }
 
     /// The receiver has accepted a connection.
@@ -62,7 +65,10 @@ impl ShardSet {
 
     /// Passes on whole frames that a node has sent.
     pub(super) fn link_receive(&mut self, wire: ShardWire, bytes: Vec<u8>) {
-        self.links.last_traffic = self.now;
+        let is_request = |body: &[u8]| body.starts_with(&codec::encode(&REQUEST));
+        if Frames::new(&bytes, BETWEEN_SHARDS, FRAME_BYTES_MAX).flatten().any(is_request) {
+            self.links.last_traffic = self.now;
+        }
         let mut bytes = self.inject_bugs_into_link(wire.0, bytes);
         if self.prng.chance(self.worlds[wire.0].settings.network.damaged) {
             let at = FRAME_HEAD_BYTES + self.prng.place(bytes.len() - FRAME_HEAD_BYTES);

@@ -15,6 +15,7 @@
 //! | `checker` | checks each committed entry against the rules for shards |
 //! | `contents` | compares the keys of slots |
 //! | `queues` | checks that blocked clients lose no element |
+//! | `subscribers` | publishers and subscribers, and what these must get |
 //! | `phases` | the phases of a run, and the checks at its end |
 //! | `bugs`, `store_bugs` | injected bugs |
 
@@ -30,6 +31,7 @@ mod queues;
 mod set;
 mod settings;
 mod store_bugs;
+mod subscribers;
 mod workload;
 
 pub(crate) use phases::run;

@@ -106,6 +106,7 @@ impl ShardSet {
             }
         }
         self.check_plans()?;
+        self.subscribers.check_complete(majorities)?;
         match self.clients.iter().position(|client| !client.is_idle()) {
             Some(client) => fail("L3", format!("the requests of client {client} do not end")),
             None => Ok(()),

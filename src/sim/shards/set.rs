@@ -10,6 +10,7 @@ use super::clients::Client;
 use super::links::Links;
 use super::queues::Queues;
 use super::settings::SetSettings;
+use super::subscribers::Subscribers;
 use crate::bug::Bug;
 use crate::events::OutsideEvent;
 use crate::fault::Fault;
@@ -44,6 +45,8 @@ pub(super) enum SetEvent {
     RestorePath(usize, usize),
     /// A shard loses its connections with another one.
     ResetLinks(usize, usize),
+    /// A publisher or a subscriber acts. Another such event follows.
+    Subscribers,
 }
 
 /// The state of a run with shards.
@@ -68,6 +71,7 @@ pub(super) struct ShardSet {
     pub(super) checker: Checker,
     pub(super) history: History,
     pub(super) queues: Queues,
+    pub(super) subscribers: Subscribers,
     pub(super) faults_stopped: bool,
     /// The kinds of faults that the run began with.
     faults: Vec<Fault>,
@@ -118,11 +122,13 @@ impl ShardSet {
             last_request: 0,
             history: History::default(),
             queues: Queues::default(),
+            subscribers: Subscribers::default(),
             faults_stopped: false,
             trace,
         };
         (0..set.clients.len()).for_each(|client| set.schedule_attempt(client, Span(100_000)));
         set.enqueue_within(set.settings.fault_gap, SetEvent::RandomFault);
+        set.start_subscribers();
         set
     }
 
@@ -216,6 +222,7 @@ impl ShardSet {
             SetEvent::ClientSend { client, attempt } => return self.client_send(client, attempt),
             SetEvent::ClientTimeout { client, attempt } => return self.client_timeout(client, attempt),
             SetEvent::RestorePath(from, to) => self.restore_path(from, to),
+            SetEvent::Subscribers => self.step_subscribers(),
             _ if self.faults_stopped => {}
             SetEvent::RandomFault => {
                 self.enqueue_within(self.settings.fault_gap, SetEvent::RandomFault);
@@ -235,10 +242,14 @@ impl ShardSet {
             OutsideEvent::Dialed(wire, to, node) => self.open_link((shard, wire), to, node),
             OutsideEvent::Connected(wire) => self.link_connected((shard, wire)),
             OutsideEvent::ToShard(wire, bytes) => self.link_receive((shard, wire), bytes),
+            OutsideEvent::ToClient(wire, bytes) if self.subscribers.contains((shard, wire)) => {
+                return self.subscribers.receive(self.events, (shard, wire), &bytes);
+            }
             OutsideEvent::ToClient(wire, bytes) => return self.client_receive((shard, wire), &bytes),
             OutsideEvent::Closed(wire) => {
                 self.link_closed((shard, wire));
                 self.client_disconnected((shard, wire));
+                self.subscribers.remove((shard, wire));
             }
         }
         Ok(())

@@ -166,6 +166,7 @@ impl ClusterView<'_> {
             tracking: Rc::clone(&clients.tracking),
             users: Arc::clone(self.group.replica.store().users()),
             awaits_password: self.awaits_password(),
+            lacks_users: self.lacks_users(),
             denials: Arc::clone(&clients.denials),
             version: self.group.replica.store().version(),
             events: self.group.replica.store().events(),

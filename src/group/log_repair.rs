@@ -38,6 +38,8 @@ pub enum RepairMessage {
 pub(crate) struct LogRepair {
     /// The nodes to ask.
     pub(crate) peers: Vec<NodeId>,
+    /// The lost end at the start of this process. Unlike that of the replica, it remains after the repair.
+    pub(crate) former_end: Position,
     /// Whether the log of this node lacked entries in the last turn.
     was_incomplete: bool,
     /// The highest lost end of another node, and until when it counts.
@@ -57,6 +59,7 @@ impl Group {
     pub fn protect_files(&mut self, now: Instant, damage: DamageAtStart) {
         let election_timeout = self.integrity.election_timeout;
         self.replica.set_lost_end(damage.lost_end);
+        self.log_repair.former_end = damage.lost_end.unwrap_or_default();
         self.log_repair.was_incomplete = damage.lost_end.is_some();
         self.output.members_changed |= damage.lost_end.is_some();
         self.log_repair.next_warning = now + election_timeout.times(FIRST_WARNING);

@@ -304,6 +304,13 @@ impl ClusterView<'_> {
         self.shared.awaits_password(self.store())
     }
 
+    /// Whether the users in the store may lack changes of any age, and so must not grant access: this node
+    /// has yet to execute the entries that it has lost, or those from before it joined.
+    pub fn lacks_users(&self) -> bool {
+        let applied = self.group.replica.applied_position();
+        applied < self.group.log_repair.former_end || self.peers.identities.is_newer_than(applied.index)
+    }
+
     /// Computes a code for a statement, which every node of this cluster can verify.
     pub fn sign(&self, statement: &impl Serialize) -> Mac {
         self.peers.sign(statement)

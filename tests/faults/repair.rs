@@ -4,8 +4,11 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::client::Reply;
-use super::nodes::{Nodes, wait_until};
+use serde_json::json;
+
+use super::client::{Client, Reply};
+use super::nodes::{Nodes, program, wait_until};
+use super::{etcd, http};
 
 const KEYS: usize = 30;
 
@@ -84,6 +87,79 @@ fn nodes_that_have_lost_the_entries_that_added_them_find_each_other() {
         (1..=3).for_each(|id| nodes.await_ready(id));
         (1..=3).for_each(|id| assert_keys(&nodes, id));
     }
+}
+
+/// Three nodes with all ports, whose log has the keys and then a password.
+fn cluster_with_password(name: &str) -> Nodes {
+    let ports = ["--http", "tcp:127.0.0.1:0", "--etcd", "tcp:127.0.0.1:0"];
+    let nodes = Nodes::new(name, 3).with_election_timeout(400).with(&ports).started();
+    write_keys(&nodes, nodes.leader());
+    assert_eq!(nodes.client(1).run(&["ACL", "SETUSER", "default", ">secret"]), Reply::ok());
+    for id in 1..=3 {
+        wait_until("the node has the password", || nodes.client(id).run(&["PING"]).is_error("NOAUTH"));
+    }
+    fs::write(nodes.folder.join("password"), "secret").expect("space");
+    nodes
+}
+
+/// Checks that node 3, which lacks the password, grants nothing but its state. Returns a connection to it.
+fn assert_closed(nodes: &Nodes) -> Client {
+    nodes.await_log(3, "the etcd API at");
+    let mut client = nodes.client(3);
+    let commands = "MONITOR,CLIENT LIST,CLIENT KILL ID 99,CLIENT PAUSE 1,CLIENT TRACKING ON BCAST,\
+                    SUBSCRIBE news,CONFIG GET *,SLOWLOG GET,ACL LOG,BGSAVE,RAFT.BACKUP,SHUTDOWN";
+    for line in commands.split(',') {
+        let reply = client.run_once(&line.split(' ').collect::<Vec<_>>());
+        assert!(reply.is_error("LOADING"), "{line}: {reply:?}");
+    }
+    for path in ["/v3/kv/range", "/v3/auth/authenticate", "/v3/auth/status", "/v3/maintenance/snapshot"] {
+        let (status, body) =
+            etcd::connect(nodes, 3).call(path, &json!({"key": "YQ==", "serializable": true}));
+        assert_eq!(status, 503, "{path}: {body}");
+    }
+    assert!(http::get(nodes, 3, "/cluster.json").contains(r#""shows_commands":false"#));
+    for (path, status) in [("/livez", "200"), ("/readyz", "503"), ("/metrics", "200")] {
+        assert!(http::get(nodes, 3, path).starts_with(&format!("HTTP/1.1 {status}")), "{path}");
+    }
+    client
+}
+
+#[test]
+fn a_node_that_has_lost_the_entry_with_the_password_is_not_open() {
+    let mut nodes = cluster_with_password("repair-password");
+    (1..=3).for_each(|id| nodes.kill(id));
+    flip_in_log(&nodes, 3, &value(3));
+    nodes.start(3, &[]);
+    let (mut anonymous, mut client) = (assert_closed(&nodes), nodes.client(3));
+    assert!(matches!(client.run_once(&["AUTH", "default", "wrong"]), Reply::Error(_)));
+    assert_eq!(client.run_once(&["READONLY"]), Reply::ok());
+    assert!(matches!(client.run_once(&["GET", "k0"]), Reply::Error(_)));
+    let mut status = std::process::Command::new(program());
+    status.args(["status", "--connect", "unix:c3", "--password-file", "password"]).current_dir(&nodes.folder);
+    let shown = String::from_utf8(status.output().unwrap().stdout).unwrap();
+    assert!(shown.contains("candidate"), "{shown}");
+
+    (1..=2).for_each(|id| nodes.start(id, &[]));
+    wait_until("the password is checked", || client.run(&["AUTH", "default", "secret"]) == Reply::ok());
+    wait_until("the node has the users", || matches!(client.run(&["CLIENT", "LIST"]), Reply::Bulk(_)));
+    assert_eq!(client.run(&["GET", "k7"]), Reply::bulk(value(7)));
+    assert!(anonymous.run(&["CLIENT", "LIST"]).is_error("NOAUTH"));
+}
+
+#[test]
+fn an_empty_node_is_not_open_before_it_has_the_log() {
+    let mut nodes = cluster_with_password("empty-password");
+    nodes.kill(3);
+    fs::remove_dir_all(nodes.data(3)).unwrap();
+    // The leader tells the node which cluster it belongs to, but does not accept it.
+    nodes.start(3, &["--join"]);
+    assert_closed(&nodes);
+    nodes.kill(3);
+    fs::remove_dir_all(nodes.data(3)).unwrap();
+    nodes.start(3, &["--bootstrap"]);
+    nodes.await_log(3, "has come back with an empty disk");
+    wait_until("it knows its loss", || nodes.client(3).run_once(&["CLIENT", "LIST"]).is_error("LOADING"));
+    assert_closed(&nodes);
 }
 
 #[test]
@@ -185,7 +261,7 @@ fn a_single_node_gives_up_a_damaged_last_record_only_on_request() {
     let (code, said) = nodes.start_refused(1, &[]);
     assert!(code == Some(65) && said.contains("the record was synced, but is invalid"), "{said}");
     let recover = |more: &[&str]| {
-        let mut command = std::process::Command::new(super::nodes::program());
+        let mut command = std::process::Command::new(program());
         command.args(["recover", "--id", "1", "--yes", "--data"]).arg(nodes.data(1)).args(more);
         let output = command.output().expect("the program exists");
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())

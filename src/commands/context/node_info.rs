@@ -68,6 +68,8 @@ pub struct NodeInfo {
     /// Whether this node rejects all commands because the first password in its settings is not replicated
     /// yet.
     pub awaits_password: bool,
+    /// Whether `users` may lack changes of any age, because this node repairs its log or has just joined.
+    pub lacks_users: bool,
     /// The latest requests that were denied because of a missing permission or a wrong password, for ACL LOG.
     pub denials: Arc<DenialLog>,
     /// The active version of the cluster.
@@ -209,6 +211,7 @@ impl Default for NodeInfo {
             tracking: SharedTracking::default(),
             users: Arc::default(),
             awaits_password: false,
+            lacks_users: false,
             denials: Arc::default(),
             version: ClusterVersion::default(),
             events: EventClasses::default(),
@@ -318,7 +321,7 @@ impl NodeInfo {
 
     /// Whether clients that have not authenticated may do everything.
     pub fn is_open(&self) -> bool {
-        self.users.is_open() && !self.awaits_password
+        self.users.is_open() && !self.awaits_password && !self.lacks_users
     }
 
     /// Whether clients can send commands without authenticating.

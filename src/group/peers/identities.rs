@@ -216,6 +216,15 @@ impl PeerIdentities {
         self.has_lost_disk || self.first_entry > Index(0) && self.added_by.is_none() && !is_repairing
     }
 
+    /// Whether the cluster may have had entries after `index` before it got the data directory of this node.
+    pub(crate) fn is_newer_than(&self, index: Index) -> bool {
+        let last_before = match self.added_by {
+            Some(entry) => Some(entry.0.saturating_sub(1)),
+            None => self.first_entry.0.checked_sub(1),
+        };
+        self.has_lost_disk || last_before.map_or(!self.is_founder, |last| index.0 < last)
+    }
+
     /// Records that no log entry before this one adds this node. [`PeerIdentities::recorded`] must be stored.
     pub(super) fn set_first_entry(&mut self, first_entry: Index) {
         (self.first_entry, self.is_first_entry_stored) = (self.first_entry.max(first_entry), true);

@@ -64,12 +64,12 @@ impl Handler<'_> {
             ("OPTIONS", ..) => Ok(Answer::Respond(Response::text(Status::Ok, ""))),
             ("GET", "/version", _) => Ok(Answer::Respond(Response::json(Status::Ok, &status::version()))),
             ("GET", "/health", _) => {
-                let is_healthy = self.cluster.reaches_leader() && self.cluster.has_usable_data();
+                let is_healthy = self.is_healthy();
                 let status = if is_healthy { Status::Ok } else { Status::Unavailable };
                 let body = json!({"health": is_healthy.to_string()});
                 Ok(Answer::Respond(Response::json(status, &body)))
             }
-            ("GET", "/readyz", _) if !self.cluster.reaches_leader() || !self.cluster.has_usable_data() => {
+            ("GET", "/readyz", _) if !self.is_healthy() => {
                 Ok(Answer::Respond(Response::text(Status::Unavailable, "etcdserver: no leader")))
             }
             ("GET", "/livez" | "/readyz", _) => Ok(Answer::Respond(Response::text(Status::Ok, "ok"))),
@@ -83,6 +83,10 @@ impl Handler<'_> {
             (_, _, Some(path)) => self.answer_call(request, path, Encoding::Json, body, origin),
             (_, _, None) => Ok(Answer::Respond(Response::text(Status::NotFound, "404 page not found"))),
         }
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.cluster.reaches_leader() && self.cluster.has_usable_data() && !self.cluster.lacks_users()
     }
 
     /// Returns a token for a name and a password.
@@ -99,10 +103,13 @@ impl Handler<'_> {
         Ok(Answer::Done(form.object().message(("header", 1), header).text(("token", 2), &token)))
     }
 
-    /// Refuses calls in a shard, with a code for which clients do not try again.
-    fn check_unsharded(&self) -> Result<(), Failure> {
+    /// Refuses calls in a shard, with a code for which clients do not try again, and without the users.
+    fn check_serving(&self) -> Result<(), Failure> {
         let text = "etcdserver: this cluster is a shard; the etcd API needs a cluster without shards";
-        self.cluster.store().shard().map_or(Ok(()), |_| Err(Failure::new(FAILED_PRECONDITION, text)))
+        match self.cluster.store().shard() {
+            Some(_) => Err(Failure::new(FAILED_PRECONDITION, text)),
+            None => self.check_users_known(),
+        }
     }
 
     /// Decides how to answer a call of the API. `path` is the part of the URL after `/v3`.
@@ -114,7 +121,7 @@ impl Handler<'_> {
         body: &[u8],
         origin: &Origin,
     ) -> Result<Answer, Failure> {
-        self.check_unsharded()?;
+        self.check_serving()?;
         if path == "/auth/authenticate" {
             return self.authenticate(form, body);
         }

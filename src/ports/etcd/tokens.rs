@@ -23,15 +23,20 @@ use crate::handler::Handler;
 type Statement<'a> = (&'static str, &'a str, u64, [u8; 32]);
 
 impl Handler<'_> {
-    /// Rejects all requests while the first password is not replicated yet, and later those that
-    /// `protected-mode` forbids.
+    /// Rejects all calls while the node's copy of the users is not the one of the cluster.
+    pub(super) fn check_users_known(&self) -> Result<(), Failure> {
+        let text = if self.cluster.awaits_password() {
+            "etcdserver: not ready, the first password is not replicated yet"
+        } else if self.cluster.lacks_users() {
+            "etcdserver: not ready, this node has to get the users from the other nodes first"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(UNAVAILABLE, text))
+    }
+
+    /// Rejects the requests that `protected-mode` forbids.
     pub(super) fn check_protected_mode(&self, request: &Request<'_>, is_local: bool) -> Result<(), Failure> {
-        if self.cluster.awaits_password() {
-            return Err(Failure::new(
-                UNAVAILABLE,
-                "etcdserver: not ready, the first password is not replicated yet",
-            ));
-        }
         // Websites in a browser on this machine must not change keys.
         let is_safe = is_local && request.is_safe_from_rebinding() && !request.is_from_website;
         if self.cluster.is_protected() && self.cluster.store().users().needs_no_password() && !is_safe {

@@ -139,7 +139,7 @@ impl Dashboard {
         self.drop_old_reports(info);
         let others = self.received.values().map(|(_, report)| report.clone());
         let mut nodes: Vec<Report> = std::iter::once(self.own_report(info, cluster)).chain(others).collect();
-        let shows_commands = check(access, &[b"slowlog", b"get"]).is_ok();
+        let shows_commands = !info.lacks_users && check(access, &[b"slowlog", b"get"]).is_ok();
         if !shows_commands {
             nodes.iter_mut().for_each(|report| report.slow.clear());
         }
@@ -161,7 +161,7 @@ impl Dashboard {
         cluster: &ClusterView<'_>,
     ) -> Option<StreamsReport> {
         let command = quorate_commands::find(&[b"xinfo", b"groups", b""]).ok()?;
-        if !quorate_commands::allows_on_some_keys(access, command) {
+        if cluster.lacks_users() || !quorate_commands::allows_on_some_keys(access, command) {
             return None;
         }
         let may_see = |database, key: &[u8]| {

@@ -77,7 +77,7 @@ fn unready_reason(cluster: &ClusterView<'_>) -> Option<&'static str> {
         Some("this node or the leader does not use its data")
     } else if cluster.awaits_password() {
         Some("the first password is not replicated yet")
-    } else if cluster.is_starting() {
+    } else if cluster.is_starting() || cluster.lacks_users() {
         Some("this node is catching up, or is not connected with all running nodes yet")
     } else {
         None

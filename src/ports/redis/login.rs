@@ -4,8 +4,8 @@
 //! password whose removal was confirmed.
 
 use quorate_commands::{
-    Access, AuthenticatedUser, ClientState, Command, CommandError, Credentials, Flags, Handshake, Hello,
-    ListenerRole, NodeInfo,
+    Access, AuthenticatedUser, Categories, ClientState, Command, CommandError, Credentials, Flags, Handshake,
+    Hello, ListenerRole, NodeInfo,
 };
 use quorate_store::{DEFAULT_USER, PasswordHash, Rule, Value};
 use quorate_wire::resp::ReplyWriter;
@@ -16,6 +16,9 @@ pub(super) const PROTECTED: &[u8] =
 because the user 'default' has no password. To change that, set a password: over such a connection with \
 ACL SETUSER default >PASSWORD, or with the setting password-file. Or set protected-mode to false: then every \
 client that can connect has all permissions.\r\n";
+
+/// The commands that show the state of a node.
+pub(super) const STATE_COMMANDS: [&str; 2] = ["info", "cluster|nodes"];
 
 /// An AUTH or HELLO in progress.
 #[derive(Debug)]
@@ -56,7 +59,8 @@ impl Login {
         };
         // The user `default` needs no password, so any password is accepted. The client remains
         // unauthenticated, which gives it the same permissions.
-        if client.user.is_none() && user == Some(DEFAULT_USER.as_bytes()) && node.needs_no_password() {
+        let is_open = node.needs_no_password() && !node.lacks_users;
+        if client.user.is_none() && user == Some(DEFAULT_USER.as_bytes()) && is_open {
             return Ok((login, None));
         }
         let wrong = |_| CommandError::wrong_password();
@@ -100,6 +104,20 @@ fn awaits_password() -> CommandError {
     CommandError(text.into())
 }
 
+/// The error while this node lacks the users.
+pub(super) const LACKS_USERS: &str =
+    "LOADING nothing was done: this node has to get the users from the other nodes first, try again";
+
+/// Whether only the node's copy of the users protects a command that concerns more than its own connection.
+/// The others must keep working: after a rejected MULTI or SELECT, a pipeline would do something else.
+pub(super) fn needs_users(command: &Command) -> bool {
+    let categories = command.categories();
+    let is_private = (categories.has(Categories::CONNECTION) || categories.has(Categories::TRANSACTION))
+        && !command.flags.has(Flags::ADMIN)
+        && command.name != "client|tracking";
+    !(command.uses_store() || is_private || STATE_COMMANDS.contains(&command.name))
+}
+
 /// The error for HELLO without AUTH when a password is needed.
 fn no_user() -> CommandError {
     let text = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
@@ -120,6 +138,9 @@ pub(super) fn check(
 ) -> Result<(), CommandError> {
     if node.awaits_password && !command.flags.has(Flags::NO_AUTH) {
         return Err(awaits_password());
+    }
+    if node.lacks_users && needs_users(command) {
+        return Err(CommandError(LACKS_USERS.into()));
     }
     let user = client.user.as_ref().map(AuthenticatedUser::id);
     let access = Access { users: &node.users, user };

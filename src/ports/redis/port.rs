@@ -15,7 +15,7 @@ use quorate_store::{PasswordHash, Value};
 
 use crate::client::Client;
 use crate::clients::Clients;
-use crate::login::PROTECTED;
+use crate::login::{LACKS_USERS, PROTECTED};
 use crate::long_replies::LongReplies;
 use crate::other_nodes::OtherNodes;
 use crate::shard_logins::ShardLogins;
@@ -208,7 +208,12 @@ impl Port for RedisPort {
             // Without a leader, this node possibly has not applied the log entry yet that sets the password.
             let is_early = cluster.status().leader.is_none();
             cluster.count_rejection(Rejection::ProtectedMode);
-            cluster.close(id, if is_early { NO_LEADER_YET } else { PROTECTED }.to_vec());
+            let reply = match (is_early, cluster.lacks_users()) {
+                (true, _) => NO_LEADER_YET.to_vec(),
+                (false, true) => format!("-{LACKS_USERS}\r\n").into_bytes(),
+                (false, false) => PROTECTED.to_vec(),
+            };
+            cluster.close(id, reply);
         } else if !self.clients.accept(now, id, caller.address) {
             cluster.close(id, TOO_MANY_CLIENTS.to_vec());
         } else if awaits_password && let Some(client) = self.clients.get_mut(id) {

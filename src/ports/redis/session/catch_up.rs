@@ -13,6 +13,7 @@ use quorate_group::{CatchUp, ClientBatch};
 
 use super::Session;
 use super::transaction::TransactionCommand;
+use crate::login::needs_users;
 
 /// Whether this node has executed the writes that were confirmed before the input of a client arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -41,6 +42,10 @@ impl Session {
         batch: &mut ClientBatch,
     ) -> bool {
         let needed = match &self.transaction {
+            // Then the command need not be rejected.
+            None if node.lacks_users && node.status.leader.is_some() && needs_users(command) => {
+                Some(CatchUp::Complete)
+            }
             None if command.flags.has(Flags::SHOWS_SLOTS) => node.shard.as_ref().map(|_| CatchUp::Brief),
             None => self.needed_for(command, words),
             Some(transaction) if matches!(command.run, Run::Special(Special::Exec)) => {

@@ -9,9 +9,7 @@ use quorate_commands::{Access, AuthenticatedUser, Command, Credentials, Handshak
 use quorate_store::{DEFAULT_USER, PasswordHash, UserId};
 
 use super::Session;
-
-/// The commands that show the state of a node.
-const STATE_COMMANDS: [&str; 2] = ["info", "cluster|nodes"];
+use crate::login::STATE_COMMANDS;
 
 /// What a node knows about a client besides its user. Most connections need none of it.
 #[derive(Debug, Default)]

@@ -61,7 +61,6 @@ impl Group {
         self.replica.set_lost_end(damage.lost_end);
         self.log_repair.former_end = damage.lost_end.unwrap_or_default();
         self.log_repair.was_incomplete = damage.lost_end.is_some();
-        self.output.members_changed |= damage.lost_end.is_some();
         self.log_repair.next_warning = now + election_timeout.times(FIRST_WARNING);
         self.file_checks.start(now, election_timeout, damage.is_found);
     }

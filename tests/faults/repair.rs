@@ -89,6 +89,18 @@ fn nodes_that_have_lost_the_entries_that_added_them_find_each_other() {
     }
 }
 
+#[test]
+fn a_repaired_node_still_accepts_a_member_that_has_lost_the_entry_that_added_it() {
+    let mut nodes = grown_cluster("repair-records");
+    (2..=3).for_each(|id| flip_in_log(&nodes, id, &value(3)));
+    (1..=2).for_each(|id| nodes.start(id, &[]));
+    nodes.await_ready(2);
+    await_intact(&nodes, 2);
+    nodes.kill(1);
+    nodes.restart(3);
+    assert_keys(&nodes, 3);
+}
+
 /// Three nodes with all ports, whose log has the keys and then a password.
 fn cluster_with_password(name: &str) -> Nodes {
     let ports = ["--http", "tcp:127.0.0.1:0", "--etcd", "tcp:127.0.0.1:0"];

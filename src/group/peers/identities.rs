@@ -150,6 +150,9 @@ pub struct PeerIdentities {
     has_lost_disk: bool,
     /// Whether that was recorded since `Peers` has last checked.
     pub(super) is_loss_new: bool,
+    /// Whether the log may have lost the entries that added members (R38). Then no identity is removed: a
+    /// member that has lost its own entry, too, is only accepted if it is recorded.
+    pub keeps_records: bool,
     /// The versions of this node and of its cluster. After a change, all connections are checked again.
     pub versions: NodeVersions,
 }
@@ -175,6 +178,7 @@ impl PeerIdentities {
             voters,
             has_lost_disk: recorded.get(&node) == Some(&LOST),
             is_loss_new: false,
+            keeps_records: false,
             recorded,
             versions,
         }
@@ -198,7 +202,8 @@ impl PeerIdentities {
         self.peers = peers.iter().map(|id| (*id, added_by(*id))).collect();
         // `peers` contains a removed member until its removal is committed.
         let keeps_own = self.has_lost_disk || self.first_entry > Index(0);
-        let is_kept = |id: &NodeId| if *id == self.node { keeps_own } else { self.peers.contains_key(id) };
+        let keeps_other = |id: &NodeId| self.keeps_records || self.peers.contains_key(id);
+        let is_kept = |id: &NodeId| if *id == self.node { keeps_own } else { keeps_other(id) };
         let removed: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
         self.recorded.retain(|id, _| !removed.contains(id));
         removed

@@ -46,6 +46,7 @@ impl Node {
         // The connections change before the messages of this turn are sent: new members need a connection,
         // and nodes that do not support the new version must be disconnected.
         if std::mem::take(&mut self.group.output.members_changed) || has_new_version {
+            self.peers.identities.keeps_records = self.group.replica.lost_end().is_some();
             self.configure(now.monotonic);
         }
         self.group.check_capacity(now.monotonic, self.shared.process.info, &mut self.shared.notices);

@@ -15,6 +15,13 @@ impl World {
         if let Some(TakeDownForEmpty | TakeNoLeaderForEmpty) = self.settings.tested_bug {
             return self.lose_first_disk_without_leader().map(|()| true);
         }
+        if let Some(bug) = self.settings.tested_bug.filter(|bug| bug.needs_grown_cluster()) {
+            if self.are_all_voters() && !self.has_damaged_files() {
+                // Node 0 is the only founder.
+                self.damage_beginnings((bug == AbstainInRepair).then_some(0))?;
+            }
+            return Ok(true);
+        }
         let Some((bug, (leader, _))) = self.settings.tested_bug.zip(self.latest_leader()) else {
             return Ok(false);
         };

@@ -158,6 +158,14 @@ impl World {
         has_cluster && self.oracle.possible_memberships().any(|it| !it.has_quorum(|id| is_intact(it, id)))
     }
 
+    /// Whether the log entry `since` has added the present disk of a machine, and not an earlier one.
+    pub(super) fn has_disk_of(&self, at: usize, since: Index) -> bool {
+        let is_founder = !self.machines[at].data.settings.config.voters.is_empty();
+        !self.lifecycle.empty.contains_key(&at)
+            && (is_founder || since > Index(0))
+            && self.lifecycle.formats.get(&at).is_none_or(|(_, first_entry)| since >= *first_entry)
+    }
+
     fn is_recorded_founder(&self, id: NodeId, incarnation: Incarnation) -> bool {
         let formatted = self.machines.iter().filter(|it| !self.lifecycle.empty.contains_key(&it.id().into()));
         let mut files = formatted.filter_map(|it| NodeFiles::new(it.data.file_disk.fork()).read_peers().ok());
@@ -257,7 +265,7 @@ impl World {
     }
 
     /// Whether the wanted nodes run, and each knows that exactly they are voters.
-    fn are_all_voters(&self) -> bool {
+    pub(super) fn are_all_voters(&self) -> bool {
         let wanted = &self.machines[..self.machines.len() - self.lifecycle.retired.len()];
         wanted.iter().all(|machine| {
             machine.process.as_ref().is_some_and(|process| {

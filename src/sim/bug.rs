@@ -430,6 +430,10 @@ named! {
     MisplaceFragment = "misplace-fragment",
     /// A running node ignores the damage that it finds in its log.
     IgnoreDamagedLog = "ignore-damaged-log",
+    /// A damaged node asks only the members that the rest of its log names.
+    AskOnlyKnownMembers = "ask-only-known-members",
+    /// A damaged node does not vote if it has lost the entry that added it.
+    AbstainInRepair = "abstain-in-repair",
 }
 
 // The ranges in these functions depend on the order of the variants.
@@ -489,6 +493,12 @@ impl Bug {
     pub(super) fn needs_full_memory(self) -> bool {
         [Bug::ForgetFullMemory, Bug::LoseTakenElement].contains(&self)
     }
+
+    /// Whether the bug only has an effect if most nodes have joined later.
+    pub(super) fn needs_grown_cluster(self) -> bool {
+        [Bug::AskOnlyKnownMembers, Bug::AbstainInRepair].contains(&self)
+    }
+
     /// The bug in operations on the log's disk.
     pub(super) fn in_log_disk(self) -> Option<DurabilityBug> {
         match self {

@@ -63,6 +63,7 @@ impl Bug {
             OmitMoveFromSnapshots => &[Crash],
             AcceptOtherCluster => &[OtherCluster],
             SkipChecksum => &[Corrupt],
+            AskOnlyKnownMembers | AbstainInRepair => &[LoseDisk, DamageFiles],
             ForgetRepairAtRestart => &[DamageFiles, Crash, Crash, Crash],
             ForgetLostEntries
             | ForgetLastLostEntry
@@ -106,6 +107,8 @@ impl Settings {
             ReuseRequestNumbers => self.fault_gap = ELECTION_TIMEOUT,
             // The old log must arrive in several parts.
             ForgetFirstEntry => (config.append_bytes_max, config.inflight_max) = (300, 1),
+            // Each of the first entries must have its own record.
+            AskOnlyKnownMembers => (config.append_bytes_max, config.inflight_max) = (1, 1),
             CloseAtEndOfInput => network.delay = Span(1),
             TrustLoggedLeases => (network.delay, self.fault_gap) = (Span(40_000), ELECTION_TIMEOUT.times(10)),
             UnconfirmedRead
@@ -153,6 +156,7 @@ impl Settings {
             | ScriptsOfVersion5
             | OmitGroupsFromSnapshots
             | RestoreLastIdFromEntries
+            | AbstainInRepair
             | ResendAfterSnapshot => {
                 (self.snapshot_bytes, self.config.cached_log_bytes_max) = (600, 0);
                 self.options.segment_bytes = 1_024;

@@ -358,6 +358,9 @@ impl World {
 
     /// Injects bugs into a message. Returns how many copies of it arrive.
     fn alter_message(&mut self, bug: Bug, at: usize, from: usize, message: &mut PeerMessage) -> usize {
+        if self.is_vote_withheld(from, message) {
+            return 0;
+        }
         let now = self.local_time(at);
         let others = (0..self.machines.len()).filter(|other| *other != at && *other != from);
         let Machine { process, bug_state, .. } = &mut self.machines[at];

@@ -9,10 +9,11 @@
 
 use quorate_base::prng::Prng;
 use quorate_base::time::Span;
+use quorate_group::peers::PeerMessage;
 use quorate_group::recovery::{StorageError, load_snapshot};
 use quorate_group::workers::{LogReport, SnapshotReport};
 use quorate_node::Node;
-use quorate_raft::{Index, NodeId, Position, SnapshotId};
+use quorate_raft::{Envelope, Index, Message, NodeId, Position, SnapshotId};
 use quorate_replica::Replica;
 use quorate_storage::disk::{CheckProgress, SimDisk, Survival};
 use quorate_storage::snapshot::Snapshots;
@@ -34,6 +35,9 @@ const SEED: u64 = 0xDA3A;
 /// How often the simulator looks at the nodes while they repair their files, and how many times at most.
 const ROUND: Span = ELECTION_TIMEOUT.times(5);
 const ROUNDS_MAX: usize = 80;
+
+/// The number of records that count as the beginning of a log.
+const FIRST_RECORDS: usize = 4;
 
 /// A change of a file.
 #[derive(Debug)]
@@ -71,6 +75,13 @@ impl Settings {
         self.injected_faults.contains(&Fault::DamageFiles)
     }
 
+    /// Whether a cluster whose members change has only one founder. Then a node that loses the beginning of
+    /// its log knows none of the others.
+    pub(super) fn grows_from_one_node(&self, seed: u64) -> bool {
+        let is_chosen = self.has_damage() && Prng::new(!seed ^ SEED).chance(400);
+        self.tested_bug.map_or(is_chosen, Bug::needs_grown_cluster)
+    }
+
     /// Adds lost disks, damage or both to some ordinary runs.
     pub(super) fn choose_disk_faults(&mut self, options: &RunOptions) {
         self.choose_auto_membership(options);
@@ -89,6 +100,10 @@ impl World {
     /// Damages the files of one node, or of all.
     pub(super) fn damage_files(&mut self, at: usize) -> Checked {
         let is_calm = (0..self.machines.len()).all(|other| !self.oracle.lacks_entries(other));
+        if self.settings.changes_members() && is_calm && self.prng.chance(200) {
+            let spared = self.prng.chance(600).then_some(at);
+            return self.damage_beginnings(spared);
+        }
         let is_for_all = self.prng.chance(if is_calm { 400 } else { 50 });
         let restarts = self.prng.chance(if is_for_all { 800 } else { 500 });
         for at in if is_for_all { 0..self.machines.len() } else { at..at + 1 } {
@@ -108,6 +123,28 @@ impl World {
                 2..7 => self.damage_any(at, true, 1),
                 7..9 => self.damage_any(at, false, 1),
                 _ => self.damage_any(at, false, 4),
+            }
+        }
+        Ok(())
+    }
+
+    /// Restarts all nodes, which lose one of their first records, and so the later changes of the members. If
+    /// one node is spared, the others also lose their snapshots.
+    pub(super) fn damage_beginnings(&mut self, spared: Option<usize>) -> Checked {
+        for at in 0..self.machines.len() {
+            self.machines[at].data.log_disk.write_back(SYNC_MARK_NAME);
+            self.kill(at, None)?;
+            if Some(at) == spared || self.lifecycle.empty.contains_key(&at) {
+                continue;
+            }
+            for file in self.machines[at].data.snapshot_disk.file_names() {
+                if spared.is_some() && file.ends_with(".snapshot") {
+                    self.inject_damage(at, false, &file, &Damage::Deletion);
+                }
+            }
+            let image = LogImage::of(&durable(&self.machines[at].data.log_disk));
+            if let Some((file, offset)) = image.records.get(self.prng.place(FIRST_RECORDS)) {
+                self.inject_damage(at, true, file, &Damage::Flip { offset: *offset, bit: 0 });
             }
         }
         Ok(())
@@ -221,6 +258,14 @@ impl World {
         }
     }
 
+    /// Whether this message is a vote that its sender would not give with the bug of the run.
+    pub(super) fn is_vote_withheld(&self, from: usize, message: &PeerMessage) -> bool {
+        let sender = self.machines[from].process.as_ref();
+        self.bug == Some(Bug::AbstainInRepair)
+            && matches!(message, PeerMessage::Raft(Envelope { message: Message::VoteReply { .. }, .. }, _))
+            && sender.is_some_and(|process| process.node.peers.identities.must_abstain(false))
+    }
+
     /// Counts a report of the log worker about damage, and injects bugs into it.
     pub(super) fn note_repair_report(&mut self, report: &mut LogReport) {
         match (self.bug, report) {
@@ -252,7 +297,6 @@ impl World {
             return Ok(true);
         }
         let (is_dynamic, mut has_leader) = (self.settings.changes_members(), false);
-        let is_dynamic = is_dynamic || self.settings.has_auto_membership();
         // The conditions for bugs are mild, and those about repairs use up this time.
         for round in 0..ROUNDS_MAX / if self.bug.is_some() { 16 } else { 1 } {
             let end = self.now + ROUND;
@@ -263,7 +307,10 @@ impl World {
             }
             let running = self.running_among(nodes);
             has_leader = running.iter().any(|at| self.leads(*at)) || self.leader_of(&running).is_some();
-            if round > 0 && !has_leader && !self.can_repair(&running, is_dynamic)? {
+            if round == 0 && !has_leader && is_dynamic {
+                self.complete_peers(&running)?;
+            }
+            if round > 0 && !has_leader && !self.can_repair(&self.lasting_members(&running))? {
                 self.sometimes.clusters_beyond_repair += 1;
                 return Ok(false);
             }
@@ -302,22 +349,43 @@ impl World {
         self.members_among(nodes).into_iter().filter(is_damaged).collect()
     }
 
-    /// Whether the files of these nodes contain a log for which a majority of them may vote.
-    fn can_repair(&self, nodes: &[usize], is_dynamic: bool) -> Result<bool, Violation> {
-        let replica = |at: usize| self.machines[at].process.as_ref().map(Process::replica);
-        if is_dynamic {
-            // A node reaches only the members that its remaining log names, and votes only as one of them.
-            let members = |at: &usize| replica(*at).map(Replica::membership);
-            let is_common = nodes.iter().all(|at| members(at) == members(&nodes[0]));
-            if !is_common || nodes.len() < self.machines.len() || self.sometimes.disks_lost > 0 {
-                return Ok(false);
-            }
-            let is_member =
-                |at: &usize| members(at).is_some_and(|it| it.get(NodeId(self.machines[*at].id())).is_some());
-            if !nodes.iter().all(is_member) {
-                return Ok(false);
+    /// Does what the manual says: restarts the nodes that lack entries with a complete setting `peers`.
+    fn complete_peers(&mut self, nodes: &[usize]) -> Checked {
+        for at in nodes {
+            let node = self.machines[*at].process.as_ref().map(|process| &process.node);
+            let lists_all = |node: &Node| node.peers.listed().count() + 1 == self.machines.len();
+            if node.is_some_and(|node| node.group.replica.lost_end().is_some() && !lists_all(node)) {
+                self.kill(*at, None)?;
             }
         }
+        Ok(())
+    }
+
+    /// Those of these nodes that are members, with their present disk, in every configuration that may count.
+    /// A repair must succeed without the help of others.
+    fn lasting_members(&self, nodes: &[usize]) -> Vec<usize> {
+        let is_member = |at: &usize| {
+            self.oracle.possible_memberships().all(|membership| {
+                let since = membership.get(NodeId(self.machines[*at].id())).map(|member| member.since);
+                since.is_some_and(|since| self.has_disk_of(*at, since) && self.oracle.has_reached(*at, since))
+            })
+        };
+        let members: Vec<usize> = nodes.iter().copied().filter(is_member).collect();
+        // A node that has lost the entry that added it is only accepted by those that have met it before.
+        let is_accepted = |at: &usize| {
+            let Some(process) = &self.machines[*at].process else { return false };
+            let identities = &process.node.peers.identities;
+            let has_met = |other: &usize| {
+                other == at || self.machines[*other].has_met.contains(&identities.incarnation().0)
+            };
+            identities.own_added_by().is_some() || members.iter().all(has_met)
+        };
+        members.iter().copied().filter(is_accepted).collect()
+    }
+
+    /// Whether the files of these nodes contain a log for which a majority of them may vote.
+    fn can_repair(&self, nodes: &[usize]) -> Result<bool, Violation> {
+        let replica = |at: usize| self.machines[at].process.as_ref().map(Process::replica);
         let images: Vec<_> = nodes.iter().map(|at| LogImage::of(&self.machines[*at].data.log_disk)).collect();
         let has_copy = |previous: Position, entry: Position| {
             let copies = |image: &'_ LogImage| match previous.term == entry.term {
@@ -326,10 +394,16 @@ impl World {
             };
             images.iter().any(copies)
         };
-        let snapshot = nodes.iter().filter_map(|at| self.readable_snapshot(*at)).max().unwrap_or_default();
-        let last = self.oracle.restorable(nodes, snapshot, has_copy)?;
         let claimed = |at| replica(at).and_then(Replica::lost_end).unwrap_or_default();
-        Ok(last.index > Index(0) && self.oracle.can_elect(nodes, last, claimed))
+        // Only a leader sends snapshots, so a candidate has to begin with its own.
+        for candidate in nodes {
+            let snapshot = self.readable_snapshot(*candidate).unwrap_or_default();
+            let last = self.oracle.restorable(nodes, snapshot, has_copy)?;
+            if last.index > Index(0) && self.oracle.can_elect(nodes, (*candidate, last), claimed) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The end of the newest snapshot of a node that is intact.

@@ -17,6 +17,8 @@ pub(super) struct LogImage {
     pub(super) entries: BTreeSet<Position>,
     /// The entries for which the same records also state the term of the entry before.
     pub(super) linked: BTreeSet<Position>,
+    /// The file and the offset of each record with new entries.
+    pub(super) records: Vec<(String, usize)>,
     /// The file and the bytes of the last record.
     pub(super) last_record: Option<(String, usize, usize)>,
     /// The highest batch numbers of a record, of a segment's header, and of the sync mark; 0 for none.
@@ -68,7 +70,11 @@ impl LogImage {
                 if std::mem::replace(&mut self.last_batch, number(rest, 16, 8)) + 1 != self.last_batch {
                     run.clear();
                 }
+                let entries_before = self.entries.len();
                 self.read_parts(&rest[24..24 + size(rest, 0)], run);
+                if self.entries.len() > entries_before {
+                    self.records.push((name.to_owned(), offset));
+                }
                 self.last_record = Some((name.to_owned(), offset, offset + length));
             }
             offset += if is_valid { length } else { 8 };

@@ -309,7 +309,7 @@ impl Settings {
             // With small chunks, a snapshot would have thousands of them.
             settings.chunk_bytes = 1 << 18;
         }
-        settings.choose_founders(prng);
+        settings.choose_founders(prng, options.seed);
         if settings.injected_faults.contains(&Fault::ChangeRelease) {
             settings.versions = OLDER_RELEASES[if bug.is_some() { 0 } else { (options.seed % 3) as usize }];
         }
@@ -418,8 +418,9 @@ impl Settings {
 
     /// Selects the initial members if the membership changes; the other nodes join later. In this case no
     /// bits flip, since a minority of all nodes can be a majority of the remaining members.
-    fn choose_founders(&mut self, prng: &mut Prng) {
+    fn choose_founders(&mut self, prng: &mut Prng, seed: u64) {
         let joining = prng.below(u64::from(self.nodes / 2) + 1);
+        let joining = if self.grows_from_one_node(seed) { u64::from(self.nodes - 1) } else { joining };
         if self.changes_members() {
             self.injected_faults.retain(|fault| *fault != Fault::FlipBit);
             let founders = self.nodes - u16::try_from(joining).expect("few nodes");

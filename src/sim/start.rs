@@ -159,6 +159,19 @@ impl World {
         Ok(())
     }
 
+    /// The machines in the setting `peers` of a new process. A node that joins later only knows its own
+    /// address, and learns the others. After the faults, a node that lacks entries is told all addresses.
+    fn setting_peers(&self, at: usize, lacks_entries: bool) -> Vec<usize> {
+        let founders = &self.machines[at].data.settings.config.voters;
+        let is_ignored = lacks_entries && self.bug == Some(Bug::AskOnlyKnownMembers);
+        let is_known = |other: &usize| match self.listed_peers(at) {
+            Some(count) if !is_ignored => *other < count,
+            None if lacks_entries && self.faults_stopped => true,
+            _ => *other == at || founders.contains(&NodeId(self.machines[*other].id())),
+        };
+        (0..self.machines.len()).filter(is_known).collect()
+    }
+
     /// Creates the node and its storage workers, like the server after opening the storage.
     fn start_process(
         &self,
@@ -173,12 +186,7 @@ impl World {
         let mut schedule =
             SnapshotSchedule::new(settings.snapshot_bytes, last_snapshot_bytes, written_at_snapshot);
         schedule.steps_min = settings.snapshot_bytes;
-        // A node that joins later only knows its own address, and learns the others.
-        let is_known = |other: &usize| match self.listed_peers(at) {
-            Some(count) => *other < count,
-            None => *other == at || settings.config.voters.contains(&NodeId(self.machines[*other].id())),
-        };
-        let addresses = (0..self.machines.len()).filter(is_known);
+        let addresses = self.setting_peers(at, writer.lost_end().is_some()).into_iter();
         let tcp = self.settings.shard.map(|shard| address_for_clients(shard, at)).unwrap_or_default();
         let peers = PeerSettings {
             key: ClusterKey::new(self.cluster(), SECRET),

@@ -197,8 +197,11 @@ impl Surroundings for SimulatedMachine<'_> {
     }
 
     fn store_identities(&mut self, identities: &BTreeMap<NodeId, MemberIdentity>) -> Result<(), String> {
-        let disk = self.world.machines[self.at].data.file_disk.clone();
-        NodeFiles::new(disk).write_peers(identities).map_err(|error| error.to_string())
+        let machine = &mut self.world.machines[self.at];
+        let mut files = NodeFiles::new(machine.data.file_disk.clone());
+        files.write_peers(identities).map_err(|error| error.to_string())?;
+        machine.has_met.extend(identities.values().map(|known| known.incarnation.0));
+        Ok(())
     }
 
     fn carry_out(&mut self, _: Now, action: Action) {

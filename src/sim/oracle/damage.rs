@@ -3,7 +3,7 @@
 //! Until such a node has a log that is as up to date as its former one, the former log counts: for the
 //! entries that the node has acknowledged (S8, S9), and for its votes (D7).
 
-use quorate_raft::{Index, NodeId, Position, Recovered, Term};
+use quorate_raft::{Index, Member, MemberRole, NodeId, Position, Recovered, Term};
 
 use super::view::LogView;
 use super::{Checked, NodeRecord, Oracle, Violation, fail, members};
@@ -84,6 +84,11 @@ impl Oracle {
         self.nodes[at].lost.is_some()
     }
 
+    /// Whether the log of a node reaches this index, or did before it was damaged.
+    pub(crate) fn has_reached(&self, at: usize, index: Index) -> bool {
+        self.nodes[at].best_log().last().index >= index
+    }
+
     /// The most up-to-date position that these nodes can restore from a snapshot up to `snapshot` and from
     /// the entries that `has_copy` accepts. It gets the position before an entry, and that of the entry.
     pub(crate) fn restorable(
@@ -106,15 +111,21 @@ impl Oracle {
         Ok(ends.max().unwrap_or(snapshot))
     }
 
-    /// Whether these nodes are a majority that may vote for a log that ends at `last`. `claimed` returns
-    /// where a node itself says that its log ended: that can include a write which was never reported.
+    /// Whether these nodes are a majority that may vote for a candidate whose log ends at `last`.
+    /// `claimed` returns where a node itself says that its log ended: that can include a write which was
+    /// never reported.
     pub(crate) fn can_elect(
         &self,
         nodes: &[usize],
-        last: Position,
+        (candidate, last): (usize, Position),
         claimed: impl Fn(usize) -> Position,
     ) -> bool {
         let may_vote = |at| nodes.contains(&at) && self.nodes[at].best_log().last().max(claimed(at)) <= last;
-        self.possible_memberships().all(|membership| members::is_quorum(membership, may_vote))
+        let is_voter =
+            |member: &Member| usize::from(member.id.0) == candidate && member.role == MemberRole::Voter;
+        may_vote(candidate)
+            && self.possible_memberships().all(|membership| {
+                membership.members().iter().any(is_voter) && members::is_quorum(membership, may_vote)
+            })
     }
 }

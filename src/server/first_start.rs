@@ -11,7 +11,7 @@ use quorate_base::limits::REPLICAS_MAX;
 use quorate_net::{Address, Socket, TlsConnector};
 use quorate_node::auto_membership::message::{INQUIRIES, MESSAGE_BYTES_MAX, is_complete};
 use quorate_node::auto_membership::{FirstStart, InquirySettings, Newcomer, Question, Reply};
-use quorate_node::peers::handshake::{NotForUs, cluster_of_caller};
+use quorate_node::peers::handshake::{NotForUs, cluster_of_caller, rejection};
 use quorate_raft::NodeId;
 use quorate_runtime::{Mailbox, MailboxSender, arbitrary_seed, await_events, mailbox};
 use quorate_wire::frame::cluster_of;
@@ -19,11 +19,16 @@ use quorate_wire::frame::cluster_of;
 use crate::joining::Waiter;
 use crate::listeners::Listeners;
 
+/// What the members log, and `quorate status` shows, about a node that has to wait.
+const WAITING: &str = "it runs with an empty data directory, and waits to be added; its log says why";
+
 /// An empty node that asks the others, and answers them.
 pub(super) struct Inquiring<'a> {
     newcomer: Newcomer,
     id: NodeId,
     secret: &'a [u8],
+    /// Whether the wait has taken so long that it was logged.
+    is_overdue: bool,
     /// Each inquiry has a thread, which sends one reply and ends.
     replies: (MailboxSender<Reply>, Mailbox<Reply>),
 }
@@ -32,7 +37,7 @@ impl Inquiring<'_> {
     pub(super) fn new(settings: InquirySettings, new_cluster: ClusterId, secret: &[u8]) -> Inquiring<'_> {
         let id = settings.id;
         let newcomer = Newcomer::new(settings, new_cluster, arbitrary_seed());
-        Inquiring { newcomer, id, secret, replies: mailbox(REPLICAS_MAX, None) }
+        Inquiring { newcomer, id, secret, is_overdue: false, replies: mailbox(REPLICAS_MAX, None) }
     }
 }
 
@@ -44,7 +49,8 @@ impl Waiter for Inquiring<'_> {
             return Ok(is_complete(input).then(|| self.newcomer.answer(input)));
         }
         // A member connects again, and is accepted when this node has started.
-        Ok(cluster_of_caller(input, self.id, self.secret)?.map(|_| Vec::new()))
+        let reply = |cluster| if self.is_overdue { rejection(cluster, WAITING) } else { Vec::new() };
+        Ok(cluster_of_caller(input, self.id, self.secret)?.map(reply))
     }
 
     fn turn(
@@ -65,6 +71,7 @@ impl Waiter for Inquiring<'_> {
         }
         if let Some(report) = self.newcomer.report.take() {
             warn!("{report}");
+            self.is_overdue = true;
         }
         Ok(self.newcomer.first_start.clone())
     }

@@ -94,6 +94,10 @@ fn without_a_majority_nodes_wait_until_the_survivor_is_recovered() {
     (1..=2).for_each(|id| nodes.start(id, &[]));
     await_log(&nodes, 1, "the cluster of node 3 has no leader");
     await_log(&nodes, 3, "no data on nodes 1, 2");
+    wait_until("status names the empty nodes", || {
+        let shown = String::from_utf8(tool(&nodes, "status --connect unix:c3").stdout).unwrap();
+        shown.matches("it runs with an empty data directory").count() == 2
+    });
     assert!(nodes.log(1).contains("'The majority is lost'"));
     assert!(!nodes.data(1).join("identity").exists() && !nodes.data(2).join("identity").exists());
     nodes.kill(3);

@@ -293,9 +293,14 @@ pub fn cluster_of_caller(input: &[u8], id: NodeId, secret: &[u8]) -> Result<Opti
     } else {
         return Ok(Some(cluster));
     };
-    let (mut reply, message) = (Vec::new(), PeerMessage::Rejected(reason.as_str().into()));
+    Err(NotForUs { reply: rejection(cluster, &reason), reason })
+}
+
+/// The reply with which a node that has no cluster yet rejects a hello.
+pub fn rejection(cluster: ClusterId, reason: &str) -> Vec<u8> {
+    let (mut reply, message) = (Vec::new(), PeerMessage::Rejected(reason.into()));
     append_frame(&mut reply, cluster, |buffer| codec::encode_into(&message, buffer));
-    Err(NotForUs { reason, reply })
+    reply
 }
 
 #[cfg(test)]

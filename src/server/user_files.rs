@@ -215,6 +215,8 @@ fn read_users(path: &Path) -> Result<UserDeclaration, Failure> {
         return Err(Failure::usage(format!("{name} has more than {USERS_BYTES_MAX} bytes")));
     }
     let text = text::decode(&bytes).map_err(|error| format!("line {}: not text in UTF-8", error.line));
-    let users = text.and_then(|text| UserDeclaration::of_users(&text));
+    // If lines end with CR alone, a comment must not hide the users after it.
+    let users =
+        text.and_then(|text| UserDeclaration::of_users(&text.replace("\r\n", "\n").replace('\r', "\n")));
     users.map_err(|cause| Failure::usage(format!("{name}, {cause}")))
 }

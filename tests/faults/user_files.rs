@@ -57,6 +57,22 @@ fn a_changed_file_changes_the_password_and_a_restart_does_not() {
 }
 
 #[test]
+fn a_file_that_is_changed_back_is_sent_again_if_the_change_had_no_reply() {
+    let mut nodes = Nodes::new("unconfirmed-password", 2).with_election_timeout(400);
+    (1..=2).for_each(|id| start(&mut nodes, id, "first"));
+    let [first, _] = [1, 2].map(|id| await_record(&nodes, id, ""));
+    nodes.kill(2);
+    write(&nodes, "password1", "second");
+    // The entry may be in the log now, and be committed after the restart.
+    let record = nodes.data(1).join("declared-password");
+    wait_until("the record is cleared", || fs::read(&record).is_ok_and(|bytes| bytes.is_empty()));
+    nodes.kill(1);
+    (1..=2).for_each(|id| start(&mut nodes, id, "first"));
+    assert_eq!(await_record(&nodes, 1, ""), first);
+    assert!(accepts(&nodes, "default", "first") && !accepts(&nodes, "default", "second"));
+}
+
+#[test]
 fn a_node_that_joins_with_an_old_file_brings_back_no_old_password() {
     let mut nodes = Nodes::new("old-password", 1).with(&["--auto-membership", "--watch-password"]);
     write(&nodes, "password1", "new");
@@ -91,7 +107,7 @@ fn the_users_follow_their_file() {
     write(&nodes, "users", "user shop on >c ~* +get +nonsense");
     nodes.await_log(1, "cannot set the users in users-file yet: users, line 1: ");
     assert!(accepts(&nodes, "mail", "b"));
-    write(&nodes, "users", "user shop on >c ~* +get");
+    write(&nodes, "users", "# with CR\ruser shop on >c ~* +get\r");
     nodes.await_log(1, "users-file has no user \"mail\", so it was removed");
     assert!(accepts(&nodes, "shop", "c") && !accepts(&nodes, "shop", "a") && !accepts(&nodes, "mail", "b"));
     assert!(shop.run(&["SET", "k", "v"]).is_error("NOPERM") && !shop.run(&["GET", "k"]).is_error(""));

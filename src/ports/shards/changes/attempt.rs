@@ -129,7 +129,8 @@ impl Attempt {
     ) -> Next {
         match (self.phase, responses.first().map(|(_, reply)| reply.as_ref())) {
             (Phase::Probing | Phase::Comparing | Phase::Confirming, _) => {
-                if !self.collect_answers(now, shard, responses, requests, cluster) {
+                // After a pause of the process, the client may have given up.
+                if !self.collect_answers(now, shard, responses, requests, cluster) || cluster.is_resuming() {
                     return Next::Wait;
                 }
                 requests.begin_round();

@@ -101,6 +101,8 @@ mod faults {
     mod shard_backups;
     mod shard_clients;
     mod shard_imports;
+    mod shard_moves;
+    mod shard_recoveries;
     mod shard_sharing;
     mod shard_subscribers;
     mod shard_tools;

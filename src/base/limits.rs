@@ -264,6 +264,20 @@ pub const STREAM_PATCH_BYTES_MAX: usize = 8 << 20;
 /// Maximum size of a stored reply that moves to another shard, in bytes. Its part must fit into a command.
 pub const MOVED_REPLY_BYTES_MAX: usize = VALUE_BYTES_MAX + REQUEST_ROOM_BYTES / 2;
 
+/// The most data in a batch of slots, in bytes: what is sent again after a failure. The first batch of a move
+/// has an eighth of it.
+pub const SLOT_BATCH_BYTES: usize = 32 << 20;
+
+/// If the last round of a copy would take longer, it begins again with fewer slots.
+pub const SEAL_MILLISECONDS_MAX: u64 = 50;
+
+/// Clocks of two shards that differ by up to this time count as equal when expiry times move.
+pub const SHARD_CLOCKS_MILLISECONDS_MAX: u64 = 200;
+
+/// For how long a shard accepts no slots after FLUSHALL. A client that flushes all shards reaches their
+/// owner meanwhile.
+pub const FLUSH_PAUSE_MILLISECONDS: u64 = 10_000;
+
 /// How many keys one step visits to find those of slots that move.
 pub const SLOT_KEYS_VISITED_PER_STEP: usize = 8_192;
 

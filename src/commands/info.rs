@@ -314,10 +314,16 @@ fn cluster(node: &NodeInfo, role: ListenerRole) -> String {
         );
     };
     let ShardCounts { shards, owned, planned, sealed, arriving, progress } = ShardCounts::of(shard);
+    let recovery = match &shard.recovery {
+        recovery if recovery.is_replaced => "replaced",
+        recovery if recovery.is_unconfirmed => "unconfirmed",
+        recovery if !recovery.lost.is_empty() => "incomplete",
+        _ => "ok",
+    };
     format!(
         "cluster_enabled:1\r\nshard:{}\r\nshards:{shards}\r\nshard_slots:{owned}\r\n\
          shard_slots_planned:{planned}\r\nshard_slots_sealed:{sealed}\r\nshard_slots_arriving:{arriving}\r\n\
-         shard_arrival_percent:{}\r\nshard_problem:{}\r\nshard_failure:{}\r\n",
+         shard_arrival_percent:{}\r\nshard_problem:{}\r\nshard_failure:{}\r\nshard_recovery:{recovery}\r\n",
         shard.id,
         progress / 10,
         shard.problem,

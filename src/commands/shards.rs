@@ -58,6 +58,11 @@ pub(super) const COMMANDS: &[Command] = commands! {
         syntax "shard slots"
         => Run::WriteStore(plan_move),
         counterparts: &[NODE_CHANGES, SLOT_CHANGES, &["migrate"]];
+    "shard.resume" 1 [ADMIN NOSCRIPT NO_MULTI VERSION_7] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Serves all slots of a recovered shard, even if it has missed moves."
+        => Run::WriteStore(|store, _| change(store, Store::resume_shard)),
+        counterparts: &[NODE_CHANGES, SLOT_CHANGES];
     "shard.state" 1 [ADMIN NOSCRIPT NO_MULTI VERSION_6] [] Keys::None,
         "cluster" "1.0.0" "O(N) with N shards"
         "Returns the state of this shard in a binary form; nil without shards."
@@ -132,6 +137,7 @@ fn to_shard(word: &[u8]) -> Result<ShardId, CommandError> {
 
 /// `SHARD.STATE`
 fn state(store: &Store, _: &Arguments<'_>) -> Outcome {
+    store.check_not_replaced()?;
     Ok(store.shard().map_or(Value::Nil, |shard| Value::Bytes(codec::encode(&**shard).into())))
 }
 

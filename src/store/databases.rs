@@ -139,6 +139,11 @@ impl Databases {
         self.spaces[0].entries.count_hash_slots(is_wanted)
     }
 
+    /// Sets the slots of database 0 whose expired keys are not deleted.
+    pub(super) fn pause_expiry(&mut self, slots: SlotSet) {
+        self.spaces[0].paused_expiry.set(slots);
+    }
+
     /// Starts or stops recording changes for [`Databases::take_changes`].
     pub(super) fn record_changes(&mut self, are_wanted: bool) {
         if self.records_changes != are_wanted {

@@ -30,6 +30,7 @@ use super::garbage::{FREED_PER_TURN, Garbage};
 use super::hash_ends::{HashEnd, HashEnds};
 use super::key::{Key, KeyRef};
 use super::object::{Collection, ExpiringHash, Object, ObjectRef, Removed, WrongType};
+use super::paused_expiry::PausedExpiry;
 use super::recent_deletions::Deletion;
 use super::settings::Settings;
 use super::shards::SlotSet;
@@ -107,6 +108,7 @@ pub struct Keyspace {
     pub(super) extension: Option<Box<dyn Extension>>,
     /// See [`Keyspace::is_hidden`].
     pub(super) hidden: Option<SlotSet>,
+    pub(super) paused_expiry: PausedExpiry,
 }
 
 /// A call of [`Keyspace::put`], [`Keyspace::change`], [`Keyspace::take`] or [`Keyspace::notify`].
@@ -607,8 +609,24 @@ impl Keyspace {
 
     /// When the next key, field of a hash, or part of the extension expires.
     pub(super) fn next_expiry(&self) -> Option<ClusterTime> {
-        let field = self.field_expirations.first().map(|(expires_at, _)| *expires_at);
-        [self.expirations.first_time(), field, self.extension_expiry()].into_iter().flatten().min()
+        let (key, field) = match self.paused_expiry.is_active() {
+            true => {
+                (self.keys_to_expire().next().map(|it| it.0), self.hashes_to_expire().next().map(|it| it.0))
+            }
+            false => (self.expirations.first_time(), self.field_expirations.first().map(|it| it.0)),
+        };
+        [key, field, self.extension_expiry()].into_iter().flatten().min()
+    }
+
+    /// Like [`Keyspace::expirations`], without the first keys whose expiry is paused.
+    fn keys_to_expire(&self) -> impl Iterator<Item = (ClusterTime, KeyRef<'_>)> {
+        self.expirations.iter_from(self.paused_expiry.keys_from, &self.entries)
+    }
+
+    /// The same for hashes with fields that expire.
+    fn hashes_to_expire(&self) -> impl Iterator<Item = (ClusterTime, KeyRef<'_>)> {
+        let first = (self.paused_expiry.fields_from, Key::first_of(0));
+        self.field_expirations.range(first..).map(|(time, key)| (*time, key.view()))
     }
 
     /// When the next part of the extension expires.
@@ -650,9 +668,11 @@ impl Keyspace {
     /// Deletes up to `count_max` fields of hashes that have expired. Returns their number.
     pub(super) fn remove_expired_fields(&mut self, count_max: usize) -> usize {
         let mut removed = 0;
-        while removed < count_max && self.has_expired_fields() {
-            let (_, key) = self.field_expirations.first().expect("it was found above").clone();
-            removed += self.expire_fields(&key, &[], count_max - removed);
+        while removed < count_max {
+            let (keys, from) = self.paused_expiry.select(self.hashes_to_expire(), self.clock, 1);
+            self.paused_expiry.fields_from = from;
+            let Some(key) = keys.first() else { break };
+            removed += self.expire_fields(key, &[], count_max - removed);
         }
         removed
     }
@@ -699,12 +719,33 @@ impl Keyspace {
     }
 
     /// Sets the value of a key. If the expiry time has already passed, the key is deleted instead.
-    #[expect(clippy::needless_pass_by_value, reason = "callers have no further use for the key")]
     pub fn put(&mut self, key: Key, value: Object, expiry: Expiry) {
         if expiry.has_passed(self.clock) {
             self.take(&key);
-            return;
+        } else {
+            self.insert(key, value, expiry, Revision(self.revision.0 + 1));
         }
+    }
+
+    /// Stores a key from another shard with the revision that it has there, even if it has expired. `None`
+    /// if this keyspace has not reached that revision.
+    pub(super) fn put_moved(
+        &mut self,
+        key: Key,
+        value: Object,
+        expiry: Expiry,
+        revision: Revision,
+    ) -> Option<()> {
+        (Revision(1)..=self.revision).contains(&revision).then_some(())?;
+        self.insert(key.clone(), value, expiry, revision);
+        if let Some(snapshot) = &mut self.snapshot {
+            snapshot.exclude(key.view(), self.entries.get(&key)?);
+        }
+        Some(())
+    }
+
+    #[expect(clippy::needless_pass_by_value, reason = "callers have no further use for the key")]
+    fn insert(&mut self, key: Key, value: Object, expiry: Expiry, revision: Revision) {
         if let Some(writes) = &mut self.writes {
             writes.push(Write::Put(key.clone(), value.clone(), expiry));
         }
@@ -715,7 +756,7 @@ impl Keyspace {
         if value.view().is_collection() {
             self.garbage.free_for_stored(value.view().sizes().counted);
         }
-        let (revision, clock) = (self.revision, self.clock);
+        let clock = self.clock;
         if let Some(times) = &mut self.access_times {
             times.record(key.hash(), clock, self.revision.0);
             times.grow(self.entries.len(), clock);
@@ -731,6 +772,9 @@ impl Keyspace {
         let entry = Entry::new(&key, value, expires_at, revision);
         let field_expiries = (found.and_then(EntryRef::next_field_expiry), entry.view().next_field_expiry());
         update_expirations(&mut self.field_expirations, &key, field_expiries.0, field_expiries.1);
+        if let Some(time) = field_expiries.1 {
+            self.paused_expiry.fields_from = self.paused_expiry.fields_from.min(time);
+        }
         self.hash_ends.update(found.and_then(HashEnd::of), HashEnd::of(entry.view()));
         self.digest = self.digest.wrapping_add(entry.view().digest(view));
         self.sizes += entry.view().sizes(view);
@@ -976,13 +1020,10 @@ impl Keyspace {
 
     /// Deletes up to `count_max` expired keys, in order of their expiry. Returns their number.
     pub fn remove_expired(&mut self, count_max: usize) -> usize {
-        let mut removed = 0;
-        while removed < count_max && self.has_expired_keys() {
-            let key = self.expirations().next().expect("a key has expired").1.to_key();
-            self.take(&key);
-            removed += 1;
-        }
-        removed
+        let (keys, from) = self.paused_expiry.select(self.keys_to_expire(), self.clock, count_max);
+        self.paused_expiry.keys_from = from;
+        keys.iter().for_each(|key| drop(self.take(key)));
+        keys.len()
     }
 
     /// Deletes all keys.

@@ -52,6 +52,7 @@ mod key;
 mod keyspace;
 mod messages;
 mod object;
+mod paused_expiry;
 mod recent_deletions;
 mod record;
 mod restored;

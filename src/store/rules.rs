@@ -216,5 +216,13 @@ rules! {
         SkippedMessages,
         /// The keys of a hash slot can be counted and listed in a database of any size.
         SlotsInLargeDatabases,
+        /// A departure can have only some slots of a move.
+        MovesInBatches,
+        /// Keys move with their revisions and expiry times, and only their next owner deletes expired ones.
+        ExactMoves,
+        /// A shard accepts no slots for a while after FLUSHALL.
+        PauseAfterFlush,
+        /// A recovered shard checks its slots with the others, and its old nodes stop serving.
+        ShardRecoveries,
     }
 }

@@ -236,6 +236,21 @@ impl MemoryLimit {
             _ => None,
         }
     }
+
+    /// Whether a node with this limit, which needs this many bytes, would evict keys that one with another
+    /// limit keeps. Then this returns what the other one does.
+    pub fn evicts_more_than(self, other: MemoryLimit, needed: u64) -> Option<String> {
+        if self.policy == EvictionPolicy::NoEviction {
+            None
+        } else if other.policy == EvictionPolicy::NoEviction {
+            Some("evicts none".to_owned())
+        } else if other.policy.is_volatile() && !self.policy.is_volatile() {
+            Some("evicts only those that expire".to_owned())
+        } else {
+            let is_smaller = self.bytes < other.bytes.min(needed);
+            is_smaller.then(|| format!("has room for {} bytes; about {needed} are needed", other.bytes))
+        }
+    }
 }
 
 impl EvictionPolicy {

@@ -194,6 +194,12 @@ impl Store {
             (self.versions, self.relay) = Default::default();
         }
         self.shard = shard.map(Arc::new);
+        self.pause_expiry();
+    }
+
+    fn pause_expiry(&mut self) {
+        let shard = self.shard.as_ref().filter(|_| self.version.has(Rule::ExactMoves));
+        self.databases.pause_expiry(shard.map(|shard| shard.undecided()).unwrap_or_default());
     }
 
     /// In a shard, takes a step in counting the keys of each hash slot. Returns whether more remain. Must be
@@ -305,6 +311,7 @@ impl Store {
         }
         self.version = self.version.max(version);
         self.databases.set_version(self.version);
+        self.pause_expiry();
     }
 
     /// The keyspace notifications that are published.

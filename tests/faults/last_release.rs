@@ -11,6 +11,8 @@ use quorate_store::{ClusterVersion, Store, SupportedVersions};
 use super::client::Reply;
 use super::load::{Load, Outcome};
 use super::nodes::{Nodes, wait_until};
+use super::shard_set::{ShardSet, id};
+use super::shards::{sizes, under_load};
 
 /// tests/developer/last_release.py builds it.
 const OLD_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/4b2a43a5/quorate");
@@ -105,4 +107,50 @@ fn the_last_release_is_upgraded_and_restored_under_load() {
     select(&mut nodes, New);
     nodes.restart(2);
     written.assert_kept(&mut nodes.client(2));
+}
+
+#[test]
+fn shards_of_the_last_release_are_upgraded_while_slots_move() {
+    if !Path::new(OLD_PROGRAM).exists() {
+        println!("skipped: the last release is not built (tests/developer/last_release.py)");
+        return;
+    }
+    let start = |_| {
+        let mut nodes = Nodes::new("last-release-shards", 3).for_shard();
+        select(&mut nodes, Release::Old);
+        nodes.started()
+    };
+    let mut set = ShardSet::of((0..2).map(start).collect());
+    let (mut client, value) = (set.client(0), "x".repeat(100_000));
+    (0..80).for_each(|key| {
+        assert_eq!(client.run(&["SET", &key.to_string(), &value, "EX", "9000"]), Reply::ok())
+    });
+    let upgrade = |set: &mut ShardSet, at: usize, node: u16| {
+        set.0[at].kill(node);
+        select(&mut set.0[at], Release::New);
+        set.0[at].restart(node);
+        set.client(at).run(&["RAFT.TRANSFER", &node.to_string()]);
+    };
+    let counters = under_load(&mut set, |set| {
+        for (step, (at, node)) in [(0, 1), (1, 1), (0, 2), (0, 3)].into_iter().enumerate() {
+            let (from, to) = (step % 2, 1 - step % 2);
+            set.plan(from, to, "0-12000");
+            wait_until("keys arrive", || set.state(to).arrival.is_some() || set.state(from).plan.is_empty());
+            upgrade(set, at, node);
+            set.settle();
+            assert_eq!(set.state(to).directory.owner(0), id(to), "step {step}");
+        }
+        wait_until("the new version is active", || set.0[0].info(1, "cluster_version") != "6");
+        // The slot of the key `a` has no tokens of ONCE, which only the new version can store.
+        assert_eq!(set.client(0).run(&["SET", "a", "1"]), Reply::ok());
+        set.move_slots(0, 1, "15495");
+        assert_eq!(set.client(0).run(&["ONCE", "token", "INCR", "b"]), Reply::Integer(1));
+        set.plan(0, 1, "0-12000");
+        wait_until("the move waits", || set.state(0).problem.contains("are upgraded"));
+        [2, 3].into_iter().for_each(|node| upgrade(set, 1, node));
+        set.settle();
+        assert_eq!(set.client(1).run(&["ONCE", "token", "INCR", "b"]), Reply::Integer(1));
+    });
+    assert_eq!(sizes(&set).iter().sum::<i64>(), 82 + counters);
+    set.0.iter().for_each(assert_equal_data);
 }

@@ -54,12 +54,12 @@ pub(super) fn while_slots_move<T>(set: &ShardSet, work: impl FnOnce() -> T) -> T
 }
 
 /// The file of a shard in a backup in the folder of the first one.
-fn file(set: &ShardSet, backup: &str, at: usize) -> String {
+pub(super) fn file(set: &ShardSet, backup: &str, at: usize) -> String {
     format!("{}/{backup}/shard-{}.backup", set.0[0].folder.display(), id(at))
 }
 
 /// Restores a file to a node at a new address. Returns it with the exit code and the output.
-fn restore(file: &str, options: &[&str]) -> (Nodes, Option<i32>, String) {
+pub(super) fn restore(file: &str, options: &[&str]) -> (Nodes, Option<i32>, String) {
     let mut nodes = Nodes::new("restored-shard", 1).for_shard();
     let (code, text) = program(&nodes, &[&["restore", file, "--data", "d1"], options].concat());
     assert!(matches!(code, Some(0 | 1)), "{text}");
@@ -68,7 +68,7 @@ fn restore(file: &str, options: &[&str]) -> (Nodes, Option<i32>, String) {
     (nodes, code, text)
 }
 
-fn assert_fails(nodes: &Nodes, words: &[&str], expected: i32, part: &str) {
+pub(super) fn assert_fails(nodes: &Nodes, words: &[&str], expected: i32, part: &str) {
     let (code, text) = program(nodes, words);
     assert!(code == Some(expected) && text.contains(part), "{words:?}: {code:?}: {text}");
 }

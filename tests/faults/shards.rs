@@ -10,16 +10,16 @@ use super::shard_set::{ShardSet, id, stop_in};
 
 const ALL: &str = "0-16383";
 
-fn integer(reply: &Reply) -> i64 {
+pub(super) fn integer(reply: &Reply) -> i64 {
     if let Reply::Integer(number) = reply { *number } else { panic!("{reply:?} is no number") }
 }
 
-fn run(client: &mut Client, line: &str) -> Reply {
+pub(super) fn run(client: &mut Client, line: &str) -> Reply {
     client.run(&line.split(' ').collect::<Vec<_>>())
 }
 
 /// Writes keys with the names `key:0` and so on.
-fn fill(client: &mut Client, count: usize) {
+pub(super) fn fill(client: &mut Client, count: usize) {
     for first in (0..count).step_by(500) {
         let numbers = first..count.min(first + 500);
         let sets =
@@ -53,7 +53,7 @@ fn every_type_moves_with_its_expiry_times_groups_and_stored_replies() {
     assert!(run(&mut other, "GET string").is_error("MOVED "));
     set.move_slots(0, 1, ALL);
     assert!(read_all(&mut other) == before);
-    assert!(integer(&run(&mut other, "REVISION string")) > revision);
+    assert_eq!(integer(&run(&mut other, "REVISION string")), revision);
     assert!((expires_at - 1..expires_at + 60_000).contains(&integer(&run(&mut other, "PEXPIRETIME string"))));
     assert!(integer(&run(&mut other, "PTTL long")) > 0);
     let Reply::Array(times) = run(&mut other, "HPTTL hash FIELDS 2 z a") else { panic!("it is a list") };
@@ -68,7 +68,7 @@ fn every_type_moves_with_its_expiry_times_groups_and_stored_replies() {
 }
 
 /// Runs `moves` while clients increment counters and read them. Returns the number of counters.
-fn under_load(set: &mut ShardSet, moves: impl FnOnce(&mut ShardSet)) -> i64 {
+pub(super) fn under_load(set: &mut ShardSet, moves: impl FnOnce(&mut ShardSet)) -> i64 {
     /// Ends the clients also if `moves` fails.
     struct End<'a>(&'a AtomicBool);
     impl Drop for End<'_> {
@@ -96,7 +96,7 @@ fn under_load(set: &mut ShardSet, moves: impl FnOnce(&mut ShardSet)) -> i64 {
     3 * 16
 }
 
-fn sizes(set: &ShardSet) -> Vec<i64> {
+pub(super) fn sizes(set: &ShardSet) -> Vec<i64> {
     (0..set.0.len()).map(|at| integer(&set.client(at).run(&["DBSIZE"]))).collect()
 }
 
@@ -116,7 +116,7 @@ fn no_write_is_lost_or_doubled_while_several_moves_wait_for_each_other() {
 }
 
 /// Starts two shards whose leaders stop in the steps that have a file in this folder.
-fn with_steps(name: &str, size: u16, folder: &Path) -> ShardSet {
+pub(super) fn with_steps(name: &str, size: u16, folder: &Path) -> ShardSet {
     let nodes = || Nodes::new(name, size).for_shard().with_test_steps(folder).started();
     ShardSet::of(vec![nodes(), nodes()])
 }
@@ -208,7 +208,13 @@ fn a_move_to_a_full_shard_is_given_up_without_a_trace() {
 #[test]
 fn a_move_that_the_receiver_ends_ten_times_is_given_up() {
     let folder = tempfile::tempdir().expect("a folder for temporary files");
-    let set = with_steps("shards-flushed", 1, folder.path());
+    let nodes = || {
+        let mut nodes = Nodes::new("shards-flushed", 1).for_shard().with_test_steps(folder.path());
+        // Later versions wait ten seconds after each FLUSHALL.
+        nodes.set_release(1, 6);
+        nodes.started()
+    };
+    let set = ShardSet::of(vec![nodes(), nodes()]);
     fill(&mut set.client(0), 100);
     let reached = stop_in("seal", folder.path(), || set.plan(0, 1, ALL));
     for _ in 0..10 {

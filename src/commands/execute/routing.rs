@@ -138,6 +138,9 @@ pub(super) fn check(shard: &Shard, invocation: &Invocation<'_>) -> Result<(), Co
             Err(CommandError::new("Script attempted to access a non local key in a cluster node"))
         }
         SlotState::Sealed => Err(CommandError("TRYAGAIN nothing was done: the slot is moving".into())),
+        SlotState::Withheld => Err(CommandError(
+            "CLUSTERDOWN nothing was done: the shard was recovered; see 'quorate status'".into(),
+        )),
         SlotState::Foreign => Err(redirection(shard, slot, false)),
     }
 }
@@ -189,7 +192,7 @@ pub fn redirection(shard: &Shard, slot: u16, uses_tls: bool) -> CommandError {
 pub(super) fn record(store: &mut Store, id: &RequestId, commands: Commands<'_>, replies: &[Value]) {
     let Some(shard) = store.shard() else { return store.record(id.clone(), replies) };
     match commands.map(|invocation| slots_of(&invocation)).fold(Slots::None, Slots::union) {
-        Slots::One(slot) if shard.state_of(slot) == SlotState::Foreign => {}
+        Slots::One(slot) if matches!(shard.state_of(slot), SlotState::Foreign | SlotState::Withheld) => {}
         Slots::One(slot) => store.record_in_slot(id.clone(), Some(slot), replies),
         Slots::None | Slots::Several => store.record(id.clone(), replies),
     }

@@ -16,7 +16,8 @@ use super::agreement::Agreement;
 use super::{addresses, connect, has_no_address};
 use crate::backup::{Download, RETRY_INTERVAL, Snapshot, latest_index, prefixed};
 
-/// How often snapshots are requested before the moves of slots count as too frequent.
+/// How often snapshots are requested before the moves of slots count as too frequent. A round does not count
+/// if fewer slots wait for their move than ever before: a long move has many batches, but it ends.
 const ROUNDS_MAX: u32 = 30;
 
 /// While other shards take their snapshots, those that are complete are read after this number of checks.
@@ -41,10 +42,19 @@ pub(crate) fn begin_all(
 ) -> Result<Downloads, Failure> {
     let (first_id, set) = (first.0.id, first.0.set);
     let mut downloads = Downloads::from([(first_id, first)]);
-    for round in 0..ROUNDS_MAX {
+    let (mut rounds_left, mut fewest) = (ROUNDS_MAX, usize::MAX);
+    for round in 0_u64.. {
         let agreement = Agreement::of(downloads.values().map(|(state, _)| state));
         if agreement.outdated.is_empty() {
             return Ok(downloads);
+        }
+        let planned = downloads.values().flat_map(|(state, _)| &state.plan).map(|it| it.slots.len()).sum();
+        if (1..fewest).contains(&planned) {
+            fewest = planned;
+        } else if let Some(left) = rounds_left.checked_sub(1) {
+            rounds_left = left;
+        } else {
+            break;
         }
         let mut wanted = agreement.outdated.clone();
         // If slots keep moving between two shards, their snapshots must begin at the same time.

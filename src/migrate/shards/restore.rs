@@ -48,6 +48,7 @@ pub fn restore(store: &mut Store, live: Option<(&Address, &Access)>) -> Result<O
     };
     let live = find_others(&shard, address, access)?;
     let empty = store.restore_to_old_set(&live.directory).map_err(failure)?;
+    store.replace_nodes_of_shard(quorate_runtime::Clock::start().present().wall).map_err(failure)?;
     let described = describe(store.shard().expect("it remains a shard"));
     let mut lines = vec![format!("This is {described}. It rejoins its set. Keep its old nodes off.")];
     if !empty.is_empty() {

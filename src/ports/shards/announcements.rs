@@ -27,6 +27,8 @@ pub(crate) struct Announcements {
     informed: BTreeSet<ShardId>,
     /// The shards whose reply is missing.
     awaited: BTreeSet<ShardId>,
+    /// The shards that have replied, each with the generation of its nodes.
+    replied: BTreeMap<ShardId, u64>,
     /// What the replies have added to the directory, until it is in the log.
     learned: Option<Directory>,
     /// The errors with which shards have replied.
@@ -65,7 +67,10 @@ impl Announcements {
         self.awaited.remove(&from);
         self.refusals.remove(&from);
         if let Some(directory) = reply.as_ref().and_then(directory_in) {
-            self.learned.get_or_insert_with(|| shard.directory.clone()).merge(&directory);
+            self.replied.insert(from, directory.generation(from));
+            if !shard.directory.has_replaced(from, &directory) {
+                self.learned.get_or_insert_with(|| shard.directory.clone()).merge(&directory);
+            }
         } else if let Some(Value::Error(error)) = reply {
             self.refusals.insert(from, error);
         } else {
@@ -76,6 +81,18 @@ impl Announcements {
     /// Repeats the announcements that were refused.
     pub(crate) fn retry(&mut self) {
         self.informed.retain(|shard| !self.refusals.contains_key(shard));
+    }
+
+    /// Repeats the announcement to a shard, to get its directory.
+    pub(crate) fn repeat(&mut self, to: ShardId) {
+        self.informed.remove(&to);
+    }
+
+    /// Whether the present nodes of all other shards have replied, and their directories are in the log.
+    pub(crate) fn has_all_replies(&self, shard: &Shard) -> bool {
+        let mut others = shard.directory.shards().filter(|(id, _)| *id != shard.id);
+        self.learned.is_none()
+            && others.all(|(id, _)| self.replied.get(&id) == Some(&shard.directory.generation(id)))
     }
 
     /// Why a shard does not accept the announcement.
@@ -94,6 +111,11 @@ impl Announcements {
             self.informed.clear();
         }
         for (to, _) in shard.directory.shards().filter(|(id, _)| *id != shard.id) {
+            // The reply has come from nodes that were replaced.
+            if self.replied.get(&to).is_some_and(|generation| *generation < shard.directory.generation(to)) {
+                self.replied.remove(&to);
+                self.informed.remove(&to);
+            }
             if !self.awaited.contains(&to) && self.informed.insert(to) {
                 self.awaited.insert(to);
                 contacts.send(to, Purpose::Announcement, Operation::Merge(shard.directory.clone()));

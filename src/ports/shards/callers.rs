@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::codec;
 use quorate_base::limits::READ_BYTES_PER_TURN;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Batch;
@@ -13,6 +14,7 @@ use quorate_wire::resp::errors::ErrorKind;
 
 use crate::changes::LockQueue;
 use crate::link::{Hello, Link, Message, Side, UNEXPECTED, WRONG_PROOF, reply_of};
+use crate::probes::alias;
 
 /// Maximum number of callers that are not authenticated yet. Beyond that, the oldest is closed.
 const UNAUTHENTICATED_MAX: usize = 32;
@@ -222,7 +224,17 @@ impl Caller {
                 Err("it has no leader".to_owned())
             }
             (&State::Ready(shard), Message::Probe) => {
-                self.reply(Value::Okay, cluster).map(|()| State::Ready(shard))
+                let generation =
+                    cluster.store().shard().map_or(0, |own| own.directory.generation(alias(shard)));
+                self.reply(Value::Integer(generation.cast_signed()), cluster).map(|()| State::Ready(shard))
+            }
+            // Old nodes learn of their replacement, and what only they know does not count.
+            (&State::Ready(shard), Message::Request(Operation::Merge(sent)))
+                if let Some(own) = cluster.store().shard()
+                    && own.directory.has_replaced(shard, &sent) =>
+            {
+                let directory = Value::Bytes(codec::encode(&own.directory).into());
+                self.reply(directory, cluster).map(|()| State::Ready(shard))
             }
             // It may still exchange directories, and so learn of its removal.
             (&State::Ready(shard), Message::Request(operation))

@@ -1,16 +1,18 @@
-//! Moves slots away, one move of the plan after the other.
+//! Moves slots away, one move of the plan after the other, and each in batches.
 //!
 //! A leader only continues a departure that it has begun itself, and only until something fails. It ends all
 //! others: at once if their slots are not sealed, and otherwise with the verdict of the receiver. If the
-//! slots remain here, they are still in the plan, and the move begins again.
+//! slots remain here, they are still in the plan, and their batch begins again.
 
 use quorate_base::time::{Instant, Now, Span};
 use quorate_group::{ClusterView, Notice};
-use quorate_store::shards::{Departure, Directory, Operation, Shard, ShardId, SlotCopy};
-use quorate_store::{Key, Value};
+use quorate_store::shards::{Departure, Directory, Operation, RECEIVER_IS_FULL, Shard, ShardId, SlotCopy};
+use quorate_store::{ClusterTime, Key, Rule, Store, Value};
 use quorate_wire::resp::errors::ErrorKind;
 
 use crate::announcements::directory_in;
+use crate::batches::BatchSize;
+use crate::clocks::{ClockComparison, time_in};
 use crate::contacts::{Contacts, Purpose};
 use crate::own_requests::{OwnRequests, Task};
 
@@ -22,6 +24,10 @@ const PAUSE: Span = Span::milliseconds(100);
 
 /// The plan is given up when the receiver has refused the parts of this many attempts in a row.
 const REFUSALS_MAX: usize = 10;
+
+/// The keys that have left are not deleted for this time after a part was stored. Each batch would make the
+/// deletion visit all keys again.
+const CLEANUP_DELAY: Span = Span::milliseconds(1_000);
 
 /// The work of a leader on the plan of its shard.
 #[derive(Debug, Default)]
@@ -37,6 +43,13 @@ pub(crate) struct Departures {
     refusals: usize,
     /// A departure that has ended without a verdict. Its receiver may still have keys.
     abandoned: Option<(ShardId, u64)>,
+    /// The receiver, if its cluster version is too old for the data.
+    outdated: Option<ShardId>,
+    batch_size: BatchSize,
+    /// When the receiver has last stored a part.
+    progress_at: Option<Instant>,
+    /// The receiver and the number of the slots that have moved, until they are logged.
+    moved: Option<(ShardId, usize)>,
 }
 
 #[derive(Debug, Default)]
@@ -44,9 +57,11 @@ enum Step {
     #[default]
     Idle,
     /// This leader has begun the departure with this number.
-    Departed(u64),
-    /// It has asked the receiver to begin.
-    Beginning(Departure),
+    Departed(u64, ClockComparison),
+    /// It has asked the receiver for its time.
+    Comparing(u64, ClockComparison),
+    /// It has asked the receiver to begin. With cluster version 7, it knows the difference of the times.
+    Beginning(Departure, Option<i64>),
     Copying(Box<Copying>),
     /// It has asked for the verdict on the departure with this number.
     Asking(u64),
@@ -61,6 +76,8 @@ struct Copying {
     /// The number of parts without a reply.
     in_flight: usize,
     has_sent_last: bool,
+    /// Whether more keys must be visited for the next part.
+    is_filling: bool,
 }
 
 impl Departures {
@@ -78,7 +95,7 @@ impl Departures {
     /// Gives up the departure in progress.
     pub(crate) fn interrupt(&mut self) {
         let departure = match std::mem::take(&mut self.step) {
-            Step::Beginning(departure) => departure,
+            Step::Beginning(departure, _) => departure,
             Step::Copying(copying) => copying.departure,
             _ => return,
         };
@@ -86,20 +103,41 @@ impl Departures {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.paused_until
+        match &self.step {
+            Step::Copying(copying) if copying.is_filling => Some(Instant(0)),
+            _ => self.paused_until,
+        }
+    }
+
+    /// Why the plan waits.
+    pub(crate) fn problem(&self) -> Option<String> {
+        self.outdated.map(|to| format!("the move waits until all nodes of the shard {to} are upgraded"))
+    }
+
+    /// Whether further batches are about to leave.
+    pub(crate) fn delays_cleanup(&self, now: Instant, shard: &Shard) -> bool {
+        !shard.plan.is_empty() && self.progress_at.is_some_and(|at| now < at + CLEANUP_DELAY)
     }
 
     /// Handles the reply to an operation in the own log. Only `Depart` returns a number.
     pub(crate) fn handle_own(&mut self, reply: Option<&Value>) {
         if let (Step::Idle, Some(Value::Integer(number))) = (&self.step, reply) {
-            self.step = Step::Departed(number.cast_unsigned());
+            self.step = Step::Departed(number.cast_unsigned(), ClockComparison::default());
         }
     }
 
     /// Handles a response of the receiver.
-    pub(crate) fn handle(&mut self, now: Instant, purpose: Purpose, reply: Option<Value>, shard: &Shard) {
+    pub(crate) fn handle(
+        &mut self,
+        now: Instant,
+        (purpose, reply): (Purpose, Option<Value>),
+        (store, shard): (&Store, &Shard),
+        contacts: &mut Contacts,
+    ) {
         let awaited = match &self.step {
-            Step::Beginning(departure) => Purpose::Move(departure.number),
+            Step::Comparing(number, _) | Step::Beginning(Departure { number, .. }, _) => {
+                Purpose::Move(*number)
+            }
             Step::Copying(copying) => Purpose::Move(copying.departure.number),
             Step::Asking(number) => Purpose::Verdict(*number),
             _ => return,
@@ -107,47 +145,66 @@ impl Departures {
         if purpose != awaited {
             return;
         }
-        let verdict = reply.as_ref().and_then(directory_in);
+        let (verdict, time) = (reply.as_ref().and_then(directory_in), reply.as_ref().and_then(time_in));
+        let present = |number: u64| shard.departure.as_ref().filter(|departure| departure.number == number);
+        self.outdated.take_if(|_| time.is_some());
         match (&mut self.step, reply, verdict) {
+            (Step::Comparing(number, clocks), Some(Value::Bytes(_)), _) if self.outdated.is_some() => {
+                (self.step, self.paused_until) =
+                    (Step::Departed(*number, *clocks), Some(now + PAUSE.times(10)));
+            }
+            (Step::Comparing(number, clocks), Some(Value::Array(_) | Value::Bytes(_)), _) => {
+                self.step =
+                    match (time.map(|time| clocks.handle(time, store.wall_offset())), present(*number)) {
+                        (Some(None), _) | (_, None) => Step::Departed(*number, *clocks),
+                        (shift, Some(departure)) => begin(departure, shift.flatten(), shard, contacts),
+                    };
+            }
             (Step::Copying(copying), _, Some(verdict)) => {
-                (self.step, self.refusals) = (Step::Decided(copying.departure.clone(), verdict), 0);
+                let Copying { departure, copy, .. } = &**copying;
+                self.batch_size.set(departure.slots.len() * if copy.is_calm() { 2 } else { 1 });
+                (self.refusals, self.progress_at) = (0, Some(now));
+                self.step = Step::Decided(departure.clone(), verdict);
             }
             (Step::Asking(number), _, Some(verdict)) => {
-                let departure = shard.departure.clone().filter(|departure| departure.number == *number);
-                self.step = departure.map_or(Step::Idle, |departure| Step::Decided(departure, verdict));
+                self.step = present(*number).map_or(Step::Idle, |it| Step::Decided(it.clone(), verdict));
             }
-            (Step::Beginning(departure), Some(Value::Okay), _) => {
-                let (departure, copy) = (departure.clone(), SlotCopy::new(shard.id, departure.clone()));
-                self.step =
-                    Step::Copying(Box::new(Copying { departure, copy, in_flight: 0, has_sent_last: false }));
+            (Step::Beginning(departure, shift), Some(Value::Okay), _) => {
+                self.step = Step::Copying(Box::new(Copying::new(shard.id, departure, *shift)));
             }
-            (Step::Beginning(departure), Some(Value::Nil), _) => {
-                (self.step, self.paused_until) = (Step::Departed(departure.number), Some(now + PAUSE));
+            (Step::Beginning(departure, _), Some(Value::Nil), _) => {
+                self.step = Step::Departed(departure.number, ClockComparison::default());
+                self.paused_until = Some(now + PAUSE);
             }
             (Step::Copying(copying), Some(Value::Okay), _) => {
-                copying.in_flight = copying.in_flight.saturating_sub(1);
+                (copying.in_flight, self.progress_at) = (copying.in_flight.saturating_sub(1), Some(now));
             }
-            (step, reply, _) => {
-                if let (Step::Copying(copying), Some(Value::Error(error))) = (&step, reply) {
-                    self.refusals += 1;
-                    let is_full = ErrorKind::OutOfMemory.matches(error.as_bytes())
-                        || ErrorKind::TooLarge.matches(error.as_bytes());
-                    let to = copying.departure.to;
-                    if is_full {
-                        self.failure = Some(format!("the shard {to} cannot store the keys: {error}"));
-                    } else if self.refusals >= REFUSALS_MAX {
-                        self.failure = Some(format!(
-                            "the shard {to} has ended {REFUSALS_MAX} attempts in a row, as it does after \
-                             FLUSHALL: {error}"
-                        ));
-                    }
-                }
-                // Clients wait for sealed slots, so the first question for the verdict is not delayed.
-                let is_urgent = shard.sealed().is_some() && !matches!(step, Step::Asking(_));
-                self.paused_until = (!is_urgent).then_some(now + PAUSE);
-                self.interrupt();
+            (_, reply, _) => self.fail(now, reply, shard),
+        }
+    }
+
+    /// Ends the attempt after an error of the receiver or of the connection.
+    fn fail(&mut self, now: Instant, reply: Option<Value>, shard: &Shard) {
+        if let (Step::Copying(copying), Some(Value::Error(error))) = (&self.step, reply) {
+            self.refusals += 1;
+            let is_full = ErrorKind::OutOfMemory.matches(error.as_bytes())
+                || ErrorKind::TooLarge.matches(error.as_bytes());
+            let to = copying.departure.to;
+            if is_full {
+                self.failure = Some(format!("the shard {to} {RECEIVER_IS_FULL}: {error}"));
+            } else if copying.copy.needs_later_version() {
+                self.outdated = Some(to);
+            } else if self.refusals >= REFUSALS_MAX {
+                self.failure = Some(format!(
+                    "the shard {to} has ended {REFUSALS_MAX} attempts in a row, as it does after FLUSHALL: \
+                     {error}"
+                ));
             }
         }
+        // Clients wait for sealed slots, so the first question for the verdict is not delayed.
+        let is_urgent = shard.sealed().is_some() && !matches!(self.step, Step::Asking(_));
+        self.paused_until = (!is_urgent).then_some(now + PAUSE);
+        self.interrupt();
     }
 
     /// Takes the next step.
@@ -159,33 +216,60 @@ impl Departures {
         cluster: &mut ClusterView<'_>,
     ) {
         self.paused_until.take_if(|until| *until <= now.monotonic);
-        self.forget_ended(shard, cluster);
+        self.forget_ended(shard);
+        if let Some((to, slots)) =
+            self.moved.take_if(|(to, _)| shard.plan.first().is_none_or(|it| it.to != *to))
+        {
+            cluster.notify(Notice::SlotsMoved { slots, to });
+        }
+        let (store, time) = (cluster.store(), cluster.time(now.monotonic));
+        let has_batches = store.version().has(Rule::MovesInBatches);
+        if let Step::Copying(copying) = &mut self.step
+            && let Some(departure) = &shard.departure
+        {
+            copying.send_parts(departure, (store, time), contacts);
+            let is_due = has_batches && copying.awaits_seal(departure) && own.is_free(Task::Move);
+            if let Some(slots) = is_due.then(|| copying.copy.fewer_slots(time)).flatten() {
+                self.batch_size.set(slots);
+                self.interrupt();
+            }
+        }
         if let Some((to, number)) = self.abandoned.take() {
             contacts.send(to, Purpose::None, Operation::Close(shard.id, number));
         }
         if self.paused_until.is_some() || !own.is_free(Task::Move) {
             return;
         }
+        self.outdated.take_if(|to| shard.plan.first().is_none_or(|first| first.to != *to));
         if shard.plan.is_empty() {
-            (self.failure, self.refusals) = (None, 0);
+            (self.failure, self.refusals, self.batch_size) = (None, 0, BatchSize::default());
         }
         let operation = match (&mut self.step, &shard.departure) {
             _ if self.failure.is_some() => self.failure.as_deref().map(|text| Operation::GiveUp(text.into())),
-            (Step::Idle, None) => (!shard.plan.is_empty()).then_some(Operation::Depart),
+            (Step::Idle, None) if shard.plan.is_empty() => None,
+            (Step::Idle, None) if has_batches => {
+                Some(Operation::DepartWith(self.batch_size.slots(store, shard)))
+            }
+            (Step::Idle, None) => Some(Operation::Depart),
             (Step::Idle, Some(Departure { number, to, is_sealed: true, .. })) => {
                 contacts.send(*to, Purpose::Verdict(*number), Operation::Close(shard.id, *number));
                 self.step = Step::Asking(*number);
                 None
             }
             (Step::Idle, Some(departure)) => Some(Operation::Conclude(departure.number, None)),
-            (Step::Departed(_), Some(departure)) if !self.is_held => {
-                let Departure { number, to, slots, .. } = departure.clone();
-                let begin = Operation::Begin(shard.id, number, slots, shard.directory.clone());
-                contacts.send(to, Purpose::Move(number), begin);
-                self.step = Step::Beginning(departure.clone());
+            (Step::Departed(number, clocks), Some(departure)) if !self.is_held => {
+                self.step = if store.version().has(Rule::ExactMoves) {
+                    contacts.send(departure.to, Purpose::Move(*number), Operation::ask_for_time(shard.id));
+                    clocks.asked_at = time;
+                    Step::Comparing(*number, *clocks)
+                } else {
+                    begin(departure, None, shard, contacts)
+                };
                 None
             }
-            (Step::Copying(copying), Some(departure)) => copying.proceed(now, departure, contacts, cluster),
+            (Step::Copying(copying), Some(departure)) => {
+                copying.awaits_seal(departure).then_some(Operation::Seal(departure.number))
+            }
             (Step::Decided(departure, verdict), _) => {
                 Some(Operation::Conclude(departure.number, Some(verdict.clone())))
             }
@@ -197,11 +281,11 @@ impl Departures {
     }
 
     /// Becomes idle if the departure is not the present one any more.
-    fn forget_ended(&mut self, shard: &Shard, cluster: &mut ClusterView<'_>) {
+    fn forget_ended(&mut self, shard: &Shard) {
         let departure = match &self.step {
             Step::Idle => return,
-            Step::Departed(number) | Step::Asking(number) => Err(*number),
-            Step::Beginning(departure) | Step::Decided(departure, _) => Ok(departure),
+            Step::Departed(number, _) | Step::Comparing(number, _) | Step::Asking(number) => Err(*number),
+            Step::Beginning(departure, _) | Step::Decided(departure, _) => Ok(departure),
             Step::Copying(copying) => Ok(&copying.departure),
         };
         let number = departure.map_or_else(|number| number, |departure| departure.number);
@@ -211,30 +295,56 @@ impl Departures {
         if let Ok(Departure { to, slots, .. }) = departure
             && !slots.overlaps(&shard.slots())
         {
-            cluster.notify(Notice::SlotsMoved { slots: slots.len(), to: *to });
+            self.moved.get_or_insert((*to, 0)).1 += slots.len();
             self.step = Step::Idle;
         }
         self.interrupt();
     }
 }
 
+/// Asks the receiver to begin.
+fn begin(departure: &Departure, shift: Option<i64>, shard: &Shard, contacts: &mut Contacts) -> Step {
+    let Departure { number, to, slots, .. } = departure.clone();
+    contacts.send(
+        to,
+        Purpose::Move(number),
+        Operation::Begin(shard.id, number, slots, shard.directory.clone()),
+    );
+    Step::Beginning(departure.clone(), shift)
+}
+
 impl Copying {
-    /// Sends parts. Returns the operation that seals the slots when the receiver has nearly everything.
-    fn proceed(
+    fn new(from: ShardId, departure: &Departure, shift: Option<i64>) -> Copying {
+        let copy = match shift {
+            Some(shift) => SlotCopy::exact(from, departure.clone(), shift),
+            None => SlotCopy::new(from, departure.clone()),
+        };
+        Copying { departure: departure.clone(), copy, in_flight: 0, has_sent_last: false, is_filling: false }
+    }
+
+    /// Whether the receiver has nearly everything. `departure` is the one in the replicated state.
+    fn awaits_seal(&self, departure: &Departure) -> bool {
+        !departure.is_sealed && self.in_flight == 0 && self.copy.has_caught_up()
+    }
+
+    fn send_parts(
         &mut self,
-        now: Now,
         departure: &Departure,
+        (store, time): (&Store, ClusterTime),
         contacts: &mut Contacts,
-        cluster: &ClusterView<'_>,
-    ) -> Option<Operation> {
-        while self.in_flight < PARTS_IN_FLIGHT_MAX && !self.has_sent_last {
-            if !departure.is_sealed && self.copy.has_caught_up() {
-                return (self.in_flight == 0).then_some(Operation::Seal(departure.number));
+    ) {
+        self.is_filling = false;
+        while self.in_flight < PARTS_IN_FLIGHT_MAX
+            && !self.has_sent_last
+            && (departure.is_sealed || !self.copy.has_caught_up())
+        {
+            if !self.copy.fill(store) {
+                self.is_filling = true;
+                return;
             }
-            let part = self.copy.next_part(cluster.store(), cluster.time(now.monotonic));
+            let part = self.copy.next_part(store, time);
             (self.in_flight, self.has_sent_last) = (self.in_flight + 1, part.is_last);
             contacts.send(departure.to, Purpose::Move(departure.number), Operation::Store(part));
         }
-        None
     }
 }

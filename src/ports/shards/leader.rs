@@ -75,14 +75,17 @@ impl Leader {
             match purpose {
                 Purpose::Announcement => self.announcements.handle(from, reply, shard),
                 Purpose::Move(_) | Purpose::Verdict(_) => {
-                    self.departures.handle(now.monotonic, purpose, reply, shard);
+                    let state = (cluster.store(), shard);
+                    self.departures.handle(now.monotonic, (purpose, reply), state, &mut self.contacts);
                 }
                 Purpose::Sharing => self.sharing.handle(from, reply.as_ref(), cluster.store()),
                 Purpose::Relay => self.relay.handle(from, reply.as_ref()),
                 Purpose::Change(_) | Purpose::Probe | Purpose::None => {}
             }
         }
-        self.probes.turn(now.monotonic, shard, cluster);
+        if let Some(witness) = self.probes.turn(now.monotonic, shard, cluster) {
+            self.announcements.repeat(witness);
+        }
         if self.next_check <= now.monotonic {
             self.next_check = now.monotonic + CHECK_INTERVAL;
             self.announcements.retry();
@@ -91,6 +94,13 @@ impl Leader {
             self.probes.check(now.monotonic, shard);
             self.refuse_stalled_arrival(now, shard, cluster);
             self.report_problem(now, shard, cluster);
+        }
+        if shard.cleanup.is_some() && !self.departures.delays_cleanup(now.monotonic, shard) {
+            self.own.submit(now, Task::Clean, &Operation::Clean, cluster);
+        }
+        if shard.recovery.is_replaced {
+            self.departures = Departures::default();
+            return cluster.hold_publishers(false);
         }
         self.sharing.proceed(now, shard, (&mut self.own, &mut self.contacts), cluster);
         self.relay.send(cluster.time(now.monotonic), shard, cluster, &mut self.contacts);
@@ -105,8 +115,8 @@ impl Leader {
             self.own.submit(now, Task::Claim, &Operation::Claim(nodes), cluster);
         }
         self.announcements.merge(now, shard, &mut self.own, cluster);
-        if shard.cleanup.is_some() {
-            self.own.submit(now, Task::Clean, &Operation::Clean, cluster);
+        if shard.recovery.is_unconfirmed && self.announcements.has_all_replies(shard) {
+            self.own.submit(now, Task::Confirm, &Operation::Confirm, cluster);
         }
     }
 
@@ -128,8 +138,11 @@ impl Leader {
         let unreachable: Vec<ShardId> = causes.keys().copied().collect();
         let problem =
             causes.first_key_value().map(|(id, cause)| format!("cannot reach the shard {id}: {cause}"));
-        let problem = problem.or_else(|| self.announcements.problem(shard));
-        let problem = Shard::shorten(&problem.or_else(|| self.sharing.problem()).unwrap_or_default());
+        let problem =
+            problem.or_else(|| self.announcements.problem(shard)).or_else(|| self.departures.problem());
+        let problem = problem.or_else(|| self.sharing.problem()).filter(|_| !shard.recovery.is_replaced);
+        let problems: Vec<String> = shard.recovery_problem().into_iter().chain(problem).collect();
+        let problem = Shard::shorten(&problems.join("; "));
         if problem == shard.problem && unreachable == shard.unreachable {
             return;
         }

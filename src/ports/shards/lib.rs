@@ -14,6 +14,8 @@
 //! | `own_requests` | the operations that this leader writes to its own log |
 //! | `announcements` | tells the other shards about the nodes and slots of this one |
 //! | `departure` | moves slots away |
+//! | `batches` | how many of them at a time |
+//! | `clocks` | how their expiry times change |
 //! | `sharing` | gives all shards the same users, functions and settings |
 //! | `changes` | orders the changes of these by this node's clients, and confirms them |
 //! | `relay` | sends published messages to the other shards |
@@ -22,8 +24,10 @@
 //! | `port` | what the node calls |
 
 mod announcements;
+mod batches;
 mod callers;
 mod changes;
+mod clocks;
 mod contacts;
 mod departure;
 mod leader;

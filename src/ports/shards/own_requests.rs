@@ -17,6 +17,7 @@ const PAUSE: Span = Span::milliseconds(50);
 pub(crate) enum Task {
     Claim,
     Merge,
+    Confirm,
     Move,
     Clean,
     Refuse,

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::time::{Instant, Span};
 use quorate_group::ClusterView;
+use quorate_store::Value;
 use quorate_store::shards::{Shard, ShardId};
 
 use crate::contacts::{Contacts, Purpose, Response};
@@ -37,12 +38,25 @@ pub(crate) struct Probes {
     failing: BTreeMap<ShardId, Instant>,
 }
 
+/// The id with which a shard sends its probes, and the other way round. A node keeps one connection for each
+/// caller, and the id of the shard is that of its leader.
+pub(crate) fn alias(id: ShardId) -> ShardId {
+    ShardId(!id.0)
+}
+
 impl Probes {
-    /// Serves the connections, and records the responses.
-    pub(crate) fn turn(&mut self, now: Instant, shard: &Shard, cluster: &mut ClusterView<'_>) {
-        // A node keeps one connection for each caller, and the id of the shard is that of its leader.
-        let alias = ShardId(!shard.id.0);
-        for Response { from, reply, .. } in self.contacts.turn(now, alias, shard, cluster) {
+    /// Serves the connections, and records the responses. Returns a shard that knows a later generation of
+    /// this one: these nodes were replaced or forgotten.
+    pub(crate) fn turn(
+        &mut self,
+        now: Instant,
+        shard: &Shard,
+        cluster: &mut ClusterView<'_>,
+    ) -> Option<ShardId> {
+        let mut witness = None;
+        for Response { from, reply, .. } in self.contacts.turn(now, alias(shard.id), shard, cluster) {
+            let own = shard.directory.generation(shard.id).cast_signed();
+            witness = witness.or(matches!(reply, Some(Value::Integer(known)) if known > own).then_some(from));
             let sent_at = self.awaited.remove(&from).unwrap_or(now);
             if reply.is_some() || !shard.directory.contains(from) {
                 self.failing.remove(&from);
@@ -50,6 +64,7 @@ impl Probes {
                 self.failing.entry(from).or_insert(sent_at);
             }
         }
+        witness
     }
 
     /// Sends the next probes. Called at regular intervals.

@@ -23,7 +23,7 @@ use quorate_node::recovery::{FailedEntry, Storage};
 use quorate_raft::{Index, Membership, NodeId, Payload};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{IDENTITY, NodeFiles, NodeIdentity, PEERS};
-use quorate_store::SupportedVersions;
+use quorate_store::{Store, SupportedVersions};
 
 use super::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, new_cluster, open_storage};
 
@@ -102,7 +102,8 @@ fn prepare(
     let uncommitted = storage.recovered.entries.len();
     let mut skipped = skipped.clone();
     let left_out = accept_damage(&storage, &mut skipped)? + &apply_rest(&mut storage, &skipped)?;
-    if !confirm(&(left_out + &describe(data, node, &storage, uncommitted)))? {
+    let description = describe(data, node, &storage, uncommitted) + &recover_shard(&mut storage.store)?;
+    if !confirm(&(left_out + &description))? {
         return Ok(false);
     }
     let recovery = data.join(RECOVERY);
@@ -115,6 +116,22 @@ fn prepare(
         return Err(Failure { code, message: format!("{message}; the old data is unchanged") });
     }
     Ok(true)
+}
+
+/// Makes the data of a shard replace that of its other nodes. Returns lines for the user.
+fn recover_shard(store: &mut Store) -> Result<String, Failure> {
+    let Some(id) = store.shard().map(|shard| shard.id) else { return Ok(String::new()) };
+    let waits = store.replace_nodes_of_shard(quorate_runtime::Clock::start().present().wall);
+    Ok(match waits.map_err(|error| Failure::damaged(error.0))? {
+        true => format!(
+            "This is the shard {id}. It will serve its slots once all other shards have confirmed them. Its \
+             old nodes stop serving when they reach another shard.\n"
+        ),
+        false => format!(
+            "WARNING: this is the shard {id}. Before cluster version 7, it cannot check whether it has missed \
+             moves of slots.\n"
+        ),
+    })
 }
 
 /// If the log has lost entries through damage, `skipped` must contain the first of them. Removes it, and

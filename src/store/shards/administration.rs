@@ -71,9 +71,13 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// If the receiver is unknown, or a slot belongs to another shard or is in the plan already.
+    /// If the receiver is unknown, a slot belongs to another shard or is in the plan already, or a recovery
+    /// is not complete.
     pub fn plan_move(&mut self, wanted: Move) -> Result<(), ShardError> {
         self.change_shard(|shard| {
+            if let Some(problem) = shard.recovery_problem() {
+                return Err(ShardError::new(problem));
+            }
             if wanted.to == shard.id || !shard.directory.contains(wanted.to) {
                 return Err(ShardError::new(format!("{} is not the id of another shard", wanted.to)));
             }
@@ -107,6 +111,7 @@ impl Store {
     ///
     /// If there are other shards, and this one owns slots.
     pub fn leave_shards(&mut self) -> Result<(), ShardError> {
+        self.check_not_replaced()?;
         let shard = self.shard().ok_or_else(ShardError::no_shard)?;
         let is_alone = shard.directory.shards().map(|(id, _)| id).eq([shard.id]);
         if is_alone && shard.departure.is_none() && shard.hidden().is_none() {
@@ -125,8 +130,10 @@ impl Store {
     /// Must be called when all keys were deleted. A move in progress has then lost its copies, or has copies
     /// of deleted keys, so it begins again.
     pub fn restart_moves(&mut self) {
+        let flushed_at = self.version().has(Rule::PauseAfterFlush).then_some(self.clock());
         // Without shards, there is nothing to do.
         let _ = self.change_shard(|shard| {
+            shard.flushed_at = flushed_at;
             shard.refuse_arrival();
             shard.departure.take_if(|departure| !departure.is_sealed);
         });

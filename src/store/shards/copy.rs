@@ -3,9 +3,6 @@
 //! The first round visits all keys. Each further round sends the keys that have changed since they were sent.
 //! When the rounds are short, or do not get shorter any more, the slots are sealed, and a last round follows.
 //!
-//! The two shards have different clocks. So each key gets the time that it had left when it was sent, as
-//! with MIGRATE: it never expires early, and at most later by the time that its part was on the way.
-//!
 //! # Known limitations
 //!
 //! * The receiver checks all pending entries of a stream whenever its consumer groups have changed. If there
@@ -15,70 +12,44 @@ use std::collections::BTreeSet;
 use std::mem;
 use std::ops::Bound;
 
-use quorate_base::limits::{SLOT_KEYS_VISITED_PER_STEP, SLOT_PART_BYTES};
+use quorate_base::limits::{SEAL_MILLISECONDS_MAX, SLOT_KEYS_VISITED_PER_STEP, SLOT_PART_BYTES};
 use quorate_base::lower_limits;
-use quorate_wire::resp::hash_slot::SLOTS;
-use serde::{Deserialize, Serialize};
+use quorate_wire::resp::hash_slot::{SLOTS, hash_slot};
 
 use super::directory::ShardId;
-use super::error::ShardError;
+use super::part::{Annex, NEEDS_VERSION_7, Part};
 use super::patch::{Form, Patch, Patcher};
-use super::state::{Arrival, Departure};
-use crate::bytes::Bytes;
+use super::slot_set::SlotSet;
+use super::state::Departure;
 use crate::entry::{Entry, EntryRef, Revision};
 use crate::key::{Key, KeyRef};
-use crate::keyspace::{Expiry, Keyspace};
-use crate::object::{Object, ObjectRef};
-use crate::rules::Rule;
-use crate::snapshot::{Block, Item, PartWriter, read_part};
+use crate::keyspace::Keyspace;
+use crate::object::ObjectRef;
+use crate::snapshot::{Block, PartWriter};
 use crate::state_machine::Store;
 use crate::types::{ClusterTime, Database};
 
-/// This bit in the revision of a part says that its content needs cluster version 7. Before that version,
-/// all releases reject such a revision, and store nothing of the part.
-const NEEDS_VERSION_7: u64 = 1 << 63;
+/// A part is sent after this number of steps even if it is not full, so that the receiver sees progress.
+const STEPS_PER_PART_MAX: usize = 128;
 
-/// Some keys of a move.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Part {
-    /// The sender.
-    pub from: ShardId,
-    /// The number of its departure.
-    pub number: u64,
-    /// How many parts precede this one.
-    pub position: u64,
-    /// The cluster time of the sender.
-    pub time: ClusterTime,
-    /// The latest revision of the sender. The highest bit is set if the part needs cluster version 7.
-    pub revision: u64,
-    /// See [`Arrival::progress`].
-    pub progress: u16,
-    /// Keys that may have been sent, and do not exist any more.
-    #[serde(deserialize_with = "quorate_base::bounded::list")]
-    pub deleted: Vec<Key>,
-    /// Keys and stored replies, in the format of snapshots.
-    #[serde(deserialize_with = "quorate_base::bounded::list")]
-    pub blocks: Vec<Bytes>,
-    /// Edits of large collections.
-    #[serde(deserialize_with = "quorate_base::bounded::list")]
-    pub patches: Vec<Patch>,
-    /// Whether the slots are sealed, and the receiver has all their data with this part.
-    pub is_last: bool,
-}
+/// So many changed keys count as few, whatever the round before had.
+const FEW_KEYS: usize = 8;
 
 /// A copy in progress. Only the leader has it: the next one begins again.
 #[derive(Debug)]
 pub struct SlotCopy {
     from: ShardId,
     departure: Departure,
+    /// See [`Annex::shift`]. `None` if the receiver does not know annexes.
+    shift: Option<i64>,
     writer: PartWriter,
     patcher: Patcher,
-    /// The patches for the present part.
-    patches: Vec<Patch>,
+    /// What the next part has besides the blocks in `writer`; `None` until it is begun.
+    draft: Option<Draft>,
     /// During the first round: the key at which it continues.
     next: Option<Key>,
     /// The keys that a later round still has to send.
-    round: BTreeSet<Key>,
+    remaining: BTreeSet<Key>,
     /// The keys for the next round.
     changed: BTreeSet<Key>,
     /// The sequence number of the last stored reply that was sent or left out.
@@ -88,10 +59,33 @@ pub struct SlotCopy {
     /// Whether something was sent that needs cluster version 7.
     needs_version_7: bool,
     parts: u64,
-    /// The number of parts in this round, and in the one before it.
-    round_parts: (u64, u64),
-    is_round_over: bool,
-    is_last_round: bool,
+    /// How many of them belong to the first round.
+    first_parts: u64,
+    round: Round,
+}
+
+#[derive(Debug, Default)]
+struct Draft {
+    patches: Vec<(Patch, Revision)>,
+    /// Records of tokens.
+    tokens: Vec<u8>,
+    /// Whether no stored reply and no token is left for a later part.
+    has_all_replies: bool,
+    /// The number of calls of [`SlotCopy::fill`].
+    steps: usize,
+}
+
+#[derive(Debug, Default)]
+struct Round {
+    /// When its first part was complete.
+    began_at: Option<ClusterTime>,
+    /// The number of changed keys that it sends.
+    keys: usize,
+    parts: u64,
+    /// Those of the round before it; `None` in the first round.
+    parts_before: Option<u64>,
+    is_over: bool,
+    is_last: bool,
 }
 
 impl SlotCopy {
@@ -100,67 +94,100 @@ impl SlotCopy {
         SlotCopy {
             from,
             departure,
+            shift: None,
             writer: PartWriter::new(lower_limits::for_work(SLOT_PART_BYTES).max(1)),
             patcher: Patcher::default(),
-            patches: Vec::new(),
+            draft: None,
             next: Some(Key::first_of(0)),
-            round: BTreeSet::new(),
+            remaining: BTreeSet::new(),
             changed: BTreeSet::new(),
             last_reply: 0,
             next_token: 0,
             needs_version_7: false,
             parts: 0,
-            round_parts: (0, u64::MAX),
-            is_round_over: false,
-            is_last_round: false,
+            first_parts: 0,
+            round: Round::default(),
         }
+    }
+
+    /// Begins a copy that keeps revisions and expiry times, between shards with cluster version 7. `shift` is
+    /// what is added to a time of this shard to get that of the receiver, in milliseconds.
+    pub fn exact(from: ShardId, departure: Departure, shift: i64) -> SlotCopy {
+        SlotCopy { shift: Some(shift), needs_version_7: true, ..SlotCopy::new(from, departure) }
     }
 
     /// A key of database 0 was written or deleted.
     pub fn note_change(&mut self, key: &Key) {
-        let is_ahead = self.next.as_ref().is_some_and(|next| key >= next) || self.round.contains(key);
+        let is_ahead = self.next.as_ref().is_some_and(|next| key >= next) || self.remaining.contains(key);
         if !is_ahead && self.departure.slots.contains_key(key.as_bytes()) {
             self.changed.insert(key.clone());
         }
     }
 
-    /// Whether a further round would not make the last one shorter, so that the slots should be sealed now.
+    /// Whether a further round would not make the last one shorter.
     pub fn has_caught_up(&self) -> bool {
-        let (parts, parts_before) = self.round_parts;
-        self.is_round_over && (parts <= 1 || parts > parts_before - parts_before / 4 - 1)
+        let Round { keys, parts, parts_before, is_over, .. } = self.round;
+        // Even a round with one part can have taken long.
+        let is_short = parts <= 1 && self.changed.len() <= 2 * keys + FEW_KEYS;
+        is_over && (is_short || parts > 1 && parts_before.is_some_and(|before| parts >= before - before / 4))
+    }
+
+    /// Called when the copy has caught up. If a seal would last too long, returns with how many of its first
+    /// slots another attempt should begin: those with a quarter of the changed keys.
+    pub fn fewer_slots(&self, now: ClusterTime) -> Option<usize> {
+        let took = now.0.saturating_sub(self.round.began_at?.0);
+        if self.round.parts <= 2 || took <= SEAL_MILLISECONDS_MAX {
+            return None;
+        }
+        let mut slots: Vec<u16> = self.changed.iter().map(|key| hash_slot(key.as_bytes())).collect();
+        slots.sort_unstable();
+        let last = *slots.last()?;
+        let end = (slots[slots.len() / 4] + 1).min(last);
+        let omitted = SlotSet::of_ranges([end..=SLOTS]);
+        (slots[0] < last).then(|| self.departure.slots.without(&omitted).len())
+    }
+
+    /// Whether so few keys were sent again that a copy of twice as many slots would catch up, too.
+    pub fn is_calm(&self) -> bool {
+        self.parts - self.first_parts <= self.first_parts / 2 + 2
+    }
+
+    /// Whether something was sent that a receiver without annexes cannot store.
+    pub fn needs_later_version(&self) -> bool {
+        self.needs_version_7 && self.shift.is_none()
+    }
+
+    /// Takes one step towards the next part. Returns whether that should be sent now.
+    pub fn fill(&mut self, store: &Store) -> bool {
+        let space = store.databases().get(Database::default());
+        if self.draft.is_none() {
+            self.begin_part(store, space);
+        }
+        self.visit_keys(space);
+        let draft = self.draft.get_or_insert_default();
+        draft.steps += 1;
+        self.next.is_none() || !self.writer.has_room() || draft.steps >= STEPS_PER_PART_MAX
     }
 
     /// The next part. `time` is the present cluster time. The last part follows soon after the seal.
     pub fn next_part(&mut self, store: &Store, time: ClusterTime) -> Part {
         let space = store.databases().get(Database::default());
-        if self.is_round_over {
-            self.begin_round(store, space);
+        if self.draft.is_none() {
+            self.fill(store);
         }
-        self.writer.continue_collection();
-        self.add_patch();
-        let mut deleted = Vec::new();
-        let has_replies =
-            store.sessions().write_moving(&self.departure.slots, &mut self.last_reply, &mut self.writer);
-        let (tokens, has_tokens) = self.next_tokens(store, time);
-        self.visit_keys(space);
-        while self.writer.has_room()
-            && let Some(key) = self.round.pop_first()
-        {
-            match space.peek(&key) {
-                Some(entry) => self.add_key(key.view(), entry),
-                None => {
-                    self.writer.count(key.memory());
-                    self.patcher.forget(&key);
-                    deleted.push(key);
-                }
-            }
-        }
+        let deleted = self.add_changed_keys(space);
+        let Draft { patches, tokens, has_all_replies, .. } = self.draft.take().unwrap_or_default();
         let has_collections = !self.writer.has_collection() && !self.patcher.is_busy();
-        self.is_round_over =
-            has_replies && has_tokens && has_collections && self.next.is_none() && self.round.is_empty();
-        self.round_parts.0 += 1;
+        self.round.is_over =
+            has_all_replies && has_collections && self.next.is_none() && self.remaining.is_empty();
+        self.round.began_at.get_or_insert(time);
+        self.round.parts += 1;
         self.parts += 1;
+        self.first_parts += u64::from(self.round.parts_before.is_none());
         let visited = self.next.as_ref().map_or(1 << 32, |next| u64::from(next.hash()));
+        let (patches, revisions) = patches.into_iter().unzip();
+        let annex = self.shift.map(|shift| Annex { shift, revisions }.encode());
+        let tokens = (!tokens.is_empty()).then(|| Block::of_tokens(time, &tokens).into());
         Part {
             from: self.from,
             number: self.departure.number,
@@ -169,33 +196,42 @@ impl SlotCopy {
             revision: space.revision().0 | if self.needs_version_7 { NEEDS_VERSION_7 } else { 0 },
             progress: u16::try_from((visited * 1_000) >> 32).expect("it is at most 1,000"),
             deleted,
-            blocks: self.writer.take_blocks().into_iter().chain(tokens).collect(),
-            patches: mem::take(&mut self.patches),
-            is_last: self.is_round_over && self.is_last_round,
+            blocks: annex.into_iter().chain(self.writer.take_blocks()).chain(tokens).collect(),
+            patches,
+            is_last: self.round.is_over && self.round.is_last,
         }
     }
 
-    /// A block with the next tokens of the slots, if the part has room, and whether no token is left.
-    fn next_tokens(&mut self, store: &Store, time: ClusterTime) -> (Option<Bytes>, bool) {
+    /// Continues a large collection, and adds stored replies and tokens.
+    fn begin_part(&mut self, store: &Store, space: &Keyspace) {
+        if self.round.is_over {
+            self.begin_round(store, space);
+        }
+        self.writer.continue_collection();
+        self.add_patch();
+        let slots = &self.departure.slots;
+        let has_replies = store.sessions().write_moving(slots, &mut self.last_reply, &mut self.writer);
         let room = if self.writer.has_room() { self.writer.bytes_max } else { 0 };
-        let moves = |slot| slot < SLOTS && self.departure.slots.contains(slot);
-        let (records, is_complete) = store.tokens().moving(moves, &mut self.next_token, room);
-        self.writer.count(records.len());
-        self.needs_version_7 |= !records.is_empty();
-        ((!records.is_empty()).then(|| Block::of_tokens(time, &records).into()), is_complete)
+        let moves = |slot| slot < SLOTS && slots.contains(slot);
+        let (tokens, has_tokens) = store.tokens().moving(moves, &mut self.next_token, room);
+        self.writer.count(tokens.len());
+        self.needs_version_7 |= !tokens.is_empty();
+        let draft = self.draft.get_or_insert_default();
+        (draft.tokens, draft.has_all_replies) = (tokens, has_replies && has_tokens);
     }
 
     fn begin_round(&mut self, store: &Store, space: &Keyspace) {
-        self.is_last_round = store.shard().is_some_and(|shard| shard.sealed().is_some());
-        if self.is_last_round {
+        let is_last = store.shard().is_some_and(|shard| shard.sealed().is_some());
+        if is_last {
             // Clients have found these keys missing, but their copies may not have expired yet.
             let expired = space.expirations().take_while(|(time, _)| *time <= space.clock());
             expired.for_each(|(_, key)| self.note_change(&key.to_key()));
             let expires = |key: &&Key| space.peek(key).is_some_and(|entry| entry.expires_at().is_some());
             self.changed.extend(self.patcher.keys().filter(expires).cloned());
         }
-        self.round = mem::take(&mut self.changed);
-        self.round_parts = (0, self.round_parts.0);
+        self.remaining = mem::take(&mut self.changed);
+        let (keys, parts_before) = (self.remaining.len(), Some(self.round.parts));
+        self.round = Round { keys, parts_before, is_last, ..Round::default() };
     }
 
     /// Continues the first round.
@@ -207,15 +243,35 @@ impl SlotCopy {
                 self.next = Some(key.to_key());
                 return;
             }
-            if self.departure.slots.contains_key(key.as_bytes()) && !entry.is_expired(space.clock()) {
+            let is_wanted = self.shift.is_some() || !entry.is_expired(space.clock());
+            if is_wanted && self.departure.slots.contains_key(key.as_bytes()) {
                 self.add_key(key, entry);
             }
         }
     }
 
+    /// Continues a later round. Returns the keys that do not exist any more.
+    fn add_changed_keys(&mut self, space: &Keyspace) -> Vec<Key> {
+        let mut deleted = Vec::new();
+        while self.writer.has_room()
+            && let Some(key) = self.remaining.pop_first()
+        {
+            // An exact copy includes expired keys: the shard that deletes them notifies its subscribers.
+            match if self.shift.is_some() { space.entries.get(&key) } else { space.peek(&key) } {
+                Some(entry) => self.add_key(key.view(), entry),
+                None => {
+                    self.writer.count(key.memory());
+                    self.patcher.forget(&key);
+                    deleted.push(key);
+                }
+            }
+        }
+        deleted
+    }
+
     fn add_key(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
         self.needs_version_7 |= matches!(entry.value(), ObjectRef::Stream(it) if it.groups().has_places());
-        match self.patcher.begin(key, entry, self.writer.bytes_max, self.is_last_round) {
+        match self.patcher.begin(key, entry, self.writer.bytes_max, self.round.is_last) {
             Form::Whole => self.writer.add_key(key, entry),
             Form::Lasting => {
                 let lasting = Entry::new(&key.to_key(), entry.to_object(), None, entry.revision());
@@ -230,94 +286,7 @@ impl SlotCopy {
     fn add_patch(&mut self) {
         if let Some(patch) = self.patcher.next_patch(self.writer.bytes_max) {
             self.writer.count(patch.bytes());
-            self.patches.push(patch);
+            self.draft.get_or_insert_default().patches.push((patch, self.patcher.revision));
         }
-    }
-}
-
-impl Store {
-    /// Must be called before a key is evicted. Those of an arrival are evicted like all others.
-    pub fn note_eviction(&mut self, key: &Key) {
-        let Some(arrival) = self.shard().and_then(|shard| shard.arrival.as_ref()) else { return };
-        // A collection has no expiry time as long as patches can follow.
-        let entry = self.databases().get(Database::default()).peek(key);
-        let may_get_patches = entry.is_some_and(|it| it.value().is_collection() && it.expires_at().is_none());
-        if may_get_patches && !arrival.has_evictions && arrival.slots.contains_key(key.as_bytes()) {
-            self.change_shard(|shard| shard.arrival.iter_mut().for_each(|it| it.has_evictions = true))
-                .expect("it is a shard");
-        }
-    }
-
-    /// Stores a part of the arrival. If it is invalid or out of order, the arrival ends.
-    pub(super) fn store_part(&mut self, part: &Part) -> Result<(), ShardError> {
-        let is_meant = |arrival: &mut Arrival| (arrival.from, arrival.number) == (part.from, part.number);
-        let mut arrival =
-            self.change_shard(|shard| shard.arrival.take_if(is_meant))?.ok_or_else(ShardError::ended)?;
-        let is_valid = part.position == arrival.parts
-            && self.revision_of(part) < Revision::LIMIT.0 / 2
-            && self.store_items(part, &mut arrival).is_some()
-            && (!part.is_last || arrival.pieces.is_empty());
-        (arrival.parts, arrival.progress) = (arrival.parts + 1, part.progress);
-        self.change_shard(|shard| {
-            shard.arrival = Some(arrival);
-            if !is_valid {
-                shard.refuse_arrival();
-                return Err(ShardError::new("a part of the move is missing or invalid"));
-            }
-            Ok(())
-        })?
-    }
-
-    /// The revision of the sender. It is too high if this shard lacks the version for the part.
-    fn revision_of(&self, part: &Part) -> u64 {
-        if self.version().has(Rule::TimedTokens) { part.revision & !NEEDS_VERSION_7 } else { part.revision }
-    }
-
-    /// Stores tokens from another shard. `None` if they are invalid, or the table has twice its usual limit.
-    fn store_tokens(&mut self, records: &[u8]) -> Option<()> {
-        let (now, bytes_max) = (self.clock(), 2 * self.databases().settings().once_bytes_max());
-        (self.version().has(Rule::TimedTokens) && self.tokens_mut().make_room(now, bytes_max))
-            .then_some(())?;
-        self.tokens_mut().add_encoded(now, records)
-    }
-
-    /// `None` if the part is invalid.
-    fn store_items(&mut self, part: &Part, arrival: &mut Arrival) -> Option<()> {
-        let database = Database::default();
-        // Each key gets a higher revision than it ever had, so fencing tokens never go back.
-        let revision = self.databases().revision().max(Revision(self.revision_of(part)));
-        self.databases_mut().change(database, |space| space.set_revision(revision));
-        for key in &part.deleted {
-            arrival.slots.contains_key(key.as_bytes()).then_some(())?;
-            self.databases_mut().change(database, |space| drop(space.take(key)));
-        }
-        let clock = self.clock();
-        let convert =
-            |time: ClusterTime| ClusterTime(time.0.saturating_add(clock.0).saturating_sub(part.time.0));
-        let to_expiry =
-            |time: Option<ClusterTime>| time.map_or(Expiry::Never, |time| Expiry::At(convert(time)));
-        for patch in &part.patches {
-            arrival.slots.contains_key(patch.key.as_bytes()).then_some(())?;
-            self.databases_mut().change(database, |space| {
-                let is_evicted = arrival.has_evictions && !patch.is_first && space.peek(&patch.key).is_none();
-                if is_evicted { Some(()) } else { patch.apply(space, convert) }
-            })?;
-        }
-        let Arrival { slots, pieces, pieces_hash, .. } = arrival;
-        read_part(&part.blocks, (pieces, pieces_hash), |item| {
-            match item {
-                Item::Reply(reply) => self.sessions_mut().add_moved(reply),
-                Item::Tokens(records) => self.store_tokens(&records)?,
-                Item::Key(key, mut value, expires_at) => {
-                    slots.contains_key(key.as_bytes()).then_some(())?;
-                    if let Object::ExpiringHash(hash) = &mut value {
-                        hash.convert_times(convert);
-                    }
-                    self.databases_mut()
-                        .change(database, |space| space.put(key, value, to_expiry(expires_at)));
-                }
-            }
-            Some(())
-        })
     }
 }

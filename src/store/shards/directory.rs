@@ -16,6 +16,12 @@ use super::slot_set::SlotSet;
 /// By how much an epoch increases if a shard was lost: more than by any moves that only lost shards know of.
 const EPOCHS_AFTER_LOSS: u64 = 1_000_000;
 
+/// By how much it increases after a recovery: more than by any moves that only the old nodes know of.
+const EPOCHS_AFTER_RECOVERY: u64 = 100;
+
+/// The counter of a claim has the generation of its shard above these bits.
+const GENERATION_SHIFT: u32 = 20;
+
 /// Identifies a shard. It is random, and shown as eight hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ShardId(pub u32);
@@ -41,7 +47,7 @@ pub struct ShardNode {
 /// What a shard says about itself.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Claim {
-    /// Increases with each change.
+    /// Increases with each change. See also [`Directory::generation`].
     pub counter: u64,
     /// Whether the shard has left for ever.
     pub has_left: bool,
@@ -190,6 +196,33 @@ impl Directory {
     /// Whether a shard was removed by [`Directory::forget`].
     pub fn is_forgotten(&self, shard: ShardId) -> bool {
         self.claim(shard).is_some_and(|claim| claim.has_left && claim.counter == u64::MAX)
+    }
+
+    /// Whether [`Directory::reassign`] was called for a slot since an earlier directory.
+    pub(super) fn is_reassigned(&self, earlier: &Directory, slot: u16) -> bool {
+        self.epoch(slot).saturating_sub(earlier.epoch(slot)) >= EPOCHS_AFTER_LOSS
+    }
+
+    /// A number that grows when all nodes of a shard are replaced after a loss; at first it is 0.
+    pub fn generation(&self, shard: ShardId) -> u64 {
+        self.claim(shard).map_or(0, |claim| claim.counter >> GENERATION_SHIFT)
+    }
+
+    /// Whether nodes of a shard that have sent a directory were replaced, according to this one.
+    pub fn has_replaced(&self, sender: ShardId, sent: &Directory) -> bool {
+        self.contains(sender) && sent.generation(sender) < self.generation(sender)
+    }
+
+    /// Gives a shard its next generation, or `at_least` if that is higher.
+    pub(super) fn begin_generation(&mut self, shard: ShardId, at_least: u64) {
+        let generation = (self.generation(shard) + 1).max(at_least).min((u64::MAX >> GENERATION_SHIFT) - 1);
+        let claim = self.claim(shard).cloned().unwrap_or_default();
+        self.set_claim(shard, Claim { counter: generation << GENERATION_SHIFT, ..claim });
+    }
+
+    /// Confirms the owner of slots, so that an adoption by replaced nodes does not count if they return.
+    pub(super) fn outdo_old_nodes(&mut self, slots: &SlotSet, shard: ShardId) {
+        self.advance(slots, shard, EPOCHS_AFTER_RECOVERY);
     }
 
     fn advance(&mut self, slots: &SlotSet, shard: ShardId, epochs: u64) {

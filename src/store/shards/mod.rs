@@ -11,35 +11,43 @@
 //! | `administration` | what an operator can ask a shard to do |
 //! | `operations` | the log entries by which the leaders do that |
 //! | `error` | why a shard has not done something |
-//! | `copy` | the keys of the slots that move, in parts |
+//! | `copy` | reads the keys of the slots that move |
+//! | `part` | the form in which they are sent, and how their receiver stores them |
 //! | `patch` | the same for large collections, by their edits |
 //! | `items`, `sharing` | the users, functions and settings that all shards have in common |
 //! | `relay` | published messages for the subscribers of other shards |
 //! | `restore` | a shard from a backup |
+//! | `recovery` | a shard whose nodes were all replaced, and its old nodes |
 
 mod administration;
 mod copy;
+#[cfg(test)]
+mod copy_tests;
 mod directory;
 mod error;
 mod items;
 mod operations;
+mod part;
 mod patch;
+mod recovery;
 mod relay;
 mod restore;
 mod sharing;
 mod slot_set;
 mod state;
 
-pub use copy::{Part, SlotCopy};
+pub use copy::SlotCopy;
 pub use directory::{Claim, Directory, ShardId, ShardNode};
 pub use error::ShardError;
 pub use items::{Item, ItemName, Version, Versions};
 pub use operations::Operation;
+pub use part::Part;
 pub use patch::Patch;
+pub use recovery::Recovery;
 pub(crate) use relay::{Relay, RelayPositions};
 pub use relay::{RelayPosition, RelayedMessage};
 pub use sharing::{Exchange, Items, Summary};
 pub use slot_set::SlotSet;
-pub use state::{Arrival, Cleanup, Departure, Move, SetId, Shard, SlotState};
+pub use state::{Arrival, Cleanup, Departure, Move, RECEIVER_IS_FULL, SetId, Shard, SlotState};
 
 pub use crate::object::Edit;

@@ -7,14 +7,15 @@ use std::ops::Bound;
 
 use quorate_base::codec;
 use quorate_base::limits::{
-    SHARD_PROBLEM_BYTES_MAX, SHARDS_MAX, SLOT_KEYS_DELETED_PER_STEP, SLOT_KEYS_VISITED_PER_STEP,
+    FLUSH_PAUSE_MILLISECONDS, SHARD_PROBLEM_BYTES_MAX, SHARDS_MAX, SLOT_KEYS_DELETED_PER_STEP,
+    SLOT_KEYS_VISITED_PER_STEP,
 };
 use quorate_base::lower_limits;
 use serde::{Deserialize, Serialize};
 
-use super::copy::Part;
 use super::directory::{Directory, ShardId, ShardNode};
 use super::error::ShardError;
+use super::part::Part;
 use super::relay::RelayedMessage;
 use super::sharing::Exchange;
 use super::slot_set::SlotSet;
@@ -23,7 +24,7 @@ use crate::Rule;
 use crate::key::{Key, KeyRef};
 use crate::keyspace::Keyspace;
 use crate::state_machine::Store;
-use crate::types::Database;
+use crate::types::{ClusterTime, Database};
 use crate::value::Value;
 
 /// A change of the state of a shard. Its leader creates the first kinds, and other shards send the rest.
@@ -54,15 +55,26 @@ pub enum Operation {
     Begin(ShardId, u64, SlotSet, Directory),
     /// Stores keys of the arrival. The last part makes this shard their owner, and returns its directory.
     Store(Part),
-    /// Ends the moves from this shard up to this number, for ever. Returns the directory.
+    /// Ends the moves from this shard up to this number, for ever. Returns the directory. See also
+    /// [`Operation::ask_for_time`].
     Close(ShardId, u64),
     /// Compares, returns or stores users, functions and settings.
     Share(Exchange),
     /// Publishes the messages of this shard that are new. Returns the position of its last one.
     Publish(ShardId, #[serde(deserialize_with = "quorate_base::bounded::list")] Vec<RelayedMessage>),
+    /// Like [`Operation::Depart`], but with at most this number of slots, beginning with the lowest.
+    DepartWith(usize),
+    /// All other shards have confirmed the slots of this one after its recovery.
+    Confirm,
 }
 
 impl Operation {
+    /// The request for the cluster time and its offset from the wall clocks, which a shard answers with two
+    /// integers. Before cluster version 7, it returns its directory: no move has the number 0.
+    pub fn ask_for_time(from: ShardId) -> Operation {
+        Operation::Close(from, 0)
+    }
+
     /// Whether another shard may send it.
     pub fn is_for_other_shard(&self) -> bool {
         matches!(
@@ -84,6 +96,9 @@ impl Store {
     ///
     /// If it is outdated or invalid.
     pub fn execute_on_shard(&mut self, operation: Operation) -> Result<Value, ShardError> {
+        if !matches!(operation, Operation::Report(..) | Operation::Clean) {
+            self.check_not_replaced()?;
+        }
         match operation {
             Operation::Claim(nodes) if nodes.iter().all(ShardNode::is_valid) => {
                 self.change_shard(|shard| shard.change_claim(|claim| claim.nodes = nodes))?;
@@ -97,26 +112,25 @@ impl Store {
                 self.change_shard(|shard| shard.failure = Shard::shorten(&text))?;
                 self.cancel_moves()?;
             }
-            Operation::Depart => return self.depart(),
-            Operation::Seal(number) => self.seal(number)?,
-            Operation::Conclude(number, verdict) => {
-                verdict.iter().try_for_each(|directory| self.merge_directory(directory))?;
-                let has_ended =
-                    |it: &mut Departure| it.number == number && (verdict.is_some() || !it.is_sealed);
-                self.change_shard(|shard| shard.departure.take_if(has_ended))?;
+            Operation::Depart => return self.depart(usize::MAX),
+            Operation::DepartWith(count) if self.version().has(Rule::MovesInBatches) => {
+                return self.depart(count.max(1));
             }
+            Operation::Confirm if self.version().has(Rule::ShardRecoveries) => {
+                self.change_shard(Shard::confirm)?;
+            }
+            Operation::DepartWith(_) | Operation::Confirm => {
+                return Err(ShardError::new("invalid operation"));
+            }
+            Operation::Seal(number) => self.seal(number)?,
+            Operation::Conclude(number, verdict) => self.conclude(number, verdict.as_ref())?,
             Operation::Clean => self.clean()?,
             Operation::Merge(directory) => {
                 self.merge_directory(&directory)?;
                 return self.encoded_directory();
             }
             Operation::Begin(from, number, slots, directory) => {
-                self.merge_directory(&directory)?;
-                // Otherwise it could serve the slots without their password, or without their functions.
-                if self.versions().is_joining {
-                    return Ok(Value::Nil);
-                }
-                return self.change_shard(|shard| shard.begin_arrival(from, number, slots))?;
+                return self.begin(from, number, slots, &directory);
             }
             Operation::Store(part) => {
                 self.store_part(&part)?;
@@ -135,19 +149,65 @@ impl Store {
                 return Err(ShardError::new("this shard waits for the users of the others"));
             }
             Operation::Publish(from, messages) => return Ok(self.receive_messages(from, &messages)),
-            Operation::Close(from, number) => {
-                self.change_shard(|shard| shard.close(from, number))?;
-                return self.encoded_directory();
-            }
+            Operation::Close(from, number) => return self.close(from, number),
         }
         Ok(Value::Okay)
+    }
+
+    fn begin(
+        &mut self,
+        from: ShardId,
+        number: u64,
+        slots: SlotSet,
+        directory: &Directory,
+    ) -> Result<Value, ShardError> {
+        let known = &self.shard().ok_or_else(ShardError::no_shard)?.directory;
+        if self.version().has(Rule::ShardRecoveries) && known.has_replaced(from, directory) {
+            return Err(ShardError::new(format!("these nodes of the shard {from} were replaced")));
+        }
+        self.merge_directory(directory)?;
+        // Otherwise it could serve the slots without their password, or without their functions.
+        if self.versions().is_joining {
+            return Ok(Value::Nil);
+        }
+        let clock = self.clock();
+        self.change_shard(|shard| shard.begin_arrival(from, number, slots, clock))?
+    }
+
+    fn close(&mut self, from: ShardId, number: u64) -> Result<Value, ShardError> {
+        let shard = self.shard().ok_or_else(ShardError::no_shard)?;
+        if number == 0 && self.version().has(Rule::ExactMoves) {
+            let numbers = [self.clock().0.cast_signed(), self.wall_offset().milliseconds];
+            return Ok(Value::Array(numbers.map(Value::Integer).into()));
+        }
+        // The old nodes may have adopted the slots, and have passed them on.
+        if shard.recovery.is_unconfirmed {
+            return Err(ShardError::new("this shard was recovered, and waits for all others"));
+        }
+        self.change_shard(|shard| shard.close(from, number))?;
+        self.encoded_directory()
+    }
+
+    fn conclude(&mut self, number: u64, verdict: Option<&Directory>) -> Result<(), ShardError> {
+        verdict.iter().try_for_each(|directory| self.merge_directory(directory))?;
+        let has_ended = |it: &mut Departure| it.number == number && (verdict.is_some() || !it.is_sealed);
+        let knows_recoveries = self.version().has(Rule::ShardRecoveries);
+        self.change_shard(|shard| {
+            if let Some(ended) = shard.departure.take_if(has_ended)
+                && ended.is_sealed
+                && knows_recoveries
+                && !shard.recovery.is_unconfirmed
+            {
+                shard.keep_after_verdict(&ended.slots, ended.to);
+            }
+        })
     }
 
     fn encoded_directory(&self) -> Result<Value, ShardError> {
         Ok(Value::Bytes(codec::encode(&self.shard().ok_or_else(ShardError::no_shard)?.directory).into()))
     }
 
-    fn depart(&mut self) -> Result<Value, ShardError> {
+    fn depart(&mut self, slots_max: usize) -> Result<Value, ShardError> {
         let clock = self.clock();
         self.change_shard(|shard| {
             let Some(Move { to, slots }) = shard.plan.first().filter(|_| shard.departure.is_none()) else {
@@ -155,7 +215,8 @@ impl Store {
             };
             // With the clock, the numbers continue to grow after the shard was restored from a backup.
             let number = shard.last_departure.saturating_add(1).max(clock.0);
-            shard.departure = Some(Departure { number, to: *to, slots: slots.clone(), is_sealed: false });
+            let slots = slots.iter().take(slots_max).collect();
+            shard.departure = Some(Departure { number, to: *to, slots, is_sealed: false });
             shard.last_departure = number;
             Value::Integer(number.cast_signed())
         })
@@ -189,8 +250,14 @@ impl Store {
         if self.versions().is_joining && self.shard().is_some_and(|it| !other.slots_of(it.id).is_empty()) {
             return Err(ShardError::new("a shard cannot own slots before it has the users of the others"));
         }
+        self.check_not_replaced()?;
+        let knows_recoveries = self.version().has(Rule::ShardRecoveries);
         let has_new_slots = self.change_shard(|shard| {
-            let (before, claim) = (shard.slots(), shard.directory.claim(shard.id).cloned());
+            if knows_recoveries && shard.yield_to_successor(other) {
+                return true;
+            }
+            let earlier = shard.directory.clone();
+            let (before, claim) = (shard.slots(), earlier.claim(shard.id).cloned());
             shard.directory.merge(other);
             // A shard that was restored from a backup must outdo its own later claims.
             if let Some(claim) = claim.filter(|claim| Some(claim) != shard.directory.claim(shard.id)) {
@@ -198,6 +265,9 @@ impl Store {
             }
             let after = shard.slots();
             shard.end_impossible_moves(&before, &after);
+            if knows_recoveries {
+                shard.follow_recoveries(&earlier);
+            }
             after != before
         })?;
         if has_new_slots {
@@ -230,13 +300,21 @@ impl Shard {
         printable.take(SHARD_PROBLEM_BYTES_MAX / 4).collect()
     }
 
-    fn begin_arrival(&mut self, from: ShardId, number: u64, slots: SlotSet) -> Result<Value, ShardError> {
+    fn begin_arrival(
+        &mut self,
+        from: ShardId,
+        number: u64,
+        slots: SlotSet,
+        clock: ClusterTime,
+    ) -> Result<Value, ShardError> {
         if self.has_left() || self.is_closed(from, number) {
             return Err(ShardError::ended());
         }
         self.close(from, number.saturating_sub(1));
         // This shard may not know yet that it has lost these slots, or may still have their old keys.
         let is_ready = self.arrival.is_none()
+            && !self.recovery.is_unconfirmed
+            && self.flushed_at.is_none_or(|at| clock.0.saturating_sub(at.0) >= FLUSH_PAUSE_MILLISECONDS)
             && slots.without(&self.directory.slots_of(from)).is_empty()
             && self.cleanup.as_ref().is_none_or(|cleanup| !cleanup.slots.overlaps(&slots));
         if !is_ready || from == self.id {

@@ -7,7 +7,7 @@ use quorate_base::limits::STREAM_PATCH_BYTES_MAX;
 use quorate_base::lower_limits;
 use serde::{Deserialize, Serialize};
 
-use crate::entry::EntryRef;
+use crate::entry::{EntryRef, Revision};
 use crate::key::{Key, KeyRef};
 use crate::keyspace::{Expiry, Keyspace};
 use crate::object::{
@@ -41,6 +41,8 @@ pub(super) struct Patcher {
     sent: BTreeMap<Key, Object>,
     /// The collection that continues in the next part, and the fields for its next patch.
     present: Option<(Edits, Patch)>,
+    /// The revision of the collection of the last patch.
+    pub(super) revision: Revision,
 }
 
 /// How a key is sent.
@@ -98,7 +100,7 @@ impl Patcher {
             digest: None,
             expires_at: entry.expires_at().filter(|_| is_last),
         };
-        self.present = Some((edits, patch));
+        (self.present, self.revision) = (Some((edits, patch)), entry.revision());
         Form::Edits
     }
 
@@ -120,8 +122,13 @@ impl Patch {
         2 * self.key.memory() + self.edits.iter().map(Edit::bytes).sum::<usize>()
     }
 
-    /// Applies the edits; after the last ones, sets the expiry time. `None` if they do not fit the key.
-    /// `convert` converts times to the clock of the receiver.
+    /// With the last edits: the expiry time that the collection then gets.
+    pub(super) fn final_expiry(&self) -> Option<Option<ClusterTime>> {
+        self.digest.map(|_| self.expires_at)
+    }
+
+    /// Applies the edits. `None` if they do not fit the key. `convert` converts times to the clock of the
+    /// receiver.
     pub(super) fn apply(
         &self,
         space: &mut Keyspace,
@@ -150,14 +157,9 @@ impl Patch {
             }
             ObjectType::String => return None,
         }
-        if let Some(digest) = self.digest {
-            // Fields have other expiry times here, and may be gone already.
-            if object_type != ObjectType::ExpiringHash {
-                (space.peek(&self.key)?.value().collection_digest() == digest).then_some(())?;
-            }
-            // This also gives it a new revision if the edits have changed nothing.
-            space
-                .set_expiry(self.key.clone(), self.expires_at.map(convert).map_or(Expiry::Never, Expiry::At));
+        // Fields have other expiry times here, and may be gone already.
+        if let Some(digest) = self.digest.filter(|_| object_type != ObjectType::ExpiringHash) {
+            (space.peek(&self.key)?.value().collection_digest() == digest).then_some(())?;
         }
         Some(())
     }

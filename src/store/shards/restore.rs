@@ -22,7 +22,8 @@ impl Store {
         self.forget_moves()?;
         self.change_shard(|shard| {
             shard.set = SetId(xxh3_64(&shard.set.0.to_le_bytes()));
-            shard.departure = None;
+            (shard.departure, shard.recovery.is_unconfirmed, shard.recovery.is_replaced) =
+                (None, false, false);
             shard.directory.forget_nodes();
         })
     }
@@ -39,14 +40,24 @@ impl Store {
         let slots = |store: &Store| store.shard().map(|shard| shard.slots()).unwrap_or_default();
         let before = slots(self);
         self.forget_moves()?;
+        // The shard may have been recovered since the backup.
+        let lost = self.change_shard(|shard| {
+            let later = live.claim(shard.id).map_or(0, |claim| claim.counter);
+            if live.contains(shard.id) && live.generation(shard.id) > shard.directory.generation(shard.id) {
+                shard.change_claim(|claim| claim.counter = later);
+            }
+            std::mem::take(&mut shard.recovery).lost
+        })?;
         self.merge_directory(live).map_err(|ShardError(cause)| {
             ShardError::new(format!("{cause}. Use a later backup of this shard, or 'quorate shard forget'"))
         })?;
-        Ok(slots(self).without(&before))
+        // The caller tells the user about these slots.
+        self.resume_shard()?;
+        Ok(slots(self).without(&before.without(&lost)))
     }
 
     /// Ends the moves that can be ended without another shard, and deletes the keys of other shards.
-    fn forget_moves(&mut self) -> Result<(), ShardError> {
+    pub(super) fn forget_moves(&mut self) -> Result<(), ShardError> {
         self.cancel_moves()?;
         self.change_shard(|shard| {
             shard.refuse_arrival();

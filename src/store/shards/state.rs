@@ -5,9 +5,14 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::directory::{Claim, Directory, ShardId};
+use super::recovery::Recovery;
 use super::slot_set::SlotSet;
 use crate::bytes::Bytes;
 use crate::key::Key;
+use crate::types::ClusterTime;
+
+/// [`Shard::failure`] contains this if the memory of the receiver was full.
+pub const RECEIVER_IS_FULL: &str = "cannot store the keys";
 
 /// Identifies the shards that belong together. Others cannot connect to them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -46,6 +51,13 @@ pub struct Shard {
     /// for it, nor for earlier ones.
     #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub(super) closed: Vec<(ShardId, u64)>,
+    /// Earlier releases decode this type, so the last two fields have a block of their own in snapshots, and
+    /// `SHARD.STATE` lacks them.
+    #[serde(skip)]
+    pub recovery: Recovery,
+    /// When all keys were last deleted.
+    #[serde(skip)]
+    pub(crate) flushed_at: Option<ClusterTime>,
 }
 
 /// Slots that are to go to another shard.
@@ -108,6 +120,8 @@ pub enum SlotState {
     Owned,
     /// Requests must wait until the move of the slot is decided.
     Sealed,
+    /// Requests are refused after a recovery; see [`Recovery`].
+    Withheld,
     /// Another shard does.
     Foreign,
 }
@@ -127,13 +141,17 @@ impl Shard {
             failure: Box::default(),
             last_departure: 0,
             closed: Vec::new(),
+            recovery: Recovery::default(),
+            flushed_at: None,
         }
     }
 
     /// Whether this shard serves a slot.
     pub fn state_of(&self, slot: u16) -> SlotState {
-        if self.directory.owner(slot) != self.id {
+        if self.directory.owner(slot) != self.id || self.recovery.is_replaced {
             SlotState::Foreign
+        } else if self.is_withheld(slot) {
+            SlotState::Withheld
         } else if self.sealed().is_some_and(|slots| slots.contains(slot)) {
             SlotState::Sealed
         } else {
@@ -151,9 +169,15 @@ impl Shard {
         self.departure.as_ref().filter(|departure| departure.is_sealed).map(|departure| &departure.slots)
     }
 
-    /// Whether this shard has left its set.
+    /// Whether this shard has left its set, or these nodes were replaced.
     pub fn has_left(&self) -> bool {
-        !self.directory.contains(self.id)
+        !self.directory.contains(self.id) || self.recovery.is_replaced
+    }
+
+    /// The slots whose next owner is open: those that arrive, and the sealed ones.
+    pub(crate) fn undecided(&self) -> SlotSet {
+        let slots = self.arrival.iter().map(|arrival| &arrival.slots).chain(self.sealed());
+        SlotSet::of_ranges(slots.flat_map(SlotSet::ranges))
     }
 
     /// The slots of other shards of which this one may have keys.
@@ -202,7 +226,13 @@ impl Shard {
 
     /// A hash that is equal on all nodes.
     pub(crate) fn digest(&self) -> u64 {
-        xxh3_64(&codec::encode(self))
+        xxh3_64(&codec::encode(self)).wrapping_add(self.additions().map_or(0, |bytes| xxh3_64(&bytes)))
+    }
+
+    /// Encodes the fields that cluster version 7 has added; `None` if they have their defaults.
+    pub(crate) fn additions(&self) -> Option<Vec<u8>> {
+        let is_used = self.recovery != Recovery::default() || self.flushed_at.is_some();
+        is_used.then(|| codec::encode(&(&self.recovery, self.flushed_at)))
     }
 }
 

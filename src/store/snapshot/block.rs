@@ -17,7 +17,7 @@ use crate::recent_deletions::RecentDeletions;
 use crate::scripts::Scripts;
 use crate::session::Placement;
 use crate::settings::Settings;
-use crate::shards::{RelayPositions, Shard, Versions};
+use crate::shards::{Recovery, RelayPositions, Shard, Versions};
 use crate::types::{ClientId, ClusterTime, Database, Token, WallOffset};
 use crate::unique_id::UniqueId;
 use crate::users::Users;
@@ -44,6 +44,8 @@ const KIND_UNIQUE_ID: u8 = 16;
 const KIND_TOKENS: u8 = 20;
 const KIND_RECENT_DELETIONS: u8 = 21;
 const KIND_ARCHIVE: u8 = 22;
+const KIND_SHARD_ADDITIONS: u8 = 23;
+pub(crate) const KIND_ANNEX: u8 = 24;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -179,11 +181,14 @@ impl Block {
         (!scripts.is_empty()).then(|| [&[KIND_SCRIPTS][..], &scripts.encode()].concat())
     }
 
-    /// The block of a shard with this number: first its state, then each piece that has arrived.
+    /// The block of a shard with this number: first its state, then each piece that has arrived, and then
+    /// what cluster version 7 has added to the state.
     pub(crate) fn of_shard(shard: &Shard, number: usize) -> Option<Vec<u8>> {
+        let pieces = shard.arrival.as_ref().map_or(&[][..], |arrival| &arrival.pieces);
         match number.checked_sub(1) {
             None => Some([&[KIND_SHARD][..], &codec::encode(shard)].concat()),
-            Some(piece) => Some([&[KIND_PIECE][..], shard.arrival.as_ref()?.pieces.get(piece)?].concat()),
+            Some(at) if at == pieces.len() => Some([vec![KIND_SHARD_ADDITIONS], shard.additions()?].concat()),
+            Some(at) => Some([&[KIND_PIECE][..], pieces.get(at)?].concat()),
         }
     }
 
@@ -393,6 +398,7 @@ pub(super) enum Content<'a> {
     Scripts(Scripts),
     Shard(Box<Shard>),
     Piece(&'a [u8]),
+    ShardAdditions((Recovery, Option<ClusterTime>)),
     Sharing((Versions, RelayPositions)),
 }
 
@@ -440,6 +446,7 @@ impl<'a> Content<'a> {
             KIND_BLOCKED => BlockedClients::decode(rest).map(Content::Blocked),
             KIND_SCRIPTS => Scripts::decode(rest).map(Content::Scripts),
             KIND_SHARD => codec::decode(rest).map(Content::Shard),
+            KIND_SHARD_ADDITIONS => codec::decode(rest).map(Content::ShardAdditions),
             KIND_SHARING => codec::decode(rest).map(Content::Sharing),
             KIND_UNIQUE_ID => UniqueId::decode(rest).map(Content::UniqueId).ok_or(DecodeError),
             KIND_ARCHIVE => ArchiveState::decode(rest).map(Content::Archive).ok_or(DecodeError),

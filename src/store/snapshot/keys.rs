@@ -7,7 +7,7 @@
 //! A large collection is written in pieces. Until all are written, the snapshot has a copy, which shares its
 //! memory with the collection in the store.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 
 use super::block::{Block, PartialCollection};
@@ -27,6 +27,8 @@ pub(crate) struct KeySnapshot {
     /// The latest revision when the snapshot began. Entries with a higher revision are not part of the
     /// snapshot.
     revision: Revision,
+    /// The keys that have arrived from another shard since, with revisions that are not higher.
+    arrived: BTreeSet<Key>,
     /// The size of a block, in bytes.
     bytes: usize,
     /// The keys that the iteration has not reached yet.
@@ -63,6 +65,7 @@ impl KeySnapshot {
         KeySnapshot {
             database,
             revision,
+            arrived: BTreeSet::new(),
             bytes,
             remaining: Remaining::Everything,
             old_table: None,
@@ -87,7 +90,20 @@ impl KeySnapshot {
             Remaining::From(next) => key >= next.view(),
             Remaining::Nothing => false,
         };
-        entry.revision() <= self.revision && is_ahead()
+        self.includes(key, entry) && is_ahead() && self.old_table.is_none()
+    }
+
+    /// Whether an entry existed when the snapshot began.
+    fn includes(&self, key: KeyRef<'_>, entry: EntryRef<'_>) -> bool {
+        entry.revision() <= self.revision
+            && (self.arrived.is_empty() || !self.arrived.contains(&key.to_key()))
+    }
+
+    /// Leaves out a new entry that has kept its revision from another shard.
+    pub(crate) fn exclude(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
+        if self.needs(key, entry) {
+            self.arrived.insert(key.to_key());
+        }
     }
 
     /// Saves an entry that is about to change or to be deleted.
@@ -147,7 +163,7 @@ impl KeySnapshot {
                 self.remaining = Remaining::From(key.to_key());
                 return;
             }
-            if entry.revision() <= self.revision {
+            if self.includes(key, entry) {
                 self.write(key, entry);
                 self.continue_collections();
             }

@@ -53,6 +53,9 @@
 //!   began (u64), and rows. For each: its number (u16), the number of its keys (u8), the highest forgotten
 //!   revision (u64), and the fingerprint (u32) and revision (u64) of each key; see `store::recent_deletions`.
 //! * 22, after type 8: the [`ArchiveState`](crate::ArchiveState) (two u64); omitted without an archive.
+//! * 23, after type 14: the [`Recovery`](crate::shards::Recovery) of the shard and the time of its last
+//!   FLUSHALL, in the encoding of `util::codec`; omitted without both.
+//! * 24, only in the parts of a move: see `store::shards::part`.
 //!
 //! Keys are in any order, each once. Replies are sorted by sequence number. A [`Restorer`] checks all lengths
 //! and counts, and compares the digest of the result.
@@ -68,7 +71,7 @@ mod parts;
 mod restorer;
 
 pub use block::find_shard;
-pub(super) use block::{Block, DecodedReply, Header};
+pub(super) use block::{Block, DecodedReply, Header, KIND_ANNEX};
 pub(super) use iterator::SnapshotIterator;
 pub(super) use keys::KeySnapshot;
 pub(super) use parts::{Item, PartWriter, read_part};

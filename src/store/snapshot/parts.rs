@@ -4,7 +4,7 @@ use std::mem;
 
 use super::block::{Block, Content, DecodedReply, PartialCollection, Reader};
 use crate::bytes::Bytes;
-use crate::entry::EntryRef;
+use crate::entry::{EntryRef, Revision};
 use crate::key::{Key, KeyRef};
 use crate::object::{Builder, Object, ObjectRef};
 use crate::shards::Arrival;
@@ -26,7 +26,7 @@ pub(crate) struct PartWriter {
 
 /// The content of a part.
 pub(crate) enum Item {
-    Key(Key, Object, Option<ClusterTime>),
+    Key(Key, Object, Option<ClusterTime>, Revision),
     Reply(DecodedReply),
     /// Records of tokens.
     Tokens(Vec<u8>),
@@ -97,8 +97,8 @@ pub(crate) fn read_part(
             Content::Strings(_, mut reader) => {
                 while !reader.is_empty() {
                     let (key, entry) = reader.string().ok()?;
-                    let expires_at = entry.expires_at();
-                    take(Item::Key(key, entry.into_value(), expires_at))?;
+                    let (expires_at, revision) = (entry.expires_at(), entry.revision());
+                    take(Item::Key(key, entry.into_value(), expires_at, revision))?;
                 }
             }
             Content::Collections(_, mut reader) => {
@@ -118,7 +118,7 @@ pub(crate) fn read_part(
                         earlier.packed.iter().try_for_each(|packed| builder.add(packed))?;
                     }
                     piece.packed.iter().try_for_each(|packed| builder.add(packed))?;
-                    take(Item::Key(piece.key, builder.finish()?, piece.expires_at))?;
+                    take(Item::Key(piece.key, builder.finish()?, piece.expires_at, piece.revision))?;
                 }
             }
             Content::Replies(mut reader) => {

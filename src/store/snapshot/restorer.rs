@@ -130,6 +130,10 @@ impl Restorer {
             (Content::Sharing(sharing), Some(_)) if self.shard.is_some() && self.sharing.is_none() => {
                 self.sharing.insert(sharing).0.is_intact().then_some(()).ok_or(DecodeError)
             }
+            (Content::ShardAdditions(additions), Some(_)) => {
+                let shard = self.shard.as_mut().filter(|shard| shard.additions().is_none());
+                shard.map(|shard| (shard.recovery, shard.flushed_at) = additions).ok_or(DecodeError)
+            }
             (Content::Piece(piece), Some(_)) => {
                 let arrival = self.shard.as_mut().and_then(|shard| shard.arrival.as_mut());
                 arrival.map(|arrival| arrival.pieces.push(piece.into())).ok_or(DecodeError)

@@ -33,19 +33,8 @@ fn future_limit(node: &Info, sender: &Info) -> MemoryLimit {
 /// Why a node that gets keys, and then needs this many bytes, would evict some that the sender keeps.
 fn compare(sender: &Info, receiver: &Info, needed: u64) -> Option<String> {
     let old = parse_limit(sender.get("maxmemory"), sender.get("maxmemory_policy"));
-    let MemoryLimit { bytes, policy } = future_limit(receiver, sender);
-    let difference = if policy == EvictionPolicy::NoEviction {
-        return None;
-    } else if old.policy == EvictionPolicy::NoEviction {
-        "evicts none".to_owned()
-    } else if old.policy.is_volatile() && !policy.is_volatile() {
-        "evicts only those that expire".to_owned()
-    } else if bytes < old.bytes.min(needed) {
-        format!("has room for {} bytes; about {needed} are needed", old.bytes)
-    } else {
-        return None;
-    };
-    let policy = policy.name();
+    let new = future_limit(receiver, sender);
+    let (bytes, policy, difference) = (new.bytes, new.policy.name(), new.evicts_more_than(old, needed)?);
     Some(format!(
         "would evict keys above {bytes} bytes ({policy}), but their present owner {difference}. {ADVICE}"
     ))

@@ -53,6 +53,11 @@ const FORGET: &str = "\
 All other shards must be available, and the nodes of the lost ones must stay off. Their slots go to the \
 other shards, without keys. Name all lost shards in one command.";
 
+const RESUME: &str = "\
+After 'quorate recover' or 'quorate restore --rejoin', a shard serves no slots until it has reached all \
+others, and none whose keys it has missed. This command ends that. Missed keys stay lost, and so will be \
+the writes to slots that turn out to belong to another shard.";
+
 /// The command line.
 pub fn command() -> Command {
     let subcommand = |name, summary| {
@@ -93,6 +98,9 @@ pub fn command() -> Command {
                 id_operand().action(ArgAction::Append),
                 switch("force", "continue although keys are lost"),
             ]),
+            subcommand("resume", "let a recovered shard serve all its slots")
+                .before_help(RESUME)
+                .arg(id_operand()),
             subcommand("cancel", "end all moves; slots that have moved stay with their new shard"),
         ])
         .after_help(NOTES)
@@ -105,8 +113,12 @@ fn id_operand() -> Arg {
 
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let missing =
-        || Failure::usage_of("shard", "expected list, add, balance, move, remove, keep, forget or cancel");
+    let missing = || {
+        Failure::usage_of(
+            "shard",
+            "expected list, add, balance, move, remove, keep, forget, resume or cancel",
+        )
+    };
     let (name, matches) = matches.subcommand().ok_or_else(missing)?;
     let addresses = addresses(matches).map_err(|message| Failure::usage_of("shard", message))?;
     let new: Vec<Vec<Address>> =
@@ -188,6 +200,9 @@ fn operate(
         "forget" => {
             operator.forget(&values(matches, "id"), matches.get_flag("force"))?;
             "the lost shards were removed; keep their nodes off".to_owned()
+        }
+        "resume" => {
+            operator.resume(required(matches, "id")).map(|()| "the shard serves its slots".to_owned())?
         }
         "cancel" => operator.cancel().map(|()| "no slots are moving".to_owned())?,
         _ if own == required(matches, "id") && operator.shards.found.keys().eq([&own]) => {

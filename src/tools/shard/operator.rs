@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 
 use quorate_client::{FoundShard, Shards};
 use quorate_console::{Failure, show_progress};
-use quorate_store::shards::{Cleanup, Shard, ShardId, SlotSet};
+use quorate_store::shards::{Cleanup, RECEIVER_IS_FULL, Shard, ShardId, SlotSet};
 
 use super::balance::{self, Owners, Transfer};
 use super::eviction;
 use super::progress::{Progress, note};
-use super::requests::{POLL_INTERVAL, change, failed, failure_of};
+use super::requests::{POLL_INTERVAL, change, failed, failure_of, repeat};
 use super::survey::Survey;
 
 const AFTER_TIMEOUT: &str = "The shards keep trying. Run this command again to wait for them; \
@@ -148,7 +148,7 @@ impl Operator {
         Ok(surveys)
     }
 
-    /// Like [`Operator::transfer`], unless a receiver would evict keys that their sender keeps.
+    /// Moves slots, unless a receiver would evict keys that their sender keeps. Returns their number.
     fn carry_out(&mut self, transfers: &[Transfer], ids: &[ShardId]) -> Result<usize, Failure> {
         let (before, owners) = (self.survey(transfers)?, self.owners());
         let mut arriving: BTreeMap<ShardId, u64> = BTreeMap::new();
@@ -166,7 +166,9 @@ impl Operator {
             }
             before[to].findings_about_nodes(&format!("shard {to}: ")).iter().for_each(|it| note(&it.text));
         }
-        let (count, after) = (self.transfer(transfers, ids)?, self.survey(transfers)?);
+        self.transfer(transfers, ids)?;
+        self.check_transfers(transfers, ids)?;
+        let after = self.survey(transfers)?;
         for to in arriving.keys() {
             let evicted = after[to].number("evicted_keys").saturating_sub(before[to].number("evicted_keys"));
             if evicted > 0 {
@@ -177,11 +179,11 @@ impl Operator {
                 return Err(failed(format!("the slots have moved, but shard {to} {risk}")));
             }
         }
-        Ok(count)
+        Ok(transfers.iter().map(|transfer| transfer.slots.len()).sum())
     }
 
-    /// Plans moves, and waits until these shards are idle. Returns the number of slots.
-    fn transfer(&mut self, transfers: &[Transfer], ids: &[ShardId]) -> Result<usize, Failure> {
+    /// Plans moves, and waits until these shards are idle.
+    fn transfer(&mut self, transfers: &[Transfer], ids: &[ShardId]) -> Result<(), Failure> {
         let timeout = self.timeout;
         for Transfer { from, to, slots } in transfers {
             note(&format!("moving {} slots from shard {from} to shard {to}", slots.len()));
@@ -194,18 +196,33 @@ impl Operator {
             change(&mut self.found(*from)?.client, &words, timeout, |shard| shard.is_some_and(is_planned))
                 .map_err(|error| failure_of(&format!("shard {from}"), &error))?;
         }
-        self.wait(ids, unfinished)?;
-        for Transfer { from, to, slots } in transfers {
-            let left = slots.without(&self.shards.directory.slots_of(*to)).len();
-            if left > 0 {
-                let failure = self.found(*from)?.state.as_ref().map_or("", |state| &state.failure);
-                let cause = if failure.is_empty() { "the move was cancelled" } else { failure };
-                return Err(failed(format!(
-                    "{left} slots have not moved from shard {from} to {to}: {cause}"
-                )));
+        self.wait(ids, unfinished)
+    }
+
+    /// Fails unless all these slots have moved. A move that has filled its receiver is undone, so that its
+    /// clients can write again.
+    fn check_transfers(&mut self, transfers: &[Transfer], ids: &[ShardId]) -> Result<(), Failure> {
+        let (mut failures, mut returns) = (Vec::new(), Vec::new());
+        for &Transfer { from, to, ref slots } in transfers {
+            let left = slots.without(&self.shards.directory.slots_of(to));
+            let failure = self.found(from)?.state.as_ref().map_or("", |state| &state.failure);
+            let cause = if failure.is_empty() { "the move was cancelled" } else { failure };
+            if left.is_empty() {
+                continue;
             }
+            let is_undone = left != *slots && cause.contains(RECEIVER_IS_FULL);
+            returns.extend(is_undone.then(|| Transfer { from: to, to: from, slots: slots.without(&left) }));
+            let count = if is_undone { slots.len() } else { left.len() };
+            failures.push(format!("{count} slots have not moved from shard {from} to {to}: {cause}"));
         }
-        Ok(transfers.iter().map(|transfer| transfer.slots.len()).sum())
+        if !returns.is_empty() {
+            failures.iter().for_each(|line| note(line));
+            self.transfer(&returns, ids)?;
+            let has_stayed = |it: &&Transfer| it.slots.overlaps(&self.shards.directory.slots_of(it.from));
+            let describe = |it: &Transfer| format!("some slots could not return to shard {}", it.to);
+            failures.extend(returns.iter().filter(has_stayed).map(describe));
+        }
+        if failures.is_empty() { Ok(()) } else { Err(failed(failures.join("\n"))) }
     }
 
     /// Gives all shards the same number of slots. Returns how many have moved.
@@ -244,6 +261,16 @@ impl Operator {
         }
         self.wait(&self.ids(), |shard, _| {
             shard.directory.contains(id).then_some("does not know of the removal")
+        })
+    }
+
+    /// Lets a recovered shard serve all its slots.
+    pub(super) fn resume(&mut self, id: ShardId) -> Result<(), Failure> {
+        let (timeout, client) = (self.timeout, &mut self.found(id)?.client);
+        repeat(timeout, || client.request(&["SHARD.RESUME"]))
+            .map_err(|error| failure_of(&format!("shard {id}"), &error))?;
+        self.wait(&[id], |shard, _| {
+            shard.problem.contains("shard resume").then_some("still reports its recovery")
         })
     }
 

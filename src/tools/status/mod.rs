@@ -241,7 +241,7 @@ fn last_leader_change(rows: &[Row]) -> Option<(u64, u64, &str)> {
 }
 
 /// Whether the cluster works, and how close it is to an outage.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Health {
     has_leader: bool,
     /// How many more voters can fail before the cluster stops working. `None` if it does not work now.
@@ -250,6 +250,8 @@ struct Health {
     possible: u64,
     /// Whether writes get `OOM`.
     is_out_of_memory: bool,
+    /// If a shard does not serve slots because of a recovery: the exit code for that, and the reason.
+    recovery: Option<(u8, &'static str)>,
 }
 
 /// The id of a node's cluster. If the node does not know the random id yet, another one may.
@@ -279,17 +281,19 @@ impl Health {
     fn of(rows: &[Row]) -> Health {
         let report = best_report(rows).filter(|_| clusters(rows).len() <= 1);
         let Some(report) = report else {
-            return Health { has_leader: false, tolerated: None, possible: 0, is_out_of_memory: false };
+            return Health::default();
         };
         let voters = report.voters().len() as u64;
         let (tolerated, possible) = (report.number("tolerated_failures"), voters.saturating_sub(1) / 2);
-        Health { has_leader: true, tolerated, possible, is_out_of_memory: data::is_out_of_memory(report) }
+        let (is_out_of_memory, recovery) = (data::is_out_of_memory(report), shards::recovery(report));
+        Health { has_leader: true, tolerated, possible, is_out_of_memory, recovery }
     }
 
     fn exit_code(self) -> u8 {
         match self.tolerated {
             None => EXIT_FAILED,
             Some(_) if self.is_out_of_memory => EXIT_FAILED,
+            Some(_) if let Some((code, _)) = self.recovery => code,
             Some(count) if count < self.possible => EXIT_DEGRADED,
             Some(_) => 0,
         }
@@ -303,6 +307,7 @@ impl Health {
                     .into()
             }
             None => "the nodes do not form one working cluster".to_owned(),
+            Some(_) if let Some((_, reason)) = self.recovery => reason.to_owned(),
             Some(_) if self.is_out_of_memory => {
                 "the memory is full: writes that need more get OOM".to_owned()
             }

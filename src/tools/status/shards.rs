@@ -1,15 +1,30 @@
 //! The list of all shards below the nodes of one of them.
 
 use quorate_client::{Access, ShardClient, Shards};
+use quorate_console::EXIT_FAILED;
 use serde_json::json;
 
-use super::Row;
+use super::{EXIT_DEGRADED, Report, Row};
 use crate::shard::Overview;
 
 /// The shard of the queried nodes, and all shards as far as they can be listed.
 pub(super) struct ShardList {
     own: String,
     all: Result<Overview, String>,
+}
+
+/// If the shard of a node does not serve slots because of a recovery: the exit code, and the reason.
+pub(super) fn recovery(report: &Report) -> Option<(u8, &'static str)> {
+    match report.text("shard_recovery") {
+        "replaced" => {
+            Some((EXIT_FAILED, "these nodes were replaced in a recovery, and serve no keys: stop them"))
+        }
+        "unconfirmed" => {
+            Some((EXIT_FAILED, "the recovered shard serves no keys until it has reached all others"))
+        }
+        "incomplete" => Some((EXIT_DEGRADED, "the recovered shard does not serve slots whose keys are lost")),
+        _ => None,
+    }
 }
 
 impl ShardList {

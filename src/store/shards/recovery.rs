@@ -1,0 +1,145 @@
+//! Keeps a shard safe whose nodes were replaced with `quorate recover` or `quorate restore --rejoin`.
+//!
+//! The new nodes have the id of the old ones, and a later generation. They may have missed moves, so they
+//! serve nothing until they have exchanged directories with all other shards. Old nodes that return serve
+//! nothing from their first contact with another shard on.
+
+use quorate_base::time::WallClock;
+use serde::{Deserialize, Serialize};
+
+use super::directory::{Directory, ShardId};
+use super::error::ShardError;
+use super::slot_set::SlotSet;
+use super::state::Shard;
+use crate::Rule;
+use crate::state_machine::Store;
+
+/// A generation is at least the number of seconds since the beginning of 2026. So of two recoveries that do
+/// not know of each other, the later one wins.
+const FIRST_GENERATION_AT: WallClock = WallClock(1_767_225_600_000);
+
+/// What keeps a shard from serving slots after a recovery. Always the default before cluster version 7.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Recovery {
+    /// Whether it does not know yet which slots the old nodes have given away.
+    pub is_unconfirmed: bool,
+    /// The slots that have moved to the old nodes, and whose keys are lost with them.
+    pub lost: SlotSet,
+    /// Whether these are the old nodes.
+    pub is_replaced: bool,
+}
+
+impl Shard {
+    /// Whether a slot of this shard is not served because of a recovery.
+    pub(super) fn is_withheld(&self, slot: u16) -> bool {
+        self.recovery.is_unconfirmed || self.recovery.lost.contains(slot)
+    }
+
+    /// Why slots are not served because of a recovery, and what to do.
+    pub fn recovery_problem(&self) -> Option<String> {
+        let (Recovery { is_unconfirmed, lost, is_replaced }, id) = (&self.recovery, self.id);
+        if *is_replaced {
+            Some(format!(
+                "these nodes of the shard {id} were replaced by 'quorate recover' or 'quorate restore', and \
+                 have outdated data; stop them"
+            ))
+        } else if *is_unconfirmed {
+            Some(format!(
+                "after its recovery, it serves no slots until all other shards have confirmed them; \
+                 'quorate shard resume {id}' ends the wait"
+            ))
+        } else {
+            (!lost.is_empty()).then(|| {
+                format!(
+                    "its recovery has missed a move, so the keys of {} slots are lost; 'quorate shard resume \
+                     {id}' serves these slots empty: {lost}",
+                    lost.len()
+                )
+            })
+        }
+    }
+
+    /// Ends the service of these nodes if another directory shows that they were replaced. They keep their
+    /// keys, and send clients to the new nodes. Returns whether that has happened.
+    pub(super) fn yield_to_successor(&mut self, other: &Directory) -> bool {
+        let is_later = other.generation(self.id) > self.directory.generation(self.id);
+        let Some(claim) = other.claim(self.id).filter(|claim| is_later && !claim.has_left) else {
+            return false;
+        };
+        self.directory.set_claim(self.id, claim.clone());
+        (self.plan, self.departure, self.recovery.is_replaced) = (Vec::new(), None, true);
+        self.refuse_arrival();
+        true
+    }
+
+    /// Called after a merge, with the directory before it.
+    pub(super) fn follow_recoveries(&mut self, before: &Directory) {
+        // The new nodes of the sender must be able to rely on the directory that they get now.
+        let is_replaced = |shard| self.directory.generation(shard) > before.generation(shard);
+        if self.arrival.as_ref().is_some_and(|arrival| is_replaced(arrival.from)) {
+            self.refuse_arrival();
+        }
+        let owned = self.slots();
+        let gained = owned.without(&before.slots_of(self.id));
+        // The operator has accepted that the slots of a forgotten shard are empty.
+        let is_lost =
+            |slot: &u16| self.recovery.is_unconfirmed || !self.directory.is_reassigned(before, *slot);
+        let lost = self.recovery.lost.union(&gained.iter().filter(is_lost).collect());
+        self.recovery.lost = lost.without(&lost.without(&owned));
+    }
+
+    /// Called when these slots stay here by the verdict of a shard. Its old nodes may have adopted them.
+    pub(super) fn keep_after_verdict(&mut self, slots: &SlotSet, receiver: ShardId) {
+        if self.directory.generation(receiver) > 0 {
+            self.directory.outdo_old_nodes(slots, self.id);
+        }
+    }
+
+    /// All other shards know this generation, and their directories were merged.
+    pub(super) fn confirm(&mut self) {
+        if std::mem::take(&mut self.recovery.is_unconfirmed) {
+            let slots = self.slots().without(&self.sealed().cloned().unwrap_or_default());
+            self.directory.outdo_old_nodes(&slots, self.id);
+        }
+    }
+}
+
+impl Store {
+    /// Prepares the data of a shard for nodes that replace all its old ones. Returns whether they wait for
+    /// the other shards, which needs cluster version 7.
+    ///
+    /// # Errors
+    ///
+    /// If this cluster is not a shard.
+    pub fn replace_nodes_of_shard(&mut self, now: WallClock) -> Result<bool, ShardError> {
+        self.forget_moves()?;
+        let can_wait = self.version().has(Rule::ShardRecoveries);
+        self.change_shard(|shard| {
+            shard.recovery.is_replaced = false;
+            if !shard.has_left() {
+                let seconds = now.0.saturating_sub(FIRST_GENERATION_AT.0) / 1_000;
+                shard.directory.begin_generation(shard.id, seconds);
+                shard.recovery.is_unconfirmed = can_wait;
+            }
+            shard.recovery.is_unconfirmed
+        })
+    }
+
+    /// Serves all slots of this shard, whatever its recovery has missed.
+    ///
+    /// # Errors
+    ///
+    /// If this cluster is not a shard, or its nodes were replaced.
+    pub fn resume_shard(&mut self) -> Result<(), ShardError> {
+        self.check_not_replaced()?;
+        self.change_shard(|shard| shard.recovery = Recovery::default())
+    }
+
+    /// # Errors
+    ///
+    /// If these are the old nodes of a shard.
+    pub fn check_not_replaced(&self) -> Result<(), ShardError> {
+        let replaced = self.shard().filter(|shard| shard.recovery.is_replaced);
+        replaced.and_then(|shard| shard.recovery_problem()).map_or(Ok(()), |text| Err(ShardError::new(text)))
+    }
+}

@@ -1,0 +1,153 @@
+//! Shards that have lost their majority, and their old nodes.
+
+use std::fs;
+use std::process::Command;
+
+use super::backup::{program, succeed};
+use super::client::Reply;
+use super::nodes::{Nodes, wait_until};
+use super::shard_backups::{assert_fails, file, restore};
+use super::shard_set::{ShardSet, id};
+use super::shards::run;
+
+/// It has the key `b`, but not `a`.
+const HALF: &str = "0-8191";
+
+const STATUS: [&str; 3] = ["status", "--connect", "unix:c1"];
+
+fn recover(nodes: &mut Nodes) {
+    succeed(nodes, &["recover", "--data", "d1", "--yes"]);
+    nodes.start_with_options(1, &[]);
+    nodes.await_ready(1);
+}
+
+/// A second shard of three nodes with the key `b`.
+fn with_three_nodes(name: &str) -> ShardSet {
+    let set = ShardSet::of([1, 3].map(|size| Nodes::new(name, size).for_shard().started()).into());
+    set.move_slots(0, 1, HALF);
+    assert_eq!(run(&mut set.client(1), "SET b old"), Reply::ok());
+    set
+}
+
+/// Starts the old nodes 2 and 3 of the second shard, and checks that clients get to the new address.
+fn assert_fenced(set: &mut ShardSet, new: &str) {
+    let moved = Reply::Error(format!("MOVED 3300 {new}"));
+    wait_until("the first shard knows the new node", || run(&mut set.client(0), "GET b") == moved);
+    [2, 3].into_iter().for_each(|node| set.0[1].start(node, &[]));
+    for node in [2, 3] {
+        set.0[1].await_ready(node);
+        wait_until("the old node refers to the new one", || {
+            set.0[1].client(node).run_once(&["GET", "b"]) == moved
+        });
+        assert_eq!(run(&mut set.0[1].client(node), "SET b lost"), moved);
+    }
+    assert_eq!(run(&mut set.client(0), "GET b"), moved);
+    assert_fails(&set.0[1], &["status", "--connect", "unix:c2"], 1, "were replaced in a recovery");
+    assert_fails(&set.0[1], &["shard", "list", "--connect", "unix:c2"], 1, "have outdated data");
+    assert!(run(&mut set.0[1].client(2), "ACL SETUSER late").is_error(""));
+    assert!(
+        succeed(&set.0[1], &["backup", "old", "--one-shard", "--connect", "unix:c2"]).contains("only the")
+    );
+}
+
+#[test]
+fn old_nodes_do_not_take_back_a_recovered_shard() {
+    let mut set = with_three_nodes("recoveries-old");
+    wait_until("node 1 has the key", || {
+        set.0[1].info(1, "commit") == set.0[1].info(set.0[1].leader(), "commit")
+    });
+    (1..=3).for_each(|node| set.0[1].kill(node));
+    recover(&mut set.0[1]);
+    wait_until("it serves", || set.0[1].client(1).run_once(&["SET", "b", "new"]) == Reply::ok());
+    let new = set.0[1].tcp_address(1).expect("it has one");
+    assert_fenced(&mut set, &new);
+    assert_eq!(run(&mut set.0[1].client(1), "GET b"), Reply::bulk("new"));
+}
+
+#[test]
+fn old_nodes_do_not_take_back_a_restored_shard() {
+    let mut set = with_three_nodes("recoveries-restored");
+    succeed(&set.0[0], &["backup", "all", "--connect", "unix:c1"]);
+    (1..=3).for_each(|node| set.0[1].kill(node));
+    let live = format!("unix:{}", set.0[0].socket(1).display());
+    let (new, code, text) = restore(&file(&set, "all", 1), &["--rejoin", &live]);
+    assert_eq!(code, Some(0), "{text}");
+    assert_fenced(&mut set, &new.tcp_address(1).expect("it has one"));
+    assert_eq!(run(&mut new.client(1), "GET b"), Reply::bulk("old"));
+}
+
+#[test]
+#[ignore = "slow"] // The restore waits for the reply of the frozen node.
+fn a_node_that_was_only_frozen_learns_of_its_replacement() {
+    let mut set = ShardSet::started("recoveries-frozen", 2, 1);
+    set.move_slots(0, 1, HALF);
+    succeed(&set.0[0], &["backup", "all", "--connect", "unix:c1"]);
+    // The restore cannot reach it, but it keeps its term, and so has no reason to announce itself.
+    set.0[1].signal(1, "STOP");
+    let live = format!("unix:{}", set.0[0].socket(1).display());
+    let (new, code, text) = restore(&file(&set, "all", 1), &["--rejoin", &live]);
+    assert_eq!(code, Some(0), "{text}");
+    wait_until("the new node serves", || new.client(1).run_once(&["GET", "b"]) == Reply::Nil);
+    set.0[1].signal(1, "CONT");
+    wait_until("the old node stops", || set.0[1].client(1).run_once(&["GET", "b"]).is_error("MOVED 3300"));
+}
+
+/// Moves half of the slots to the second shard. Then the shard `behind` is down, with its data of before.
+fn after_missed_move(name: &str, behind: usize) -> ShardSet {
+    let mut set = ShardSet::started(name, 2, 1);
+    ["SET a 1", "SET b 2"]
+        .into_iter()
+        .for_each(|line| assert_eq!(run(&mut set.client(0), line), Reply::ok()));
+    wait_until("both have the users", || run(&mut set.client(behind), "ACL SETUSER someone") == Reply::ok());
+    let (data, copy) = (set.0[behind].data(1), set.0[behind].folder.join("copy"));
+    set.0[behind].kill(1);
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp starts").success());
+    set.0[behind].restart(1);
+    set.move_slots(0, 1, HALF);
+    set.0[behind].kill(1);
+    fs::remove_dir_all(&data).and_then(|()| fs::rename(copy, data)).expect("directories of this test");
+    set
+}
+
+#[test]
+fn a_recovered_sender_serves_no_slots_that_it_has_given_away() {
+    let mut set = after_missed_move("recoveries-sender", 0);
+    set.0[1].kill(1);
+    recover(&mut set.0[0]);
+    for line in [&["GET", "b"][..], &["ONCE", "token", "SET", "a", "3"]] {
+        let reply = set.client(0).run_once(line);
+        assert!(reply.is_error("CLUSTERDOWN nothing was done: the shard was recovered"), "{reply:?}");
+    }
+    assert_fails(&set.0[0], &STATUS, 1, "until it has reached all others");
+    set.0[1].restart(1);
+    wait_until("it serves", || set.client(0).run_once(&["ONCE", "token", "SET", "a", "3"]) == Reply::ok());
+    assert!(run(&mut set.client(0), "GET b").is_error("MOVED 3300"));
+    set.settle();
+    assert_eq!(set.router().run(&["GET", "b"]), Reply::bulk("2"));
+    wait_until("it has no problem", || {
+        program(&set.0[0], &["shard", "list", "--connect", "unix:c1"]).0 == Some(0)
+    });
+}
+
+#[test]
+fn a_recovered_receiver_serves_slots_without_their_keys_only_on_request() {
+    let mut set = after_missed_move("recoveries-receiver", 1);
+    recover(&mut set.0[1]);
+    wait_until("it reports the loss", || set.state(1).problem.contains("the keys of 8192 slots are lost"));
+    // The state is in the snapshot, too.
+    succeed(&set.0[1], &["cli", "--connect", "unix:c1", "SAVE"]);
+    set.0[1].kill(1);
+    set.0[1].start_with_options(1, &[]);
+    set.0[1].await_ready(1);
+    assert!(set.client(1).run_once(&["GET", "b"]).is_error("CLUSTERDOWN"));
+    assert_fails(&set.0[1], &STATUS, 2, "slots whose keys are lost");
+    assert_fails(
+        &set.0[0],
+        &["shard", "list", "--connect", "unix:c1"],
+        1,
+        "serves these slots empty: 0-8191",
+    );
+    succeed(&set.0[0], &["shard", "resume", &id(1).to_string(), "--connect", "unix:c1"]);
+    assert_eq!(run(&mut set.client(1), "GET b"), Reply::Nil);
+    succeed(&set.0[1], &STATUS);
+}

@@ -380,9 +380,25 @@ named! {
     LoseEdits = "lose-edits",
     /// The receiver of slots does not raise its revision to that of the sender.
     KeepOwnRevision = "keep-own-revision",
-    /// Keys that move expire 200 ms too early.
+    /// Keys get new revisions when they move.
+    RenewRevisions = "renew-revisions",
+    /// The absolute expiry times of keys that move are 7 ms later.
+    ShiftExpiryTimes = "shift-expiry-times",
+    /// The sender deletes sealed keys that have expired, so that both shards notify their subscribers.
+    ExpireSealedKeys = "expire-sealed-keys",
+    /// A change of a user is confirmed when its own shard has it.
+    ChangeUserLocally = "change-user-locally",
+    /// Slots go to a shard that evicts keys, although their owner does not.
+    MoveToCache = "move-to-cache",
+    /// A recovered shard looks like its old nodes.
+    KeepGeneration = "keep-generation",
+    /// A recovered shard serves its slots before it has asked the others.
+    ServeUnconfirmedSlots = "serve-unconfirmed-slots",
+    /// A recovered shard serves slots whose move it has missed.
+    ServeLostSlots = "serve-lost-slots",
+    /// Keys that move expire two seconds too early.
     ShortenTimeToLive = "shorten-time-to-live",
-    /// Keys that move expire 200 ms too late.
+    /// Keys that move expire two seconds too late.
     ExtendTimeToLive = "extend-time-to-live",
     /// The receiver adopts the slots after the first round, before they are sealed.
     AdoptBeforeSeal = "adopt-before-seal",

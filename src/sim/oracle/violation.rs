@@ -105,11 +105,16 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("M5", "A request with ONCE takes effect once in all shards together."),
     (
         "M6",
-        "In a move, no revision goes back, and keys expire neither early nor later than the move explains.",
+        "Keys move with their revisions and absolute expiry times, and one shard deletes each expired key.",
     ),
     ("M7", "When its slot moves, a blocked client stops waiting, and no element is lost or taken twice."),
     ("M8", "After the last fault, all plans end, no foreign key remains, and all directories are equal."),
     ("M9", "Idle shards send each other nothing but probes."),
+    ("M10", "A confirmed change of a user holds in every shard that serves slots."),
+    (
+        "M11",
+        "After recoveries, a slot is served only with its keys and by one shard, and old nodes stop serving.",
+    ),
     ("L1", "After the last fault a leader is elected within ten election timeouts."),
     ("L2", "After the last fault all connected nodes reach the same state."),
     ("L3", "Every request gets a reply."),

@@ -2,9 +2,10 @@
 
 use quorate_base::codec;
 use quorate_base::limits::FRAME_BYTES_MAX;
+use quorate_commands::Batch;
 use quorate_group::peers::BETWEEN_SHARDS;
 use quorate_group::{ClientBatch, Requester};
-use quorate_store::shards::Operation;
+use quorate_store::shards::{Operation, Part};
 use quorate_store::{ClusterVersion, Value};
 use quorate_wire::frame::{Frames, append_frame_of};
 
@@ -17,6 +18,13 @@ use crate::shard_counters::MoveStep;
 
 /// The number of the variant `Request` among the messages between shards.
 pub(super) const REQUEST: u32 = 3;
+
+/// Changes the difference of the clocks, which follows the type of the first block.
+fn shift_times(part: &mut Part, milliseconds: i64) {
+    let (kind, shift, revisions): (u8, i64, Vec<u64>) =
+        codec::decode(&part.blocks[0]).expect("it is an annex");
+    part.blocks[0] = codec::encode(&(kind, shift + milliseconds, revisions)).into();
+}
 
 impl ShardSet {
     /// Injects bugs into the frames that a shard sends.
@@ -43,13 +51,15 @@ impl ShardSet {
             (Bug::LosePiece, Operation::Store(part)) => part.blocks.retain(|block| !has_piece(block)),
             (Bug::LoseEdits, Operation::Store(part)) => part.patches.clear(),
             (Bug::KeepOwnRevision, Operation::Store(part)) => part.revision = 0,
-            (Bug::ShortenTimeToLive, Operation::Store(part)) => part.time.0 += 200,
-            (Bug::ExtendTimeToLive, Operation::Store(part)) => part.time.0 -= 200,
+            (Bug::RenewRevisions, Operation::Store(part)) => drop(part.blocks.remove(0)),
+            (Bug::ShiftExpiryTimes, Operation::Store(part)) => shift_times(part, 7),
+            (Bug::ShortenTimeToLive, Operation::Store(part)) => shift_times(part, -2_000),
+            (Bug::ExtendTimeToLive, Operation::Store(part)) => shift_times(part, 2_000),
             (Bug::AdoptBeforeSeal, Operation::Store(part)) => part.is_last = part.progress == 1_000,
-            // No move has the number 0, so the receiver only returns its directory.
-            (Bug::AskWithoutClosing, Operation::Close(_, number)) => *number = 0,
+            // No move has the number 1, so the receiver only returns its directory.
+            (Bug::AskWithoutClosing, Operation::Close(_, number)) => *number = 1.min(*number),
             (Bug::LoseAnnouncements, Operation::Merge(directory)) if directory.epoch(0) > 1 => {
-                return Operation::Close(id_of(from), 0);
+                return Operation::Close(id_of(from), 1);
             }
             _ => {}
         }
@@ -72,6 +82,20 @@ impl ShardSet {
             node.group.request(now, Requester::Nobody, ClientBatch::new(batch), &mut node.peers);
             world.schedule_turn(leader);
         }
+    }
+
+    /// For the bug `ChangeUserLocally`: gives a request to the log of a node. Returns whether it did.
+    pub(super) fn change_user_by_bug(&mut self, (shard, at): (usize, usize), request: &Request) -> bool {
+        let world = &mut self.worlds[shard];
+        let is_due = self.bug == Some(Bug::ChangeUserLocally) && matches!(request.kind, Kind::ChangeUser);
+        if is_due && world.leads(at) {
+            let (now, node) = (world.local_time(at), &mut world.running(at).node);
+            let words = &request.commands[0];
+            let batch = ClientBatch::new(Batch::one(&[&b"acl|setuser"[..], &words[2], &words[3]]));
+            node.group.request(now, Requester::Nobody, batch, &mut node.peers);
+            world.schedule_turn(at);
+        }
+        is_due
     }
 
     /// For the bug `ReadBehindSeal`: the reply of a node that does not let a read wait for the verdict.

@@ -1,19 +1,21 @@
-//! Checks the rules for shards (M1 to M8) after each committed entry.
+//! Checks the rules for shards (M1 to M10) after each committed entry.
 //!
 //! The checker executes the entries of each shard in a store of its own. The oracle of a shard checks that
 //! its nodes have the state that these entries give.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::codec;
+use quorate_base::limits::SHARD_CLOCKS_MILLISECONDS_MAX;
 use quorate_base::time::Instant;
 use quorate_commands::{Batch, Slots, Update, is_remembered, slots_of};
 use quorate_store::shards::{Departure, Operation, Shard, ShardId, SlotSet};
-use quorate_store::{ClusterTime, Database, RequestId, Store, Value};
+use quorate_store::{ClusterTime, Database, EvictionPolicy, Key, RequestId, Store, Value};
 use quorate_wire::resp::hash_slot::hash_slot;
 
 use super::contents::Contents;
 use super::store_bugs::{apply_with_bug, has_piece};
+use super::users::check_user;
 use super::workload::key;
 use crate::bug::Bug;
 use crate::oracle::{Checked, GeneratedReplies, StampInterval, fail};
@@ -29,8 +31,10 @@ pub(super) struct Checker {
     shards: Vec<Record>,
     /// The slot and the shard of each request with `ONCE` that has taken effect.
     executed: BTreeMap<RequestId, (u16, usize)>,
-    /// The checked keys that `FLUSHALL` has deleted, until the caller takes them.
+    /// The checked keys that `FLUSHALL` or an eviction has deleted, until the caller takes them.
     pub(super) flushed: Vec<Vec<u8>>,
+    /// The rules of the confirmed changes of the user.
+    confirmed: Vec<Vec<u8>>,
     pub(super) counters: ShardCounters,
     pub(super) generated: GeneratedReplies,
     bug: Option<Bug>,
@@ -45,10 +49,14 @@ struct Record {
     given_up: Vec<(SlotSet, Instant)>,
     /// The slots that it has ceased to own, and when.
     lost: Vec<(SlotSet, Instant)>,
-    /// Its clock when its last departure began.
-    departed_at: ClusterTime,
-    /// The sealed keys, and when the seal got its timestamp. `None` after their adoption.
-    sealed: Option<(Contents, StampInterval)>,
+    /// Its clock when its last departure began, and the earliest true time of that.
+    departed_at: (ClusterTime, Instant),
+    /// The sealed keys. `None` after their adoption.
+    sealed: Option<Contents>,
+    /// When its offset from the wall clocks has last changed.
+    offset_changed_at: Instant,
+    /// The keys that it has evicted since its last departure or arrival began.
+    evicted: [BTreeSet<Key>; 2],
     /// For each other shard: the last move from it about which this one has given a verdict.
     decided: BTreeMap<ShardId, u64>,
 }
@@ -82,6 +90,7 @@ impl Checker {
             shards,
             executed: BTreeMap::new(),
             flushed: Vec::new(),
+            confirmed: Vec::new(),
             counters: ShardCounters::default(),
             generated: GeneratedReplies::default(),
             bug,
@@ -166,6 +175,71 @@ impl Checker {
         self.check_served(at, tag, sent_at)
     }
 
+    /// C1: a transaction with `WATCH` is executed only if its key still has the value that was read.
+    pub(super) fn check_watch(&mut self, replies: &[Value]) -> Checked {
+        let [Value::Okay, read @ (Value::Nil | Value::Bytes(_)), .., Value::Array(executed)] = replies else {
+            return Ok(());
+        };
+        self.counters.count(Situation::Watched, true);
+        match &executed[..] {
+            [old @ (Value::Nil | Value::Bytes(_))] if old != read => {
+                fail("C1", format!("a transaction has watched {read:?}, and has replaced {old:?}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// A client has got the confirmation that the user has this rule.
+    pub(super) fn confirm_change(&mut self, rule: &[u8]) -> Checked {
+        self.confirmed.push(rule.to_vec());
+        self.counters.count(Situation::UserChanged, true);
+        (0..self.shards.len()).try_for_each(|at| check_user(at, self.store(at), &self.confirmed))
+    }
+
+    /// Checks the evictions, expired keys and changes of the user in an entry.
+    fn check_effects(
+        &mut self,
+        worlds: &[World],
+        at: usize,
+        update: &Update<'_>,
+        replies: &[Value],
+    ) -> Checked {
+        for (invocation, reply) in update.commands.zip(replies) {
+            let words = invocation.arguments();
+            match (invocation.command.name, reply) {
+                ("acl|setuser", Value::Okay) if self.bug == Some(Bug::ChangeUserLocally) => {
+                    self.confirm_change(words[words.len() - 1])?;
+                }
+                ("_expire", _) => self.check_sealed_keys(at)?,
+                ("_evict", _) if worlds[0].settings.memory_limit.policy == EvictionPolicy::NoEviction => {
+                    return fail("M3", format!("shard {at} evicts keys that the first shard has kept"));
+                }
+                ("_evict", _) => (0..words.len()).for_each(|word| self.note_eviction(at, words[word])),
+                _ => {}
+            }
+        }
+        check_user(at, self.store(at), &self.confirmed)
+    }
+
+    /// M6: sealed keys that have expired are left to their next owner.
+    fn check_sealed_keys(&self, at: usize) -> Checked {
+        let Record { store, sealed, evicted, .. } = &self.shards[at];
+        let Some((sealed, slots)) = sealed.as_ref().zip(self.shard(at).and_then(Shard::sealed)) else {
+            return Ok(());
+        };
+        match sealed.unmatched(&Contents::of(store, slots)).filter(|_| evicted[0].is_empty()) {
+            Some(key) => fail("M6", format!("shard {at} has deleted the sealed key {key:?}")),
+            None => Ok(()),
+        }
+    }
+
+    fn note_eviction(&mut self, at: usize, key: &[u8]) {
+        let arrival = self.shard(at).and_then(|shard| shard.arrival.as_ref());
+        self.counters.count(Situation::Evicted, arrival.is_some_and(|it| it.slots.contains_key(key)));
+        self.shards[at].evicted.iter_mut().for_each(|keys| keys.extend([Key::new(key)]));
+        self.flushed.extend(matches!(key, [.., b'}', b'v' | b'c' | b'q']).then(|| key.to_vec()));
+    }
+
     /// Executes and checks the committed entry of a shard with this index.
     pub(super) fn check_entry(&mut self, worlds: &[World], at: usize, index: u64) -> Checked {
         let Some((update, stamped)) = worlds[at].oracle.committed_update(index) else { return Ok(()) };
@@ -173,13 +247,13 @@ impl Checker {
         let name = { update.commands }.next().map_or("", |first| first.command.name);
         let (step, Record { store, served, .. }) = (self.step_of(at), &mut self.shards[at]);
         store.advance(update.stamp);
-        let before = store.shard().cloned();
+        let (before, offset) = (store.shard().cloned(), store.wall_offset());
         // The slots whose keys this entry must not change.
         let guarded = match &before {
             Some(shard) if name.starts_with("_shard") || name.starts_with("shard.") => shard.slots(),
             Some(shard) if name == "flushall" => shard.sealed().cloned().unwrap_or_default(),
-            Some(_) => SlotSet::all().without(served),
-            None => SlotSet::default(),
+            Some(_) if name != "_evict" => SlotSet::all().without(served),
+            _ => SlotSet::default(),
         };
         let contents = Contents::of(store, &guarded);
         let is_known = |it| token_of(&update, &it).is_some_and(|id| is_remembered(store, &id));
@@ -200,6 +274,10 @@ impl Checker {
             let keys = (0..8).flat_map(|tag| ["v", "c", "q"].map(|name| key(tag, name).into_bytes()));
             self.flushed.extend(keys.filter(|key| served.contains_key(key)));
         }
+        if store.wall_offset() != offset {
+            self.shards[at].offset_changed_at = worlds[at].now;
+        }
+        self.check_effects(worlds, at, &update, &replies)?;
         self.counters.count(Situation::BlockedMoved, is_woken);
         self.counters.count(Situation::HeldBack, replies.is_empty());
         self.counters.count(Situation::Flushed, name == "flushall" && step.is_some());
@@ -319,10 +397,17 @@ impl Checker {
     /// Records when a departure begins, and its keys when they are sealed.
     fn note_departure(&mut self, executed: &Executed<'_>, after: &Shard) {
         let (record, before) = (&mut self.shards[executed.at], executed.before);
+        if after.arrival.as_ref().is_some_and(|arrival| arrival.parts == 0) {
+            record.evicted[1].clear();
+        }
         match (&before.departure, &after.departure) {
-            (None, Some(_)) => record.departed_at = record.store.clock(),
+            (None, Some(new)) => {
+                record.departed_at = (record.store.clock(), executed.stamped.from);
+                record.evicted[0].clear();
+                self.counters.count(Situation::Batch, new.slots != after.plan[0].slots);
+            }
             (Some(old), Some(new)) if new.is_sealed && !old.is_sealed => {
-                record.sealed = Some((Contents::of(&record.store, &new.slots), executed.stamped));
+                record.sealed = Some(Contents::of(&record.store, &new.slots));
             }
             (Some(old), None) => {
                 self.counters.count(Situation::EndedBeforeSeal, !old.is_sealed);
@@ -343,27 +428,47 @@ impl Checker {
         }
         let expected = Departure { number, to: id_of(at), slots: slots.clone(), is_sealed: true };
         let departure = self.shard(from).and_then(|sender| sender.departure.clone());
-        let Some((sealed, stamped)) = self.shards[from].sealed.take().filter(|_| departure == Some(expected))
-        else {
+        let Some(sealed) = self.shards[from].sealed.take().filter(|_| departure == Some(expected)) else {
             return fail("M4", format!("it adopts move {number} of shard {from}, which has {departure:?}"));
         };
-        // A key gets the time that it had left when it was sent, which was after the departure had begun.
-        let gain_max = sealed.clock.0.cast_signed() - self.shards[from].departed_at.0.cast_signed();
-        // With exact clocks, it loses no more than the time that has passed between the two entries.
-        let elapsed = ((executed.stamped.until - stamped.from).0 / 1_000).cast_signed();
-        let is_exact = [from, at].iter().all(|shard| worlds[*shard].oracle.is_cluster_time_exact());
-        let gain_min = if is_exact { -elapsed - ROUNDING_MS } else { i64::MIN };
+        self.compare_keys(worlds, executed, (from, sealed), slots)?;
         let Record { store, given_up, .. } = &self.shards[at];
-        if let Some((id, loss)) = sealed.loss_in(&Contents::of(store, slots), &(gain_min..=gain_max)) {
-            return fail(id, format!("in the move from shard {from}, {loss}"));
-        }
         let mut moved = self.executed.iter().filter(|(_, (slot, _))| slots.contains(*slot));
         if let Some((id, _)) = moved.find(|(id, _)| !is_remembered(store, id)) {
             return fail("M5", format!("the reply to {id:?} is missing after the move from shard {from}"));
         }
         self.counters.count(Situation::Adopted, true);
-        self.counters.count(Situation::ExpiryMoved, is_exact && sealed.expiring() > 0);
         self.counters.count(Situation::Returned, given_up.iter().any(|(earlier, _)| earlier.overlaps(slots)));
+        Ok(())
+    }
+
+    /// M3, M6: compares the keys that a shard has sealed with the adopted ones.
+    fn compare_keys(
+        &mut self,
+        worlds: &[World],
+        executed: &Executed<'_>,
+        (from, mut sealed): (usize, Contents),
+        slots: &SlotSet,
+    ) -> Checked {
+        let (sender, receiver) = (&self.shards[from], &self.shards[executed.at]);
+        let (adopted, (clock, departed_at)) = (Contents::of(&receiver.store, slots), sender.departed_at);
+        sender.evicted[0].iter().chain(&receiver.evicted[1]).for_each(|key| sealed.excuse(key, &adopted));
+        // The clocks were compared after the departure had begun.
+        let error = SHARD_CLOCKS_MILLISECONDS_MAX.cast_signed() + ROUNDING_MS;
+        let gain_max = sealed.clock.0.cast_signed() - clock.0.cast_signed() + error;
+        let elapsed = ((executed.stamped.until - departed_at).0 / 1_000).cast_signed();
+        let is_exact = [from, executed.at].iter().all(|shard| worlds[*shard].oracle.is_cluster_time_exact());
+        let gain_min = if is_exact { -elapsed - error } else { i64::MIN };
+        let [one, other] = [sender, receiver].map(|it| it.store.wall_offset().milliseconds);
+        let is_steady = sender.offset_changed_at.max(receiver.offset_changed_at) < departed_at;
+        let loss = sealed.loss_in(&adopted, &(gain_min..=gain_max), is_steady.then_some(one - other));
+        let unmatched =
+            || sealed.unmatched(&adopted).map(|key| ("M6", format!("only one shard stores {key:?}")));
+        if let Some((id, loss)) = loss.or_else(unmatched) {
+            return fail(id, format!("in the move from shard {from}, {loss}"));
+        }
+        self.counters.count(Situation::ExpiryMoved, is_exact && sealed.expiring() > 0);
+        self.counters.count(Situation::ExpiredMoved, !adopted.expired.is_empty());
         Ok(())
     }
 }

@@ -138,6 +138,11 @@ impl ShardSet {
             self.continue_client(at);
             return Ok(());
         }
+        if self.change_user_by_bug(place, &self.clients[at].requests[0].request.clone()) {
+            self.clients[at].requests.remove(0);
+            self.continue_client(at);
+            return Ok(());
+        }
         let (client, world) = (&mut self.clients[at], &mut self.worlds[place.0]);
         let mut bytes = Vec::new();
         for unfinished in &mut client.requests {
@@ -203,6 +208,11 @@ impl ShardSet {
         self.trace
             .trace_line(self.now, || format!("client {at}, request {number}, shard {shard}: {replies:?}"));
         let is_result = match request.kind {
+            Kind::Watch => return self.checker.check_watch(&replies),
+            Kind::ChangeUser if replies == [Value::Okay] => {
+                return self.checker.confirm_change(&request.commands[0][3]);
+            }
+            Kind::ChangeUser => return Ok(()),
             Kind::Generated => self.checker.generated.check_reply(*number, &replies[replies.len() - 1])?,
             _ => matches!(request.kind, Kind::Administration(_)),
         };
@@ -270,7 +280,7 @@ impl ShardSet {
         match &unfinished.request.kind {
             Kind::Checked(batch) => self.history.add(at, batch, (unfinished.invoked, self.events), outcome),
             Kind::Push | Kind::Pop => self.queues.add(unfinished.number, &unfinished.request, outcome),
-            Kind::Generated | Kind::Unchecked | Kind::Administration(_) => {}
+            _ => {}
         }
     }
 

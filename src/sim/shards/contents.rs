@@ -1,8 +1,9 @@
 //! The keys of some slots in a form that can be compared, although they expire meanwhile.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
 
+use quorate_base::limits::SHARD_CLOCKS_MILLISECONDS_MAX;
 use quorate_store::shards::SlotSet;
 use quorate_store::{ClusterTime, Database, Key, Object, ObjectRef, Revision, Store};
 
@@ -10,6 +11,8 @@ use quorate_store::{ClusterTime, Database, Key, Object, ObjectRef, Revision, Sto
 #[derive(Debug)]
 pub(super) struct Contents {
     items: BTreeMap<(Key, Option<Key>), Item>,
+    /// The keys that have expired, and are not deleted yet.
+    pub(super) expired: BTreeSet<Key>,
     pub(super) clock: ClusterTime,
     pub(super) revision: Revision,
 }
@@ -37,6 +40,7 @@ fn time_left(expiry: ClusterTime, clock: ClusterTime) -> i64 {
 impl Contents {
     pub(super) fn of(store: &Store, slots: &SlotSet) -> Contents {
         let (space, mut items) = (store.databases().get(Database::default()), BTreeMap::new());
+        let mut expired = BTreeSet::new();
         for (key, entry) in space.walk(Bound::Unbounded).filter(|(key, _)| slots.contains_key(key.as_bytes()))
         {
             let mut add = |field: Option<&[u8]>, value, field_expiry| {
@@ -44,6 +48,8 @@ impl Contents {
                     Item { value, expiry: [entry.expires_at(), field_expiry], revision: entry.revision() };
                 if item.time_left(store.clock()).is_none_or(|left| left > 0) {
                     items.insert((key.to_key(), field.map(Key::new)), item);
+                } else {
+                    expired.insert(key.to_key());
                 }
             };
             let (fields, expiring) = match entry.value() {
@@ -62,7 +68,25 @@ impl Contents {
                 );
             }
         }
-        Contents { items, clock: store.clock(), revision: space.revision() }
+        Contents { items, expired, clock: store.clock(), revision: space.revision() }
+    }
+
+    /// Leaves out a key that was evicted, unless a copy still has a part of it.
+    pub(super) fn excuse(&mut self, key: &Key, copy: &Contents) {
+        if !copy.has(key) {
+            self.items.retain(|(name, _), _| name != key);
+            self.expired.remove(key);
+        }
+    }
+
+    fn has(&self, key: &Key) -> bool {
+        self.expired.contains(key) || self.items.keys().any(|(name, _)| name == key)
+    }
+
+    /// A key that is stored in only one of the two shards, expired or not.
+    pub(super) fn unmatched<'a>(&'a self, copy: &'a Contents) -> Option<&'a Key> {
+        let keys = |it: &'a Contents| it.items.keys().map(|(key, _)| key).chain(&it.expired);
+        keys(self).chain(keys(copy)).find(|key| self.has(key) != copy.has(key))
     }
 
     /// How many items have an expiry time.
@@ -81,11 +105,13 @@ impl Contents {
     }
 
     /// The first difference from the copy in another shard, with the invariant that it violates. `gain` is by
-    /// how many milliseconds a time to live may be longer there.
+    /// how many milliseconds a time to live may be longer there. `by_wall_clocks` is the difference of the two
+    /// cluster times if all wall clocks are right, unless that has changed during the move.
     pub(super) fn loss_in(
         &self,
         copy: &Contents,
         gain: &RangeInclusive<i64>,
+        by_wall_clocks: Option<i64>,
     ) -> Option<(&'static str, String)> {
         if copy.revision < self.revision {
             return Some(("M6", format!("the revision was {:?}, and is {:?}", self.revision, copy.revision)));
@@ -101,11 +127,13 @@ impl Contents {
                 (Some(sealed), Some(adopted)) if sealed.value == adopted.value => {
                     let is_kept = |(old, new): (&Option<_>, Option<_>)| match (*old, new) {
                         (Some(old), Some(new)) => {
+                            let drift = by_wall_clocks.map_or(0, |it| time_left(new, old).abs_diff(it));
                             gain.contains(&(time_left(new, copy.clock) - time_left(old, self.clock)))
+                                && !(1..=SHARD_CLOCKS_MILLISECONDS_MAX).contains(&drift)
                         }
                         (old, new) => old == new,
                     };
-                    if adopted.revision >= sealed.revision
+                    if adopted.revision == sealed.revision
                         && sealed.expiry.iter().zip(adopted.expiry).all(is_kept)
                     {
                         return None;

@@ -16,6 +16,8 @@
 //! | `contents` | compares the keys of slots |
 //! | `queues` | checks that blocked clients lose no element |
 //! | `subscribers` | publishers and subscribers, and what these must get |
+//! | `users` | checks changes of a user |
+//! | `recoveries` | a simulation of its own, in which shards lose all their nodes |
 //! | `phases` | the phases of a run, and the checks at its end |
 //! | `bugs`, `store_bugs` | injected bugs |
 
@@ -28,10 +30,12 @@ mod links;
 mod operator;
 mod phases;
 mod queues;
+mod recoveries;
 mod set;
 mod settings;
 mod store_bugs;
 mod subscribers;
+mod users;
 mod workload;
 
 pub(crate) use phases::run;

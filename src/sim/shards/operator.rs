@@ -2,11 +2,12 @@
 //! can be lost or executed late.
 
 use quorate_base::codec;
-use quorate_store::shards::{Shard, SlotSet};
+use quorate_store::shards::{Shard, ShardId, SlotSet};
 
 use super::checker::{id_of, slot_of};
 use super::set::ShardSet;
 use super::workload::{Kind, Request, words};
+use crate::bug::Bug;
 
 impl ShardSet {
     /// The next command, if there is something to do.
@@ -65,8 +66,12 @@ impl ShardSet {
     /// The command that moves these slots to a random shard, which may be leaving.
     fn plan_move(&mut self, from: usize, slots: &SlotSet) -> Option<(usize, Vec<Vec<u8>>)> {
         let shard = self.checker.shard(from)?;
-        let others: Vec<_> =
-            shard.directory.shards().map(|(id, _)| id).filter(|id| *id != shard.id).collect();
+        let limit = |at: usize| self.settings.memory_limit(at);
+        let may_receive = |id: &ShardId| {
+            let evicts_more = limit(id.0 as usize).evicts_more_than(limit(from), u64::MAX).is_some();
+            *id != shard.id && (!evicts_more || self.bug == Some(Bug::MoveToCache))
+        };
+        let others: Vec<_> = shard.directory.shards().map(|(id, _)| id).filter(may_receive).collect();
         let is_possible = !others.is_empty() && !slots.is_empty();
         is_possible.then(|| (from, words(&format!("shard.move {} {slots}", self.prng.pick(&others)))))
     }

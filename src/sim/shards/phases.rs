@@ -16,6 +16,7 @@ use super::workload::read_request;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, Violation, fail};
 use crate::settings::ELECTION_TIMEOUT;
+use crate::shard_counters::Situation;
 use crate::statistics::{RunResult, RunStatistics};
 use crate::trace::mix;
 use crate::world::World;
@@ -52,6 +53,8 @@ pub(crate) fn run(options: &RunOptions, commands: &mut BTreeSet<&'static str>) -
 
 impl ShardSet {
     fn run_phases(&mut self, summary: &mut RunStatistics) -> Checked {
+        let recoveries = super::recoveries::run(self.options.seed, self.bug)?;
+        self.checker.counters.count(Situation::Recovered, recoveries > 0);
         while self.events < self.settings.events && self.step(Instant(u64::MAX / 4))? {}
         self.faults_stopped = true;
         self.settings.client_timeout = ELECTION_TIMEOUT.times(3);

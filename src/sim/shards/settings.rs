@@ -1,5 +1,7 @@
 //! The parameters of a run with shards, chosen by its seed.
 
+use std::ops::Range;
+
 use quorate_base::prng::Prng;
 use quorate_base::time::Span;
 use quorate_raft::Replication;
@@ -26,6 +28,8 @@ pub(super) struct SetSettings {
     pub(super) pipeline: u64,
     pub(super) has_scripts: bool,
     pub(super) has_large_collections: bool,
+    /// Whether clients change a user.
+    pub(super) changes_user: bool,
     /// The rate of `SHARD.CANCEL` among the commands of the operator.
     pub(super) cancels: u64,
     /// The rate of `FLUSHALL` among them.
@@ -36,6 +40,8 @@ pub(super) struct SetSettings {
     pub(super) leaver: Option<usize>,
     /// The shard whose memory has room for only a few keys.
     pub(super) small_shard: Option<usize>,
+    /// The shards with these positions are caches: they evict keys.
+    pub(super) caches: Range<usize>,
     /// The size of a part in bytes, and the number of keys that a step visits.
     pub(super) work_max: usize,
     /// The number of events after which the faults stop.
@@ -77,9 +83,19 @@ impl SetSettings {
             faults_after_steps: prng.pick(&[50, 150, 300]),
             idle_phase: ELECTION_TIMEOUT.times(if prng.chance(10) { 70 } else { 2 }),
             small_shard: Some(prng.place(shards)).filter(|_| prng.chance(100)),
+            changes_user: prng.chance(300),
+            caches: 0..if prng.chance(100) { shards } else { 0 },
         };
         options.bug.into_iter().for_each(|bug| settings.tune_for_bug(bug));
         settings
+    }
+
+    pub(super) fn memory_limit(&self, shard: usize) -> MemoryLimit {
+        if self.caches.contains(&shard) {
+            return MemoryLimit { bytes: 2_500, policy: EvictionPolicy::AllKeysRandom };
+        }
+        let bytes = if self.small_shard == Some(shard) { 2_500 } else { 0 };
+        MemoryLimit { bytes, policy: EvictionPolicy::NoEviction }
     }
 
     /// Like [`Settings::tune_for_bug`]: busy clients change a few keys, which move often.
@@ -87,8 +103,13 @@ impl SetSettings {
         (self.tags, self.client_gap, self.operator_gap) = (1, Span(20_000), Span(30_000));
         (self.cancels, self.flushes, self.leaver, self.small_shard) = (0, 0, None, None);
         (self.first_shards, self.work_max) = (self.nodes.len(), 600);
-        self.has_large_collections = matches!(bug, Bug::LosePiece | Bug::LoseEdits);
-        if matches!(bug, Bug::ReadBehindSeal | Bug::WriteBehindSeal | Bug::LoseDeletions) {
+        self.changes_user = bug == Bug::ChangeUserLocally;
+        self.caches = if bug == Bug::MoveToCache { 1..2 } else { 0..0 };
+        self.has_large_collections = matches!(bug, Bug::LosePiece | Bug::LoseEdits | Bug::MoveToCache);
+        if matches!(
+            bug,
+            Bug::ReadBehindSeal | Bug::WriteBehindSeal | Bug::LoseDeletions | Bug::ExpireSealedKeys
+        ) {
             // Some clients must be free while others wait for the end of the seal.
             (self.clients, self.client_gap, self.pipeline) = (20, Span(100_000), 1);
         }
@@ -107,8 +128,7 @@ impl Settings {
         (clients.count, clients.has_users, clients.has_cache, clients.use_etcd) = (0, false, false, false);
         (clients.has_large_values, self.is_fast, self.hides_failures) = (false, false, false);
         clients.has_generated = false;
-        let bytes = if set.small_shard == Some(shard) { 2_500 } else { 0 };
-        self.memory_limit = MemoryLimit { bytes, policy: EvictionPolicy::NoEviction };
+        self.memory_limit = set.memory_limit(shard);
         (self.versions, self.work_max) = (SupportedVersions::default(), Some(set.work_max));
         self.injected_faults.retain(|fault| fault.can_affect_shards());
         self.heal_weight = 1;

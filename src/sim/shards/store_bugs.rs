@@ -26,7 +26,11 @@ pub(super) fn apply_with_bug(bug: Option<Bug>, store: &mut Store, update: &Updat
     let Some((bug, before)) = bug.zip(store.shard().cloned()) else { return apply(store, update) };
     let name = { update.commands }.next().map_or("", |first| first.command.name);
     match bug {
-        Bug::WriteBehindSeal if before.sealed().is_some() && !name.contains("shard") => {
+        Bug::WriteBehindSeal | Bug::ExpireSealedKeys
+            if before.sealed().is_some()
+                && !name.contains("shard")
+                && (name == "_expire") == (bug == Bug::ExpireSealedKeys) =>
+        {
             let mut unsealed = Shard::clone(&before);
             unsealed.departure = None;
             store.set_shard(Some(unsealed));

@@ -8,6 +8,9 @@ use quorate_commands::Batch;
 
 use super::settings::SetSettings;
 
+/// The user that the clients change.
+pub(super) const USER: &str = "guest";
+
 /// What matters about a request.
 #[derive(Clone, Debug)]
 pub(super) enum Kind {
@@ -19,6 +22,10 @@ pub(super) enum Kind {
     Pop,
     /// It is generated from the table of commands, and has keys of its own.
     Generated,
+    /// It watches a key, reads it, waits, and then replaces it in a transaction.
+    Watch,
+    /// It adds a key pattern to the user.
+    ChangeUser,
     Unchecked,
     /// A command of the operator for this shard. It is never repeated.
     Administration(usize),
@@ -51,6 +58,7 @@ const WRITES: &[&str] = &[
     "set @x? #",
     "del @x?",
     "del @x?",
+    "del @w",
     "persist @x?",
     "pexpire @z ~",
     "pexpire @l ~",
@@ -139,9 +147,20 @@ pub(super) fn random_request(prng: &mut Prng, settings: &SetSettings, number: u6
     let (tag, choice, write) = (prng.place(settings.tags), prng.below(16), prng.pick(WRITES));
     let has_token = prng.chance(600);
     let mut fill = |pattern: &str| fill(prng, pattern, tag, number);
+    let plain = |commands, kind| Request { tag, commands, kind };
     let checked = |command: Vec<Vec<u8>>| (Kind::Checked(Batch::one(&command)), command);
     let (kind, command) = match choice {
         0 => return read_request(tag),
+        10 if has_token => {
+            let before = ["watch @w", "get @w", "blpop @none 0.?5"].map(&mut fill);
+            return plain(
+                before.into_iter().chain(transaction([fill("set @w # get")])).collect(),
+                Kind::Watch,
+            );
+        }
+        11 | 12 if settings.changes_user => {
+            return plain(vec![words(&format!("acl setuser {USER} ~p{number}"))], Kind::ChangeUser);
+        }
         1 | 2 => checked(fill("get @v")),
         3 => checked(fill("set @v #;")),
         4 => checked(fill("append @v #;")),

@@ -51,8 +51,8 @@ ON_REQUEST = [
     "clients --require celery rq --through busy-leader",
     "clients --require haproxy single-server etcd-administration etcd-failover",
     "clients --require kubernetes kube-apiserver control-plane",
-    "monitoring --require", "queue", "shards move large cost", "patroni", "packages --require",
-    "clients --require secured-hosts", "pods",
+    "monitoring --require", "queue", "shards move large wait cost", "patroni",
+    "packages --require", "clients --require secured-hosts", "pods",
     # Only a build with assertions can be stopped in each step of a move.
     "shards resize --program target/checked/quorate",
 ]

@@ -1,6 +1,7 @@
 """`run.py shards`: moves slots under load, and compares that with a cluster of Valkey."""
 
 import argparse
+import itertools
 import os
 import shutil
 import subprocess
@@ -13,7 +14,7 @@ from clients.install import NotAvailable, redis_tools
 from developer import build, servers
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
 
-from . import resizing, speed
+from . import resizing, speed, waits
 from .systems import PatientValkey, Quorate, Shards, Valkey
 
 DESCRIPTION = """\
@@ -23,6 +24,8 @@ resize  redis-py, ioredis, node-redis and BullMQ work while a cluster grows from
 move    how long it takes to move a million keys, and how long a client waits meanwhile.
         The variable MOVED_KEYS sets another number.
 large   the same for one list, stream or hash with that many elements, without Valkey.
+wait    the longest wait in a move under half of the highest rate of writes, for values of 20 bytes
+        to 4 MB and for sorted sets, with 40 and 400 MB. The variable MEGABYTES replaces 400.
 cost    redis-cli --cluster check and redis-benchmark --cluster with eight shards, the keys of each
         node, and the CPU time for a request, compared with eight clusters without shards.
 
@@ -105,6 +108,19 @@ def large(program: str) -> bool:
     return True
 
 
+def wait(program: str) -> bool:
+    say("", "writes/s", "no move", *["in a move"] * waits.MOVES, "longest move")
+    for (name, values), share in itertools.product(waits.VALUES.items(), (10, 1)):
+        for system in each_system(program, PatientValkey, 2, "wait"):
+            with system as shards:
+                megabytes = waits.MEGABYTES // share
+                found = waits.measure(shards, values, megabytes)
+                times = (f"{1e3 * it:.0f} ms" for it in [found.without_move, *found.in_moves])
+                say(f"{name}, {megabytes} MB, {shards.name}", f"{found.rate:.0f}", *times,
+                    f"{max(found.durations):.1f} s")
+    return True
+
+
 def cost(program: str) -> bool:
     redis_tools()
     with started(Quorate, program, 8, "cost-shards") as sharded, \
@@ -125,7 +141,7 @@ def cost(program: str) -> bool:
     return works
 
 
-PARTS = {"resize": resize, "move": move, "large": large, "cost": cost}
+PARTS = {"resize": resize, "move": move, "large": large, "wait": wait, "cost": cost}
 
 
 def program_for(part: str) -> str:

@@ -220,10 +220,8 @@ impl Caller {
                 lock.release(self.link.id);
                 self.reply(Value::Okay, cluster).map(|()| State::Ready(shard))
             }
-            (State::Ready(_), Message::Probe) if cluster.status().leader.is_none() => {
-                Err("it has no leader".to_owned())
-            }
             (&State::Ready(shard), Message::Probe) => {
+                cluster.status().leader.ok_or("it has no leader")?;
                 let generation =
                     cluster.store().shard().map_or(0, |own| own.directory.generation(alias(shard)));
                 self.reply(Value::Integer(generation.cast_signed()), cluster).map(|()| State::Ready(shard))

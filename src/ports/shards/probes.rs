@@ -7,6 +7,7 @@
 //! Release 0.4.0 closes the connection after a probe, which shows that it runs. Therefore probes have
 //! connections of their own.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::time::{Instant, Span};
@@ -78,8 +79,8 @@ impl Probes {
         }
         let next = self.round.drain(self.round.len().saturating_sub(PROBES_PER_CHECK)..);
         for to in next.chain(self.failing.keys().copied()).collect::<BTreeSet<_>>() {
-            if !self.awaited.contains_key(&to) {
-                self.awaited.insert(to, now);
+            if let Entry::Vacant(entry) = self.awaited.entry(to) {
+                entry.insert(now);
                 self.contacts.send_message(to, Purpose::Probe, &Message::Probe);
             }
         }

@@ -88,12 +88,22 @@ fn a_cluster_with_version_7_opens_with_its_tokens_and_the_order_of_its_jobs() {
     let claimed = format!("{:?}", client.run(&claim));
     assert!(claimed.contains("2-0"), "{claimed}");
     assert_ne!(nodes.info(1, "cluster_id"), nodes.info(1, "bootstrap_id"));
+    assert!(client.run(&["INFO", "persistence"]).text().contains("archive_age_seconds"));
 }
 
 #[test]
 fn two_shards_with_version_6_open_and_finish_their_move() {
+    check_shards("version-6-shards.tar.gz");
+}
+
+#[test]
+fn two_shards_with_version_7_open_and_finish_their_move() {
+    check_shards("version-7-shards.tar.gz");
+}
+
+fn check_shards(archive: &str) {
     let mut nodes = Nodes::new("golden-shards", 2);
-    unpack("version-6-shards.tar.gz", &nodes);
+    unpack(archive, &nodes);
     (1..=2).for_each(|id| nodes.start_with_options(id, &[]));
     (1..=2).for_each(|id| nodes.await_ready(id));
     let mut second = nodes.client(2);

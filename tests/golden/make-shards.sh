@@ -17,7 +17,9 @@ done
 ask() { "$program" cli -c --connect unix:c1 "$@" >/dev/null; }
 # The slots of the keys a, b and c are 15495, 3300 and 7365.
 for key in a b c; do ask once "token-$key" rpush $key first second; done
-"$program" shard add --force --connect unix:c1 unix:c2
+"$program" shard add --force --no-balance --connect unix:c1 unix:c2
+"$program" cli --connect unix:c2 flushall
+"$program" shard balance --connect unix:c1
 ask acl setuser reader on '>secret' '+@read' '~*'
 value=$(printf '%0500d' 0)
 for key in $(seq 1 200); do ask set "{a}$key" "$value"; ask set "{b}$key" "$value"; done

@@ -35,6 +35,10 @@ for id in 1 2; do ask xadd jobs $id kind job; done
 ask xgroup create jobs workers 0
 ask xreadgroup group workers alice streams jobs '>'
 for id in 2 1; do ask xnack jobs workers fail ids 1 $id; done
+"$program" backup --follow archive --connect unix:c2 2>err-archive &
+archiver=$!
+until "$program" cli --connect unix:c1 info persistence | grep -q archive_age; do sleep 0.1; done
+kill $archiver
 value=$(printf '%0500d' 0)
 for key in $(seq 1 200); do ask set "key:$key" "$value$key"; done
 until ls n1/snapshots n2/snapshots n3/snapshots | grep -c snapshot$ | grep -q '[3-9]'; do sleep 0.1; done

@@ -81,7 +81,8 @@ class Shards(Servers):
         return None
 
     def has_moved(self, slots: Slots, source: int, target: int) -> bool:
-        return all(self.owner(slots[0], self.master(shard)) == target for shard in (source, target))
+        """The last slot moves last."""
+        return all(self.owner(slots[1], self.master(shard)) == target for shard in (source, target))
 
     def cpu_seconds(self) -> float:
         """The CPU time of all servers."""

@@ -20,6 +20,8 @@ MOVES = 3
 # For how long the highest rate, and the waits without a move, are measured.
 SECONDS = 3.0
 MEMBERS = 1000
+# A longer wait counts as this time.
+TIMEOUT = 10.0
 
 
 @dataclass
@@ -70,7 +72,7 @@ class Writer:
                 groups.setdefault(self._owners[request[0]], []).append(request)
             for port, group in groups.items():
                 if port not in self._connections:
-                    self._connections[port] = Connection((HOST, port), 60.0)
+                    self._connections[port] = Connection((HOST, port), TIMEOUT)
                 self._connections[port].send_raw(b"".join(data for _, data in group))
             requests = [request for port, group in groups.items() for request in group
                         if not self._is_executed(port, request[0])]
@@ -96,7 +98,12 @@ def _load(port: int, values: Values, keys: int, rate: float,
             requests = [(slot_of(name), values.write(name)) for name in names]
             time.sleep(max(0.0, due - time.monotonic()))
             sent_at = time.monotonic()
-            writer.send(requests)
+            try:
+                writer.send(requests)
+            except TimeoutError:
+                # Requests to Valkey sometimes get no reply after a move.
+                writer.close()
+                writer = Writer(port)
             count, longest = count + len(names), max(longest, time.monotonic() - sent_at)
             due = max(due, sent_at - interval) + interval
         writer.close()

@@ -25,6 +25,9 @@ const PAUSE: Span = Span::milliseconds(100);
 /// The plan is given up when the receiver has refused the parts of this many attempts in a row.
 const REFUSALS_MAX: usize = 10;
 
+/// It is a problem if the receiver has not been ready this often in a row, which takes at least 20 s.
+const POSTPONEMENTS_MAX: usize = 200;
+
 /// The keys that have left are not deleted for this time after a part was stored. Each batch would make the
 /// deletion visit all keys again.
 const CLEANUP_DELAY: Span = Span::milliseconds(1_000);
@@ -45,6 +48,8 @@ pub(crate) struct Departures {
     abandoned: Option<(ShardId, u64)>,
     /// The receiver, if its cluster version is too old for the data.
     outdated: Option<ShardId>,
+    /// How often in a row a receiver with cluster version 7 was not ready.
+    postponements: usize,
     batch_size: BatchSize,
     /// When the receiver has last stored a part.
     progress_at: Option<Instant>,
@@ -110,8 +115,16 @@ impl Departures {
     }
 
     /// Why the plan waits.
-    pub(crate) fn problem(&self) -> Option<String> {
-        self.outdated.map(|to| format!("the move waits until all nodes of the shard {to} are upgraded"))
+    pub(crate) fn problem(&self, shard: &Shard) -> Option<String> {
+        let to = shard.plan.first()?.to;
+        if self.outdated.is_some() {
+            return Some(format!("the move waits until all nodes of the shard {to} are upgraded"));
+        }
+        (self.postponements >= POSTPONEMENTS_MAX).then(|| {
+            format!(
+                "the shard {to} accepts no slots: it gets others, is recovering, or keeps getting FLUSHALL"
+            )
+        })
     }
 
     /// Whether further batches are about to leave.
@@ -171,8 +184,10 @@ impl Departures {
             }
             (Step::Beginning(departure, shift), Some(Value::Okay), _) => {
                 self.step = Step::Copying(Box::new(Copying::new(shard.id, departure, *shift)));
+                self.postponements = 0;
             }
-            (Step::Beginning(departure, _), Some(Value::Nil), _) => {
+            (Step::Beginning(departure, shift), Some(Value::Nil), _) => {
+                self.postponements += usize::from(shift.is_some());
                 self.step = Step::Departed(departure.number, ClockComparison::default());
                 self.paused_until = Some(now + PAUSE);
             }
@@ -242,7 +257,8 @@ impl Departures {
         }
         self.outdated.take_if(|to| shard.plan.first().is_none_or(|first| first.to != *to));
         if shard.plan.is_empty() {
-            (self.failure, self.refusals, self.batch_size) = (None, 0, BatchSize::default());
+            (self.failure, self.refusals, self.postponements) = (None, 0, 0);
+            self.batch_size = BatchSize::default();
         }
         let operation = match (&mut self.step, &shard.departure) {
             _ if self.failure.is_some() => self.failure.as_deref().map(|text| Operation::GiveUp(text.into())),

@@ -139,7 +139,7 @@ impl Leader {
         let problem =
             causes.first_key_value().map(|(id, cause)| format!("cannot reach the shard {id}: {cause}"));
         let problem =
-            problem.or_else(|| self.announcements.problem(shard)).or_else(|| self.departures.problem());
+            problem.or_else(|| self.announcements.problem(shard)).or_else(|| self.departures.problem(shard));
         let problem = problem.or_else(|| self.sharing.problem()).filter(|_| !shard.recovery.is_replaced);
         let problems: Vec<String> = shard.recovery_problem().into_iter().chain(problem).collect();
         let problem = Shard::shorten(&problems.join("; "));

@@ -128,8 +128,8 @@ fn recover_shard(store: &mut Store) -> Result<String, Failure> {
              old nodes stop serving when they reach another shard.\n"
         ),
         false => format!(
-            "WARNING: this is the shard {id}. Before cluster version 7, it cannot check whether it has missed \
-             moves of slots.\n"
+            "WARNING: this is the shard {id}. Before cluster version 7, it cannot check whether it has \
+             missed moves of slots.\n"
         ),
     })
 }

@@ -105,8 +105,8 @@ impl Contents {
     }
 
     /// The first difference from the copy in another shard, with the invariant that it violates. `gain` is by
-    /// how many milliseconds a time to live may be longer there. `by_wall_clocks` is the difference of the two
-    /// cluster times if all wall clocks are right, unless that has changed during the move.
+    /// how many milliseconds a time to live may be longer there. `by_wall_clocks` is the difference of the
+    /// two cluster times if all wall clocks are right, unless that has changed during the move.
     pub(super) fn loss_in(
         &self,
         copy: &Contents,

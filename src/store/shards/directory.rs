@@ -16,7 +16,7 @@ use super::slot_set::SlotSet;
 /// By how much an epoch increases if a shard was lost: more than by any moves that only lost shards know of.
 const EPOCHS_AFTER_LOSS: u64 = 1_000_000;
 
-/// By how much it increases after a recovery: more than by any moves that only the old nodes know of.
+/// By how much it increases after a recovery or a refusal: more than by any moves that only the old nodes know of.
 const EPOCHS_AFTER_RECOVERY: u64 = 100;
 
 /// The counter of a claim has the generation of its shard above these bits.
@@ -198,9 +198,10 @@ impl Directory {
         self.claim(shard).is_some_and(|claim| claim.has_left && claim.counter == u64::MAX)
     }
 
-    /// Whether [`Directory::reassign`] was called for a slot since an earlier directory.
-    pub(super) fn is_reassigned(&self, earlier: &Directory, slot: u16) -> bool {
-        self.epoch(slot).saturating_sub(earlier.epoch(slot)) >= EPOCHS_AFTER_LOSS
+    /// If [`Directory::reassign`] was called for a slot since an earlier directory: by how much else its
+    /// epoch has grown.
+    pub(super) fn moves_beside_loss(&self, earlier: &Directory, slot: u16) -> Option<u64> {
+        self.epoch(slot).saturating_sub(earlier.epoch(slot)).checked_sub(EPOCHS_AFTER_LOSS)
     }
 
     /// A number that grows when all nodes of a shard are replaced after a loss; at first it is 0.

@@ -127,6 +127,8 @@ impl Store {
             Operation::Clean => self.clean()?,
             Operation::Merge(directory) => {
                 self.merge_directory(&directory)?;
+                // Otherwise the reply would pass for that of the new nodes.
+                self.check_not_replaced()?;
                 return self.encoded_directory();
             }
             Operation::Begin(from, number, slots, directory) => {
@@ -198,7 +200,8 @@ impl Store {
                 && knows_recoveries
                 && !shard.recovery.is_unconfirmed
             {
-                shard.keep_after_verdict(&ended.slots, ended.to);
+                // A recovery of the receiver can bring back an adoption, even one that was not committed.
+                shard.directory.outdo_old_nodes(&ended.slots, shard.id);
             }
         })
     }

@@ -82,22 +82,19 @@ impl Shard {
         let owned = self.slots();
         let gained = owned.without(&before.slots_of(self.id));
         // The operator has accepted that the slots of a forgotten shard are empty.
-        let is_lost =
-            |slot: &u16| self.recovery.is_unconfirmed || !self.directory.is_reassigned(before, *slot);
+        let is_lost = |slot: &u16| match self.directory.moves_beside_loss(before, *slot) {
+            Some(moves) => moves > 0 && self.recovery.is_unconfirmed,
+            None => true,
+        };
         let lost = self.recovery.lost.union(&gained.iter().filter(is_lost).collect());
         self.recovery.lost = lost.without(&lost.without(&owned));
     }
 
-    /// Called when these slots stay here by the verdict of a shard. Its old nodes may have adopted them.
-    pub(super) fn keep_after_verdict(&mut self, slots: &SlotSet, receiver: ShardId) {
-        if self.directory.generation(receiver) > 0 {
-            self.directory.outdo_old_nodes(slots, self.id);
-        }
-    }
-
     /// All other shards know this generation, and their directories were merged.
     pub(super) fn confirm(&mut self) {
-        if std::mem::take(&mut self.recovery.is_unconfirmed) {
+        // Only a shard that was never recovered is sure to know all others, which may own some of the slots.
+        let has_witness = self.directory.shards().any(|(id, _)| self.directory.generation(id) == 0);
+        if std::mem::take(&mut self.recovery.is_unconfirmed) && has_witness {
             let slots = self.slots().without(&self.sealed().cloned().unwrap_or_default());
             self.directory.outdo_old_nodes(&slots, self.id);
         }

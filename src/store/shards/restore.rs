@@ -74,6 +74,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use quorate_base::codec;
+    use quorate_base::time::WallClock;
 
     use super::super::{Exchange, Move, ShardId, ShardNode, SlotCopy};
     use super::*;
@@ -130,6 +131,45 @@ mod tests {
         assert_eq!(one.shard().unwrap().slots(), SlotSet::all());
         assert!(one.shard().unwrap().set == other.shard().unwrap().set);
         assert_ne!(one.shard().unwrap().set, SetId(7));
+    }
+
+    fn recovered(mut store: Store) -> Store {
+        store.replace_nodes_of_shard(WallClock(0)).unwrap();
+        store
+    }
+
+    #[test]
+    fn a_recovery_that_knows_no_other_shard_takes_no_slots_from_one() {
+        let (mut alone, (_, mut adopter, last)) = (Store::latest(), sealed_move());
+        execute(&mut adopter, last);
+        alone.enable_shards(ShardId(1), SetId(7)).unwrap();
+        let mut alone = recovered(alone);
+        execute(&mut alone, Operation::Confirm);
+        execute(&mut adopter, Operation::Merge(directory(&alone)));
+        assert_eq!(adopter.shard().unwrap().slots(), SlotSet::parse(MOVING).unwrap());
+    }
+
+    #[test]
+    fn a_refusal_holds_if_a_recovery_finds_an_uncommitted_adoption() {
+        let (mut sender, mut receiver, last) = sealed_move();
+        let (mut former_leader, number) = (receiver.clone(), sender.shard().unwrap().last_departure);
+        execute(&mut former_leader, last);
+        execute(&mut receiver, Operation::Close(ShardId(1), number));
+        execute(&mut sender, Operation::Conclude(number, Some(directory(&receiver))));
+        let new = directory(&recovered(former_leader));
+        execute(&mut sender, Operation::Merge(new.clone()));
+        assert_eq!(sender.shard().unwrap().slots(), SlotSet::all());
+        assert!(receiver.execute_on_shard(Operation::Merge(new)).is_err(), "these are the old nodes");
+    }
+
+    #[test]
+    fn a_recovered_shard_serves_the_slots_of_a_forgotten_one() {
+        let mut store = recovered(sealed_move().1);
+        let mut told = directory(&store);
+        told.reassign(&SlotSet::all(), ShardId(2));
+        told.forget(ShardId(1));
+        [Operation::Merge(told), Operation::Confirm].into_iter().for_each(|it| drop(execute(&mut store, it)));
+        assert_eq!(store.shard().unwrap().recovery_problem(), None);
     }
 
     #[test]

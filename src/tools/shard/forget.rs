@@ -120,7 +120,7 @@ impl Operator {
     fn confirm_loss(&mut self, ids: &[ShardId], lost: &[ShardId]) -> Result<(), Failure> {
         let timeout = self.timeout;
         for id in ids {
-            // Idle shards send each other nothing. One that joins again announces itself to all others.
+            // Probes are slow, and 0.4.0 has none. A shard that joins again announces itself to all others.
             let (name, client) = (id.to_string(), &mut self.found(*id)?.client);
             repeat(timeout, || {
                 let state = client.state()?.map(|state| codec::encode(&state)).unwrap_or_default();

@@ -55,8 +55,8 @@ other shards, without keys. Name all lost shards in one command.";
 
 const RESUME: &str = "\
 After 'quorate recover' or 'quorate restore --rejoin', a shard serves no slots until it has reached all \
-others, and none whose keys it has missed. This command ends that. Missed keys stay lost, and so will be \
-the writes to slots that turn out to belong to another shard.";
+others. After 'recover', it also serves none whose keys it has missed. This command ends both. Missed keys \
+stay lost, and so will be the writes to slots that turn out to belong to another shard.";
 
 /// The command line.
 pub fn command() -> Command {

@@ -731,7 +731,7 @@ impl Keyspace {
     /// if this keyspace has not reached that revision.
     pub(super) fn put_moved(
         &mut self,
-        key: Key,
+        key: &Key,
         value: Object,
         expiry: Expiry,
         revision: Revision,
@@ -739,7 +739,7 @@ impl Keyspace {
         (Revision(1)..=self.revision).contains(&revision).then_some(())?;
         self.insert(key.clone(), value, expiry, revision);
         if let Some(snapshot) = &mut self.snapshot {
-            snapshot.exclude(key.view(), self.entries.get(&key)?);
+            snapshot.exclude(key.view(), self.entries.get(key)?);
         }
         Some(())
     }

@@ -123,7 +123,7 @@ fn shards_of_the_last_release_are_upgraded_while_slots_move() {
     let mut set = ShardSet::of((0..2).map(start).collect());
     let (mut client, value) = (set.client(0), "x".repeat(100_000));
     (0..80).for_each(|key| {
-        assert_eq!(client.run(&["SET", &key.to_string(), &value, "EX", "9000"]), Reply::ok())
+        assert_eq!(client.run(&["SET", &key.to_string(), &value, "EX", "9000"]), Reply::ok());
     });
     let upgrade = |set: &mut ShardSet, at: usize, node: u16| {
         set.0[at].kill(node);

@@ -98,7 +98,7 @@ impl Conversion {
     ) -> Option<()> {
         let expiry = expires_at.map_or(Expiry::Never, |time| Expiry::At(self.time(time)));
         match self.annex {
-            Some(_) => space.put_moved(key, value, expiry, revision)?,
+            Some(_) => space.put_moved(&key, value, expiry, revision)?,
             None => space.put(key, value, expiry),
         }
         Some(())

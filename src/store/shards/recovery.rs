@@ -7,7 +7,7 @@
 use quorate_base::time::WallClock;
 use serde::{Deserialize, Serialize};
 
-use super::directory::{Directory, ShardId};
+use super::directory::Directory;
 use super::error::ShardError;
 use super::slot_set::SlotSet;
 use super::state::Shard;

@@ -179,7 +179,7 @@ impl<'p> Driver<'p> {
             }
             Ok(Readiness::Readable) => connection.read(buffer, clock, |pending, view, now| match view {
                 ReplyView::Error(error) if error.starts_with(b"MOVED ") => {
-                    moved.push((pending, error.to_vec()))
+                    moved.push((pending, error.to_vec()));
                 }
                 _ => workload.complete(pending, view, now),
             }),

@@ -580,7 +580,7 @@ mod tests {
         assert_eq!(lines[5..], summary);
         assert_eq!(
             Health::of(&rows),
-            Health { has_leader: true, tolerated: Some(0), possible: 1, is_out_of_memory: false }
+            Health { has_leader: true, tolerated: Some(0), possible: 1, ..Health::default() }
         );
         assert_eq!(Health::of(&rows).exit_code(), EXIT_DEGRADED);
         let json = to_json(&rows);

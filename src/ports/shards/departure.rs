@@ -232,11 +232,7 @@ impl Departures {
     ) {
         self.paused_until.take_if(|until| *until <= now.monotonic);
         self.forget_ended(shard);
-        if let Some((to, slots)) =
-            self.moved.take_if(|(to, _)| shard.plan.first().is_none_or(|it| it.to != *to))
-        {
-            cluster.notify(Notice::SlotsMoved { slots, to });
-        }
+        self.log_moved(shard, cluster);
         let (store, time) = (cluster.store(), cluster.time(now.monotonic));
         let has_batches = store.version().has(Rule::MovesInBatches);
         if let Step::Copying(copying) = &mut self.step
@@ -293,6 +289,15 @@ impl Departures {
         };
         if let Some(operation) = operation {
             own.submit(now, Task::Move, &operation, cluster);
+        }
+    }
+
+    /// Logs a move when its last batch has ended.
+    fn log_moved(&mut self, shard: &Shard, cluster: &mut ClusterView<'_>) {
+        if let Some((to, slots)) =
+            self.moved.take_if(|(to, _)| shard.plan.first().is_none_or(|it| it.to != *to))
+        {
+            cluster.notify(Notice::SlotsMoved { slots, to });
         }
     }
 

@@ -16,7 +16,7 @@ use super::slot_set::SlotSet;
 /// By how much an epoch increases if a shard was lost: more than by any moves that only lost shards know of.
 const EPOCHS_AFTER_LOSS: u64 = 1_000_000;
 
-/// By how much it increases after a recovery or a refusal: more than by any moves that only the old nodes know of.
+/// By how much it increases after a recovery or a refusal: more than by moves that only old nodes know of.
 const EPOCHS_AFTER_RECOVERY: u64 = 100;
 
 /// The counter of a claim has the generation of its shard above these bits.

@@ -50,7 +50,9 @@ impl ShardSet {
         let member = self.prng.pick(&self.checker.members());
         if self.checker.step_of(member).is_some() {
             if self.prng.chance(self.settings.cancels) {
-                return Some((member, words("shard.cancel")));
+                // Without a recovery, SHARD.RESUME must change nothing.
+                let is_resume = self.last_request.is_multiple_of(3);
+                return Some((member, words(if is_resume { "shard.resume" } else { "shard.cancel" })));
             } else if self.prng.chance(self.settings.flushes) {
                 return Some((member, words("flushall")));
             }

@@ -153,7 +153,7 @@ fn the_keys_of_a_slot_are_counted_after_changes_moves_and_restarts() {
 }
 
 #[test]
-#[ignore = "slow"] // A million keys take too long for the first level.
+#[ignore = "writes more than a million keys"]
 fn the_keys_of_a_slot_are_counted_among_more_than_a_million() {
     let nodes = Nodes::new("clients-million", 1).for_shard().with_long_timeouts().started();
     bench(&nodes, "--fill --keys 1100000 --requests 1 --warmup 0");

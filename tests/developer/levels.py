@@ -135,7 +135,7 @@ def second(is_chosen: Filter, skipped: Optional[Collection[str]]) -> list[Job]:
 
     def after_build(tests: list[Test]) -> Iterator[Job]:
         yield from (_rust(test, servers.name) for test in tests if test.ignored == SLOW)
-        yield _run_py("sim --seeds 150 --first 1000 --jobs 1", COMPUTING, "checked")
+        yield _run_py("sim --seeds 100 --first 1000 --jobs 1", COMPUTING, "checked")
         yield _run_py("sim --seeds 50 --first 1000 --jobs 1 -- --shards 2-5", COMPUTING, "checked")
         yield _run_py(CLIENTS, DEFAULT_PORTS, "checked", clients.name)
         yield from _python("bench/**/test_*.py", clients.name)

@@ -132,7 +132,7 @@ impl Departures {
         !shard.plan.is_empty() && self.progress_at.is_some_and(|at| now < at + CLEANUP_DELAY)
     }
 
-    /// Handles the reply to an operation in the own log. Only `Depart` returns a number.
+    /// Handles the reply to an operation in the own log. Only `Depart` and `DepartWith` return a number.
     pub(crate) fn handle_own(&mut self, reply: Option<&Value>) {
         if let (Step::Idle, Some(Value::Integer(number))) = (&self.step, reply) {
             self.step = Step::Departed(number.cast_unsigned(), ClockComparison::default());

@@ -6,8 +6,8 @@
 //! A shard that is behind gets larger requests, so that it catches up. If this leader does not have the
 //! messages that a shard lacks, it sends a skip notice.
 //!
-//! While a shard that answers is far behind, the publishers at this node wait. One that does not answer stops
-//! nobody: it misses messages, and then disconnects its subscribers.
+//! While a shard that answers is far behind, the publishers at this node wait. They do not wait for a shard
+//! that does not answer: it misses messages, and then disconnects its subscribers.
 
 use std::collections::BTreeMap;
 

@@ -32,7 +32,7 @@ use crate::types::{ClusterTime, Database};
 /// A part is sent after this number of steps even if it is not full, so that the receiver sees progress.
 const STEPS_PER_PART_MAX: usize = 128;
 
-/// So many changed keys count as few, whatever the round before had.
+/// After a round with one part, this many changed keys never cause a further round before the seal.
 const FEW_KEYS: usize = 8;
 
 /// A copy in progress. Only the leader has it: the next one begins again.

@@ -132,6 +132,8 @@ impl Store {
         self.change_shard(|shard| shard.recovery = Recovery::default())
     }
 
+    /// Checks that no recovery has replaced these nodes.
+    ///
     /// # Errors
     ///
     /// If these are the old nodes of a shard.

@@ -404,7 +404,7 @@ fn rejected_writes_are_not_read() {
 
 type SimFile = <SimDisk as Disk>::File;
 
-/// A disk that counts the bytes that are read.
+/// A disk that counts the bytes that are read, and never gets to the files that it may delete later.
 #[derive(Clone, Debug, Default)]
 struct Counting {
     disk: SimDisk,
@@ -459,9 +459,32 @@ impl Disk for Counting {
     fn remove(&mut self, name: &str) -> io::Result<()> {
         self.disk.remove(name)
     }
+    fn remove_later(&mut self, _: &[String]) -> io::Result<()> {
+        Ok(())
+    }
     fn sync_directory(&mut self) -> io::Result<()> {
         self.disk.sync_directory()
     }
+}
+
+#[test]
+fn writes_do_not_wait_for_the_deletion_of_segments_and_the_next_start_completes_it() {
+    let counting = Counting::default();
+    let mut writer = create(counting.clone(), IDENTITY, TINY).unwrap();
+    let mut progress = Progress::at(Model::default());
+    assert!(progress.step(&mut writer, &Step::Batch(vec![voted(1, 2)])));
+    for _ in 0..20 {
+        let entry = progress.model().entries_at(progress.model().next(), 1, &[2_000]);
+        assert!(progress.step(&mut writer, &Step::Batch(vec![entry])));
+    }
+    let files = counting.disk.file_names().len();
+    let start = LogStart { after: progress.model().position(Index(19)), keeps_tail: true };
+    assert!(progress.step(&mut writer, &Step::Compact(start)));
+    assert!(counting.disk.file_names().len() >= files, "{:?}", counting.disk.file_names());
+    counting.disk.cut_power(Survival::Nothing);
+    let (recovered, mut writer) = open(counting.disk.clone(), IDENTITY, TINY).unwrap();
+    assert_eq!(Model::of(&recovered, &mut writer).unwrap(), progress.model());
+    assert!(counting.disk.file_names().len() < 5, "{:?}", counting.disk.file_names());
 }
 
 /// Writes about two megabytes of entries of this size, with this number of entries per record.

@@ -12,6 +12,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::direct::AppendBuffer;
+use super::removal::{Removal, remove_file};
 use super::{Disk, DiskFailure, During, write_pieces};
 
 /// A directory on the file system. It is locked while this value exists.
@@ -19,6 +20,8 @@ use super::{Disk, DiskFailure, During, write_pieces};
 pub struct Directory {
     path: PathBuf,
     handle: File,
+    /// It ends before the lock is released.
+    removal: Removal,
     /// The operating system releases the lock when the process ends.
     _lock: File,
 }
@@ -41,6 +44,9 @@ const LOCK_NAME: &str = "lock";
 /// Only the owner can open a new file, whatever the directory permits.
 const FILE_MODE: u32 = 0o600;
 
+/// Files are only deleted later if this many times their size is free, so that nobody waits for their space.
+const FREE_FACTOR_MIN: u64 = 4;
+
 impl Directory {
     /// Opens and locks an existing directory.
     ///
@@ -58,7 +64,9 @@ impl Directory {
             .open(path.join(LOCK_NAME));
         let lock = lock.during("open the lock in", &shown)?;
         match lock.try_lock() {
-            Ok(()) => Ok(Directory { path: path.to_owned(), handle, _lock: lock }),
+            Ok(()) => {
+                Ok(Directory { path: path.to_owned(), handle, removal: Removal::default(), _lock: lock })
+            }
             Err(TryLockError::WouldBlock) => Err(LockError::Busy { directory: shown }),
             Err(TryLockError::Error(error)) => Err(error).during("lock", &shown).map_err(LockError::from),
         }
@@ -107,6 +115,7 @@ impl Disk for Directory {
     type File = OpenFile;
 
     fn names(&mut self) -> io::Result<Vec<String>> {
+        self.removal.finish()?;
         let mut names = Vec::new();
         for file in self.path.read_dir()? {
             // The node has no files whose names are not valid UTF-8.
@@ -206,7 +215,18 @@ impl Disk for Directory {
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
-        std::fs::remove_file(self.path.join(name))
+        remove_file(&self.path.join(name))
+    }
+
+    fn remove_later(&mut self, names: &[String]) -> io::Result<()> {
+        let paths: Vec<PathBuf> = names.iter().map(|name| self.path.join(name)).collect();
+        let bytes = paths.iter().map(|path| Ok(path.metadata()?.len())).sum::<io::Result<u64>>()?;
+        let free = rustix::fs::fstatvfs(&self.handle).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
+        if free / FREE_FACTOR_MIN >= bytes {
+            return self.removal.begin(&paths);
+        }
+        self.removal.finish()?;
+        paths.iter().try_for_each(|path| remove_file(path))
     }
 
     fn sync_directory(&mut self) -> io::Result<()> {

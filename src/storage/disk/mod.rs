@@ -11,6 +11,7 @@ mod check;
 mod direct;
 mod directory;
 mod failure;
+mod removal;
 mod sim_disk;
 
 use std::io::{
@@ -79,6 +80,12 @@ pub trait Disk {
 
     /// Deletes a file.
     fn remove(&mut self, name: &str) -> io::Result<()>;
+
+    /// Deletes files whose names are never used again. This may continue after the call, and then a later
+    /// call returns its error.
+    fn remove_later(&mut self, names: &[String]) -> io::Result<()> {
+        names.iter().try_for_each(|name| self.remove(name))
+    }
 
     /// Makes created, renamed and deleted names durable.
     fn sync_directory(&mut self) -> io::Result<()>;

@@ -25,7 +25,7 @@ pub(super) const PLACEHOLDER_NAME: &str = "placeholder";
 /// The end of the names of segment files.
 const SUFFIX: &str = ".wal";
 
-/// The end of the names of old segments that will be recycled.
+/// The end of the names of old segments that will be recycled or deleted.
 const RECYCLED_SUFFIX: &str = ".old";
 
 /// The number of a segment, from 1. The file name contains it.
@@ -45,7 +45,7 @@ impl SegmentNumber {
         format!("{:016x}{SUFFIX}", self.0)
     }
 
-    /// The name of the file while it waits to be recycled.
+    /// The name of the file while it waits to be recycled or deleted.
     pub(super) fn recycled_name(self) -> String {
         format!("{:016x}{RECYCLED_SUFFIX}", self.0)
     }

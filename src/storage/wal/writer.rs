@@ -516,26 +516,27 @@ impl<D: Disk> Writer<D> {
     /// for a large record is not recycled, because it would waste space.
     fn purge(&mut self) -> Result<(), DiskFailure> {
         let first_entry = self.state.start.index.next();
-        let (mut has_removed, mut recycled) = (false, Vec::new());
+        let (mut removed, mut recycled) = (Vec::new(), Vec::new());
         while let Some(oldest) = self.sealed.front() {
             let following = self.sealed.get(1).map_or(self.active.segment, |sealed| sealed.segment);
             if following.first_index > first_entry {
                 break;
             }
-            let file = oldest.segment.number.file_name();
+            let (number, file) = (oldest.segment.number, oldest.segment.number.file_name());
             self.reader.close_below(following.number);
+            self.disk.rename(&file, &number.recycled_name()).during("rename", &file)?;
             let is_large = oldest.length > self.options.segment_bytes;
             if !is_large && recycled.len() < self.segment_pool.recycled_room() {
-                let number = oldest.segment.number;
-                self.disk.rename(&file, &number.recycled_name()).during("rename", &file)?;
                 recycled.push(number);
             } else {
-                self.disk.remove(&file).during("remove", &file)?;
+                removed.push(number.recycled_name());
             }
             self.sealed.pop_front();
-            has_removed = true;
         }
-        if has_removed {
+        if !removed.is_empty() {
+            self.disk.remove_later(&removed).during("remove", "old segments")?;
+        }
+        if !removed.is_empty() || !recycled.is_empty() {
             self.disk.sync_directory().during("sync", "the log's directory")?;
         }
         self.segment_pool.add_recycled(recycled);

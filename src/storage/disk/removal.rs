@@ -1,0 +1,116 @@
+//! Deletes files so that log writes do not wait long.
+//!
+//! Freeing 16 MiB can take more than 10 ms, and some disks do nothing else meanwhile. After a snapshot, a
+//! node frees about three times the size of its data. So large files shrink in steps, and old segments of the
+//! log are deleted by a thread of their own.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, Sender};
+use std::thread::{self, JoinHandle};
+use std::time::Instant;
+use std::{fs, io};
+
+/// A large file shrinks by this many bytes at a time.
+const STEP_BYTES: u64 = 16 << 20;
+
+/// After each file, the thread pauses this many times as long as the deletion took.
+const PAUSE_FACTOR: u32 = 3;
+
+/// Deletes a file. If it is large and has no other name, its space is then freed in steps.
+pub(super) fn remove_file(path: &Path) -> io::Result<()> {
+    let is_large = path.symlink_metadata().is_ok_and(|it| it.is_file() && it.len() > STEP_BYTES);
+    let file = is_large.then(|| fs::File::options().write(true).open(path));
+    fs::remove_file(path)?;
+    if let Some(Ok(file)) = file {
+        // After an error, closing the file frees the rest at once.
+        drop(shrink(&file));
+    }
+    Ok(())
+}
+
+fn shrink(file: &fs::File) -> io::Result<()> {
+    let metadata = file.metadata()?;
+    let steps = if metadata.nlink() == 0 { metadata.len().div_ceil(STEP_BYTES) } else { 0 };
+    (0..steps).rev().try_for_each(|step| file.set_len(step * STEP_BYTES))
+}
+
+/// The deletion that may be in progress. Dropping it waits for its end.
+#[derive(Debug, Default)]
+pub(super) struct Removal {
+    /// The thread makes no pauses after the sender was dropped.
+    running: Option<(Sender<()>, JoinHandle<io::Result<()>>)>,
+}
+
+impl Removal {
+    /// Begins to delete files, after the earlier ones. Without a thread, it deletes them at once.
+    pub(super) fn begin(&mut self, paths: &[PathBuf]) -> io::Result<()> {
+        self.finish()?;
+        let ((sender, receiver), own_paths) = (mpsc::channel(), paths.to_vec());
+        let remove = move |path: PathBuf| {
+            let began = Instant::now();
+            remove_file(&path)?;
+            // Nothing is ever sent, so both errors only end the pause.
+            let _ = receiver.recv_timeout(PAUSE_FACTOR * began.elapsed());
+            Ok(())
+        };
+        let builder = thread::Builder::new().name("deletion".to_owned());
+        match builder.spawn(move || own_paths.into_iter().try_for_each(remove)) {
+            Ok(thread) => self.running = Some((sender, thread)),
+            Err(_) => paths.iter().try_for_each(|path| remove_file(path))?,
+        }
+        Ok(())
+    }
+
+    /// Waits until the files are deleted. Returns the error that has prevented this.
+    pub(super) fn finish(&mut self) -> io::Result<()> {
+        let Some((sender, thread)) = self.running.take() else { return Ok(()) };
+        drop(sender);
+        let result = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        result.map_err(|error| io::Error::new(error.kind(), format!("an old file was not deleted: {error}")))
+    }
+}
+
+impl Drop for Removal {
+    fn drop(&mut self) {
+        // The next start deletes what is left, and reports an error.
+        drop(self.finish());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_files_are_deleted_at_the_end_and_an_error_is_reported_once() {
+        let folder = std::env::temp_dir().join(format!("quorate-removal-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        let paths: Vec<PathBuf> = (0..200).map(|number| folder.join(number.to_string())).collect();
+        paths.iter().for_each(|path| fs::write(path, "old").unwrap());
+        let mut removal = Removal::default();
+        removal.begin(&[folder.join("missing")]).unwrap();
+        assert_eq!(removal.begin(&paths).unwrap_err().kind(), io::ErrorKind::NotFound);
+        removal.begin(&paths).unwrap();
+        drop(removal);
+        fs::remove_dir(&folder).expect("it is empty");
+    }
+
+    #[test]
+    fn a_large_file_shrinks_only_when_its_last_name_is_deleted() {
+        let folder = std::env::temp_dir().join(format!("quorate-shrinking-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        let [first, second, symbolic] = ["first", "second", "symbolic"].map(|name| folder.join(name));
+        let (file, length) = (fs::File::create(&first).unwrap(), 2 * STEP_BYTES + 1);
+        file.set_len(length).unwrap();
+        fs::hard_link(&first, &second).unwrap();
+        std::os::unix::fs::symlink(&first, &symbolic).unwrap();
+        for (path, expected) in [(symbolic, length), (first, length), (second, 0)] {
+            remove_file(&path).unwrap();
+            assert_eq!(file.metadata().unwrap().len(), expected, "{}", path.display());
+        }
+        fs::remove_dir(&folder).expect("it is empty");
+    }
+}

@@ -71,6 +71,26 @@ fn a_key_that_has_expired_does_not_return_in_a_shard_whose_clock_is_behind() {
 }
 
 #[test]
+fn a_step_of_the_cleanup_deletes_few_large_values() {
+    let mut one = Store::latest();
+    (0..20).for_each(|number| drop(put(&mut one, &format!("{number}"), 200_000, Expiry::Never)));
+    let (mut one, mut other, mut copy) = begin(one, 0);
+    let number = one.shard().unwrap().departure.as_ref().unwrap().number;
+    one.execute_on_shard(Operation::Seal(number)).unwrap();
+    while other.shard().unwrap().arrival.is_some() {
+        other.execute_on_shard(Operation::Store(copy.next_part(&one, ClusterTime(0)))).unwrap();
+    }
+    let verdict = other.shard().unwrap().directory.clone();
+    one.execute_on_shard(Operation::Conclude(number, Some(verdict))).unwrap();
+    let mut remaining = Vec::new();
+    while one.shard().unwrap().cleanup.is_some() {
+        one.execute_on_shard(Operation::Clean).unwrap();
+        remaining.push(one.databases().get(Database::default()).stored().0);
+    }
+    assert_eq!(remaining, [17, 14, 11, 8, 5, 2, 0]);
+}
+
+#[test]
 fn a_copy_that_cannot_catch_up_proposes_fewer_slots_unless_one_has_all_changes() {
     for tag in ["", "{tag}"] {
         let (mut one, keys) = (Store::latest(), (0..40).map(|number| format!("{tag}{number}")));

@@ -7,8 +7,8 @@ use std::ops::Bound;
 
 use quorate_base::codec;
 use quorate_base::limits::{
-    FLUSH_PAUSE_MILLISECONDS, SHARD_PROBLEM_BYTES_MAX, SHARDS_MAX, SLOT_KEYS_DELETED_PER_STEP,
-    SLOT_KEYS_VISITED_PER_STEP,
+    FLUSH_PAUSE_MILLISECONDS, SHARD_PROBLEM_BYTES_MAX, SHARDS_MAX, SLOT_BYTES_DELETED_PER_STEP,
+    SLOT_KEYS_DELETED_PER_STEP, SLOT_KEYS_VISITED_PER_STEP,
 };
 use quorate_base::lower_limits;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,6 @@ use super::sharing::Exchange;
 use super::slot_set::SlotSet;
 use super::state::{Arrival, Cleanup, Departure, Move, Shard};
 use crate::Rule;
-use crate::key::{Key, KeyRef};
 use crate::keyspace::Keyspace;
 use crate::state_machine::Store;
 use crate::types::{ClusterTime, Database};
@@ -283,12 +282,19 @@ impl Store {
         let shard = self.shard().ok_or_else(ShardError::no_shard)?;
         let Some(Cleanup { slots, next }) = &shard.cleanup else { return Ok(()) };
         let space = self.databases().get(Database::default());
-        let mut keys =
-            space.scan(next.as_ref().map_or(Bound::Unbounded, Bound::Included)).map(|(key, _)| key);
+        let mut keys = space.scan(next.as_ref().map_or(Bound::Unbounded, Bound::Included));
         let visited = keys.by_ref().take(lower_limits::for_work(SLOT_KEYS_VISITED_PER_STEP).max(1));
-        let foreign = visited.filter(|key| slots.contains_key(key.as_bytes()));
-        let foreign: Vec<Key> = foreign.take(SLOT_KEYS_DELETED_PER_STEP).map(KeyRef::to_key).collect();
-        let cleanup = keys.next().map(|next| Cleanup { slots: slots.clone(), next: Some(next.to_key()) });
+        let counts_bytes = self.version().has(Rule::MovesInBatches);
+        let (mut foreign, mut bytes) = (Vec::new(), 0);
+        for (key, entry) in visited.filter(|(key, _)| slots.contains_key(key.as_bytes())) {
+            foreign.push(key.to_key());
+            bytes += if counts_bytes { entry.sizes(key).counted } else { 0 };
+            if foreign.len() >= SLOT_KEYS_DELETED_PER_STEP || bytes >= SLOT_BYTES_DELETED_PER_STEP {
+                break;
+            }
+        }
+        let cleanup =
+            keys.next().map(|(next, _)| Cleanup { slots: slots.clone(), next: Some(next.to_key()) });
         drop(keys);
         let delete = |space: &mut Keyspace| foreign.iter().for_each(|key| drop(space.take(key)));
         self.databases_mut().change(Database::default(), delete);

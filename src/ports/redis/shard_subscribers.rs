@@ -71,9 +71,8 @@ fn lost(before: &Shard, after: &Shard) -> SlotSet {
     if before.directory.ranges().eq(after.directory.ranges()) {
         return SlotSet::default();
     }
-    let owner = |shard: &Shard, slot| (shard.directory.owner(slot), shard.directory.epoch(slot));
     let owned = before.slots();
-    let lost = owned.iter().filter(|slot| owner(before, *slot) != owner(after, *slot));
+    let lost = owned.iter().filter(|slot| after.directory.has_moved_since(&before.directory, *slot));
     SlotSet::of_ranges(lost.map(|slot| slot..=slot))
 }
 

@@ -120,6 +120,13 @@ impl Directory {
         self.at(slot).epoch
     }
 
+    /// Whether a slot has moved since an earlier directory, even if it has returned. Its epoch also grows
+    /// when it stays, but then by a multiple of `EPOCHS_AFTER_RECOVERY`.
+    pub fn has_moved_since(&self, earlier: &Directory, slot: u16) -> bool {
+        let (now, before) = (self.at(slot), earlier.at(slot));
+        now.shard != before.shard || now.epoch.abs_diff(before.epoch) % EPOCHS_AFTER_RECOVERY != 0
+    }
+
     /// All slots as ascending ranges, each with its owner and epoch.
     pub fn ranges(&self) -> impl Iterator<Item = (RangeInclusive<u16>, ShardId, u64)> {
         let ends = self.ranges.iter().skip(1).map(|(first, _)| *first).chain([SLOTS]);
@@ -314,5 +321,19 @@ mod tests {
             assert_eq!(Some(merged.at(slot)), history.iter().map(|one| one.at(slot)).max());
         }
         assert_eq!(codec::decode(&codec::encode(&merged)), Ok(merged));
+    }
+
+    #[test]
+    fn a_slot_that_returns_has_moved_but_one_that_stays_has_not() {
+        let (own, other, slots) = (ShardId(0), ShardId(1), SlotSet::from_iter([7]));
+        let first = Directory::of_first(own);
+        let mut later = first.clone();
+        later.outdo_old_nodes(&slots, own);
+        later.reassign(&slots, own);
+        assert!(!later.has_moved_since(&first, 7));
+        for owner in [other, own] {
+            later.assign(&slots, owner);
+            assert!(later.has_moved_since(&first, 7) && !later.has_moved_since(&first, 8));
+        }
     }
 }

@@ -90,9 +90,7 @@ impl Announcements {
 
     /// Whether the present nodes of all other shards have replied, and their directories are in the log.
     pub(crate) fn has_all_replies(&self, shard: &Shard) -> bool {
-        let mut others = shard.directory.shards().filter(|(id, _)| *id != shard.id);
-        self.learned.is_none()
-            && others.all(|(id, _)| self.replied.get(&id) == Some(&shard.directory.generation(id)))
+        self.learned.is_none() && shard.has_all_replies(&self.replied)
     }
 
     /// Why a shard does not accept the announcement.

@@ -74,6 +74,20 @@ enum Step {
     Decided(Departure, Directory),
 }
 
+impl Step {
+    /// The purpose of the response that it waits for.
+    fn awaited(&self) -> Option<Purpose> {
+        match self {
+            Step::Comparing(number, _) | Step::Beginning(Departure { number, .. }, _) => {
+                Some(Purpose::Move(*number))
+            }
+            Step::Copying(copying) => Some(Purpose::Move(copying.departure.number)),
+            Step::Asking(number) => Some(Purpose::Verdict(*number)),
+            Step::Idle | Step::Departed(..) | Step::Decided(..) => None,
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Copying {
     departure: Departure,
@@ -147,31 +161,25 @@ impl Departures {
         (store, shard): (&Store, &Shard),
         contacts: &mut Contacts,
     ) {
-        let awaited = match &self.step {
-            Step::Comparing(number, _) | Step::Beginning(Departure { number, .. }, _) => {
-                Purpose::Move(*number)
-            }
-            Step::Copying(copying) => Purpose::Move(copying.departure.number),
-            Step::Asking(number) => Purpose::Verdict(*number),
-            _ => return,
-        };
-        if purpose != awaited {
+        if self.step.awaited() != Some(purpose) {
             return;
         }
-        let (verdict, time) = (reply.as_ref().and_then(directory_in), reply.as_ref().and_then(time_in));
+        let verdict = reply.as_ref().and_then(directory_in);
         let present = |number: u64| shard.departure.as_ref().filter(|departure| departure.number == number);
-        self.outdated.take_if(|_| time.is_some());
         match (&mut self.step, reply, verdict) {
-            (Step::Comparing(number, clocks), Some(Value::Bytes(_)), _) if self.outdated.is_some() => {
-                (self.step, self.paused_until) =
-                    (Step::Departed(*number, *clocks), Some(now + PAUSE.times(10)));
-            }
-            (Step::Comparing(number, clocks), Some(Value::Array(_) | Value::Bytes(_)), _) => {
-                self.step =
-                    match (time.map(|time| clocks.handle(time, store.wall_offset())), present(*number)) {
-                        (Some(None), _) | (_, None) => Step::Departed(*number, *clocks),
-                        (shift, Some(departure)) => begin(departure, shift.flatten(), shard, contacts),
-                    };
+            (Step::Comparing(number, clocks), Some(reply @ (Value::Array(_) | Value::Bytes(_))), _) => {
+                let (number, mut clocks, time) = (*number, *clocks, time_in(&reply));
+                self.outdated.take_if(|_| time.is_some());
+                let shift = time.and_then(|time| clocks.handle(time, store.wall_offset()));
+                self.step = Step::Departed(number, clocks);
+                if self.outdated.is_some() {
+                    self.paused_until = Some(now + PAUSE.times(10));
+                } else if let Some(departure) = present(number)
+                    // A receiver before cluster version 7 tells no time.
+                    && (shift.is_some() || time.is_none())
+                {
+                    self.step = begin(departure, shift, shard, contacts);
+                }
             }
             (Step::Copying(copying), _, Some(verdict)) => {
                 let Copying { departure, copy, .. } = &**copying;
@@ -367,5 +375,34 @@ impl Copying {
             (self.in_flight, self.has_sent_last) = (self.in_flight + 1, part.is_last);
             contacts.send(departure.to, Purpose::Move(departure.number), Operation::Store(part));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_store::shards::{Exchange, Move, SetId, SlotSet};
+
+    use super::*;
+
+    #[test]
+    fn a_receiver_that_is_never_ready_is_reported_until_it_begins() {
+        let (mut store, mut other, to) = (Store::latest(), Store::latest(), ShardId(2));
+        store.enable_shards(ShardId(1), SetId(7)).unwrap();
+        other.join_shards(to, store.shard().unwrap()).unwrap();
+        other.execute_on_shard(Operation::Share(Exchange::Complete)).unwrap();
+        store.execute_on_shard(Operation::Merge(other.shard().unwrap().directory.clone())).unwrap();
+        store.plan_move(Move { to, slots: SlotSet::all() }).unwrap();
+        store.execute_on_shard(Operation::Depart).unwrap();
+        let (shard, mut departures) = (store.shard().unwrap(), Departures::default());
+        let departure = shard.departure.as_ref().unwrap();
+        let mut problem_after = |reply| {
+            departures.step = Step::Beginning(departure.clone(), Some(0));
+            let response = (Purpose::Move(departure.number), Some(reply));
+            departures.handle(Instant(0), response, (&store, shard), &mut Contacts::default());
+            departures.problem(shard)
+        };
+        assert!((1..POSTPONEMENTS_MAX).all(|_| problem_after(Value::Nil).is_none()));
+        assert!(problem_after(Value::Nil).is_some_and(|it| it.contains("00000002 accepts no slots")));
+        assert_eq!(problem_after(Value::Okay), None);
     }
 }

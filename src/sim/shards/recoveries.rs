@@ -287,10 +287,7 @@ impl Recoveries {
         if !self.clusters[at].shard().directory.has_replaced(from, &directory) {
             self.execute(at, Operation::Merge(directory))?;
         }
-        let (shard, replied) = (self.clusters[at].shard(), &self.clusters[at].replied);
-        let mut others = shard.directory.shards().filter(|(id, _)| *id != shard.id);
-        let has_all = others.all(|(id, _)| replied.get(&id) == Some(&shard.directory.generation(id)));
-        drop(others);
+        let has_all = self.clusters[at].shard().has_all_replies(&self.clusters[at].replied);
         if has_all { self.execute(at, Operation::Confirm).map(drop) } else { Ok(()) }
     }
 

@@ -4,10 +4,12 @@
 //! serve nothing until they have exchanged directories with all other shards. Old nodes that return serve
 //! nothing from their first contact with another shard on.
 
+use std::collections::BTreeMap;
+
 use quorate_base::time::WallClock;
 use serde::{Deserialize, Serialize};
 
-use super::directory::Directory;
+use super::directory::{Directory, ShardId};
 use super::error::ShardError;
 use super::slot_set::SlotSet;
 use super::state::Shard;
@@ -88,6 +90,13 @@ impl Shard {
         };
         let lost = self.recovery.lost.union(&gained.iter().filter(is_lost).collect());
         self.recovery.lost = lost.without(&lost.without(&owned));
+    }
+
+    /// Whether the present nodes of all other shards have answered an announcement. `replied` has the
+    /// generation of the nodes that each reply came from.
+    pub fn has_all_replies(&self, replied: &BTreeMap<ShardId, u64>) -> bool {
+        let mut others = self.directory.shards().filter(|(id, _)| *id != self.id);
+        others.all(|(id, _)| replied.get(&id) == Some(&self.directory.generation(id)))
     }
 
     /// All other shards know this generation, and their directories were merged.

@@ -4,6 +4,7 @@ import argparse
 import itertools
 import os
 import shutil
+import statistics
 import subprocess
 import tempfile
 from contextlib import contextmanager
@@ -109,15 +110,20 @@ def large(program: str) -> bool:
 
 
 def wait(program: str) -> bool:
-    say("", "writes/s", "no move", *["in a move"] * waits.MOVES, "longest move")
+    say("", "", "", "", "longest wait", "longest wait", "longest wait")
+    say("", "writes/s", "moves", "median time", "without move", "median move", "worst move",
+        "unanswered")
     for (name, values), share in itertools.product(waits.VALUES.items(), (10, 1)):
         for system in each_system(program, PatientValkey, 2, "wait"):
             with system as shards:
                 megabytes = waits.MEGABYTES // share
                 found = waits.measure(shards, values, megabytes)
-                times = (f"{1e3 * it:.0f} ms" for it in [found.without_move, *found.in_moves])
-                say(f"{name}, {megabytes} MB, {shards.name}", f"{found.rate:.0f}", *times,
-                    f"{max(found.durations):.1f} s")
+                longest = [it.longest_wait for it in found.moves]
+                times = [found.without_move.longest_wait, statistics.median(longest), max(longest)]
+                say(f"{name}, {megabytes} MB, {shards.name}", f"{found.rate:.0f}", len(longest),
+                    f"{statistics.median(it.duration for it in found.moves):.1f} s",
+                    *(f"{1e3 * it:.0f} ms" for it in times),
+                    sum(it.unanswered for it in [found.without_move, *found.moves]))
     return True
 
 

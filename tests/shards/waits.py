@@ -1,10 +1,11 @@
 """The longest wait of writers in a move, for several sizes of values and two amounts of data."""
 
+import functools
 import os
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Callable, Dict, List, Tuple
 
 from cluster.ports import HOST
@@ -16,11 +17,14 @@ from .systems import SLOTS, Shards, wait_for
 # The larger amount of data. The smaller one is a tenth of it.
 MEGABYTES = int(os.environ.get("MEGABYTES", "400"))
 WRITERS = 4
-MOVES = 3
-# For how long the highest rate, and the waits without a move, are measured.
-SECONDS = 3.0
+# For how long the highest rate is measured.
+RATE_SECONDS = 3.0
+# The waits are observed for this time without a move, and for at least as long in moves. The longer
+# an observation is, the more stalls of the machine it includes.
+SECONDS = 20.0
+MOVES_MIN = 2
 MEMBERS = 1000
-# A longer wait counts as this time.
+# After this time, a pipeline counts as unanswered, and not as a wait.
 TIMEOUT = 10.0
 
 
@@ -45,8 +49,13 @@ class Values:
         if not self.size:
             return f"ZINCRBY {key} 1 member:{random.randrange(MEMBERS):013}\r\n".encode()
         head = f"*3\r\n$3\r\nSET\r\n${len(key)}\r\n{key}\r\n${self.size}\r\n"
-        # Valkey would compress equal bytes.
-        return head.encode() + random.randbytes(self.size) + b"\r\n"
+        return head.encode() + _value_line(self.size)
+
+
+@functools.lru_cache
+def _value_line(size: int) -> bytes:
+    """Valkey would compress equal bytes."""
+    return random.randbytes(size) + b"\r\n"
 
 
 VALUES = {"20 bytes": Values(20, 200), "4 kB": Values(4 << 10, 20), "4 MB": Values(4 << 20, 1),
@@ -86,13 +95,23 @@ class Writer:
         return not error
 
 
+@dataclass
+class Observation:
+    """What the writers have seen. All times are in seconds."""
+
+    duration: float = 0.0
+    writes: int = 0
+    longest_wait: float = 0.0
+    unanswered: int = 0
+
+
 def _load(port: int, values: Values, keys: int, rate: float,
-          during: Callable[[], None]) -> Tuple[float, float]:
-    """Writes random keys, at most `rate` in a second. Returns the rate and the longest wait."""
+          during: Callable[[], None]) -> Observation:
+    """Writes random keys, at most `rate` in a second."""
     began, interval = time.monotonic(), WRITERS * values.pipeline / rate
 
-    def write() -> Tuple[int, float]:
-        writer, count, longest, due = Writer(port), 0, 0.0, time.monotonic()
+    def write() -> Observation:
+        writer, seen, due = Writer(port), Observation(), time.monotonic()
         while not work.done():
             names = [f"key:{random.randrange(keys)}" for _ in range(values.pipeline)]
             requests = [(slot_of(name), values.write(name)) for name in names]
@@ -100,31 +119,31 @@ def _load(port: int, values: Values, keys: int, rate: float,
             sent_at = time.monotonic()
             try:
                 writer.send(requests)
+                seen.writes += len(names)
+                seen.longest_wait = max(seen.longest_wait, time.monotonic() - sent_at)
             except TimeoutError:
                 # Requests to Valkey sometimes get no reply after a move.
                 writer.close()
-                writer = Writer(port)
-            count, longest = count + len(names), max(longest, time.monotonic() - sent_at)
+                writer, seen.unanswered = Writer(port), seen.unanswered + 1
             due = max(due, sent_at - interval) + interval
         writer.close()
-        return count, longest
+        return seen
 
     with ThreadPoolExecutor(WRITERS + 1) as pool:
         work = pool.submit(during)
         results = [it.result() for it in [pool.submit(write) for _ in range(WRITERS)]]
         work.result()
-    seconds = time.monotonic() - began
-    return sum(count for count, _ in results) / seconds, max(wait for _, wait in results)
+    return Observation(time.monotonic() - began, sum(it.writes for it in results),
+                       max(it.longest_wait for it in results), sum(it.unanswered for it in results))
 
 
 @dataclass
 class Waits:
-    """All times are in seconds."""
+    """A move is observed until the sender has deleted its keys."""
 
     rate: float
-    without_move: float
-    in_moves: List[float]
-    durations: List[float]
+    without_move: Observation
+    moves: List[Observation] = field(default_factory=list)
 
 
 def measure(shards: Shards, values: Values, megabytes: int) -> Waits:
@@ -137,17 +156,17 @@ def measure(shards: Shards, values: Values, megabytes: int) -> Waits:
         writer.send([(0, values.creation(name)) for name in names])
     writer.close()
     shards.join(1)
-    rate = _load(port, values, keys, float("inf"), lambda: time.sleep(SECONDS))[0] / 2
-    waits = Waits(rate, _load(port, values, keys, rate, lambda: time.sleep(SECONDS))[1], [], [])
+    fastest = _load(port, values, keys, float("inf"), lambda: time.sleep(RATE_SECONDS))
+    rate = fastest.writes / fastest.duration / 2
+    waits = Waits(rate, _load(port, values, keys, rate, lambda: time.sleep(SECONDS)))
 
     def move() -> None:
-        began, source = time.monotonic(), len(waits.durations) % 2
+        source = len(waits.moves) % 2
         shards.begin_move(slots, source, 1 - source)
         shards.end_move(slots, source, 1 - source)
-        waits.durations.append(time.monotonic() - began)
         wait_for("the old keys are deleted",
                  lambda: sum(shards.ask(shards.master(at), "DBSIZE") for at in (0, 1)) == keys)
 
-    for _ in range(MOVES):
-        waits.in_moves.append(_load(port, values, keys, rate, move)[1])
+    while len(waits.moves) < MOVES_MIN or sum(it.duration for it in waits.moves) < SECONDS:
+        waits.moves.append(_load(port, values, keys, rate, move))
     return waits

@@ -33,6 +33,9 @@ QUICK_SUITES = ["paper", "scripts", "tidy", "documentation"]
 # Texts of the attribute `ignore`.
 SLOW = "slow"
 NO_TEST = "is no test"
+# The second level runs the tests with these texts in their names only if they are chosen by name.
+# They take nine minutes of CPU time, and .ci/run must end within 30 minutes on two cores.
+LONG_TESTS = ["last_release::", "every_injected_bug_is_found", "every_write_of_keys"]
 
 PYTHON = [sys.executable, "-B"]
 # The profile is described in Cargo.toml.
@@ -85,7 +88,10 @@ def _build(cargo: Sequence[str], is_chosen: Filter,
     def after_build(output: str) -> list[Job]:
         # Unit tests are the shortest, so they fill the gaps at the end.
         tests = sorted(rust_tests.find(output), key=lambda test: test.is_unit_test)
-        return [job for job in then(tests) if is_chosen(job.name)]
+        chosen = [job for job in then(tests) if is_chosen(job.name)]
+        if any(LAST_RELEASE in job.needs for job in chosen):
+            chosen.append(_module(LAST_RELEASE, "-m developer.last_release", COMPILER))
+        return chosen
 
     command = [*cargo, "--no-run", "--message-format", "json-render-diagnostics"]
     return Job(BUILD, command, COMPILER, STEP_SECONDS, WRAPPER, then=after_build)
@@ -131,7 +137,6 @@ def second(is_chosen: Filter, skipped: Optional[Collection[str]]) -> list[Job]:
     clients = _module("installing the clients", f"run.py {CLIENTS} --install", INSTALLER)
     chromium = _module("installing Chromium",
                        "-c 'from monitoring import browser; browser.install()'", INSTALLER)
-    last_release = _module(LAST_RELEASE, "-m developer.last_release", COMPILER)
 
     def after_build(tests: list[Test]) -> Iterator[Job]:
         yield from (_rust(test, servers.name) for test in tests if test.ignored == SLOW)
@@ -151,7 +156,7 @@ def second(is_chosen: Filter, skipped: Optional[Collection[str]]) -> list[Job]:
         _step("cargo fmt --all --check", LINTER),
         _step("cargo clippy --locked --all-targets --all-features -- -Dwarnings", LINTER, **lint),
     ]
-    return [_build(CARGO_TEST, is_chosen, after_build), servers, clients, chromium, last_release,
+    return [_build(CARGO_TEST, is_chosen, after_build), servers, clients, chromium,
             *(job for job in checks if is_chosen(job.name))]
 
 

@@ -53,7 +53,8 @@ def parser() -> Parser:
     level.add_argument("--peers", action="store_true",
                        help="the second level: install Redis, Valkey, etcd, Chromium and client "
                        "libraries (with apt-get as root, and micromamba), and run the skipped and "
-                       "the slow tests, more seeds, and lint. A test that cannot run fails")
+                       "the slow tests, more seeds, and lint. A test that cannot run fails. These "
+                       "run only by name: " + ", ".join(levels.LONG_TESTS))
     level.add_argument("--all", action="store_true",
                        help="both levels, and then applications, packages and long tests with the "
                        "release build. This takes hours")
@@ -83,7 +84,9 @@ def main(arguments: List[str]) -> int:
     def is_chosen(name: str) -> bool:
         found = [text for text in options.names if text in name]
         unused.difference_update(found)
-        return bool(found) or not options.names
+        if options.names:
+            return bool(found)
+        return options.all or not any(text in name for text in levels.LONG_TESTS)
 
     began = time.monotonic()
     report = Report(may_skip=not (options.peers or options.all))

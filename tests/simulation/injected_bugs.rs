@@ -71,7 +71,7 @@ fn find_bugs(first: usize) {
 macro_rules! parts {
     ($($name:ident = $first:literal,)*) => {$(
         #[test]
-        #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+        #[ignore = "slow"] // Too long for the first level; see `LONG_TESTS` in developer/levels.py.
         fn $name() {
             find_bugs($first);
         }

@@ -73,6 +73,7 @@ fn assert_equal_data(nodes: &Nodes) {
 }
 
 #[test]
+#[ignore = "slow"] // It needs another build; see `LONG_TESTS` in developer/levels.py.
 fn the_last_release_is_upgraded_and_restored_under_load() {
     use Release::{New, Old};
     if !Path::new(OLD_PROGRAM).exists() {
@@ -110,6 +111,7 @@ fn the_last_release_is_upgraded_and_restored_under_load() {
 }
 
 #[test]
+#[ignore = "slow"] // It needs another build; see `LONG_TESTS` in developer/levels.py.
 fn shards_of_the_last_release_are_upgraded_while_slots_move() {
     if !Path::new(OLD_PROGRAM).exists() {
         println!("skipped: the last release is not built (tests/developer/last_release.py)");

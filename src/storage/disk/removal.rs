@@ -26,15 +26,25 @@ pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     fs::remove_file(path)?;
     if let Some(Ok(file)) = file {
         // After an error, closing the file frees the rest at once.
-        drop(shrink(&file));
+        drop(shrink(&file, path));
     }
     Ok(())
 }
 
-fn shrink(file: &fs::File) -> io::Result<()> {
+fn shrink(file: &fs::File, path: &Path) -> io::Result<()> {
+    // Otherwise a power failure could bring the file back without its end.
+    fs::File::open(path.with_file_name("."))?.sync_all()?;
     let metadata = file.metadata()?;
     let steps = if metadata.nlink() == 0 { metadata.len().div_ceil(STEP_BYTES) } else { 0 };
     (0..steps).rev().try_for_each(|step| file.set_len(step * STEP_BYTES))
+}
+
+/// Like [`remove_file`], for a file that an operator may have deleted meanwhile. An error names it.
+fn remove_if_present(path: &Path) -> io::Result<()> {
+    remove_file(path).or_else(|error| match error.kind() {
+        io::ErrorKind::NotFound => Ok(()),
+        kind => Err(io::Error::new(kind, format!("{}: {error}", path.display()))),
+    })
 }
 
 /// The deletion that may be in progress. Dropping it waits for its end.
@@ -51,7 +61,7 @@ impl Removal {
         let ((sender, receiver), own_paths) = (mpsc::channel(), paths.to_vec());
         let remove = move |path: PathBuf| {
             let began = Instant::now();
-            remove_file(&path)?;
+            remove_if_present(&path)?;
             // Nothing is ever sent, so both errors only end the pause.
             let _ = receiver.recv_timeout(PAUSE_FACTOR * began.elapsed());
             Ok(())
@@ -68,8 +78,7 @@ impl Removal {
     pub(super) fn finish(&mut self) -> io::Result<()> {
         let Some((sender, thread)) = self.running.take() else { return Ok(()) };
         drop(sender);
-        let result = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        result.map_err(|error| io::Error::new(error.kind(), format!("an old file was not deleted: {error}")))
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 }
 
@@ -91,8 +100,8 @@ mod tests {
         let paths: Vec<PathBuf> = (0..200).map(|number| folder.join(number.to_string())).collect();
         paths.iter().for_each(|path| fs::write(path, "old").unwrap());
         let mut removal = Removal::default();
-        removal.begin(&[folder.join("missing")]).unwrap();
-        assert_eq!(removal.begin(&paths).unwrap_err().kind(), io::ErrorKind::NotFound);
+        removal.begin(&[folder.join("missing"), paths[0].join("below-a-file")]).unwrap();
+        assert!(removal.begin(&paths).unwrap_err().to_string().contains("below-a-file"));
         removal.begin(&paths).unwrap();
         drop(removal);
         fs::remove_dir(&folder).expect("it is empty");

@@ -109,6 +109,15 @@ def large(program: str) -> bool:
     return True
 
 
+def say_waits(title: str, found: waits.Waits) -> None:
+    longest = [it.longest_wait for it in found.moves]
+    times = [found.without_move.longest_wait, statistics.median(longest), max(longest)]
+    say(title, f"{found.rate:.0f}", len(longest),
+        f"{statistics.median(it.duration for it in found.moves):.1f} s",
+        *(f"{1e3 * it:.0f} ms" for it in times),
+        sum(it.unanswered for it in [found.without_move, *found.moves]))
+
+
 def wait(program: str) -> bool:
     say("", "", "", "", "longest wait", "longest wait", "longest wait")
     say("", "writes/s", "moves", "median time", "without move", "median move", "worst move",
@@ -117,13 +126,13 @@ def wait(program: str) -> bool:
         for system in each_system(program, PatientValkey, 2, "wait"):
             with system as shards:
                 megabytes = waits.MEGABYTES // share
-                found = waits.measure(shards, values, megabytes)
-                longest = [it.longest_wait for it in found.moves]
-                times = [found.without_move.longest_wait, statistics.median(longest), max(longest)]
-                say(f"{name}, {megabytes} MB, {shards.name}", f"{found.rate:.0f}", len(longest),
-                    f"{statistics.median(it.duration for it in found.moves):.1f} s",
-                    *(f"{1e3 * it:.0f} ms" for it in times),
-                    sum(it.unanswered for it in [found.without_move, *found.moves]))
+                title = f"{name}, {megabytes} MB, {shards.name}"
+                try:
+                    say_waits(title, waits.measure(shards, values, megabytes))
+                except StartFailed as error:
+                    if isinstance(shards, Quorate):
+                        raise
+                    say(title, error)
     return True
 
 

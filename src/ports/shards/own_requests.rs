@@ -9,7 +9,7 @@ use quorate_store::shards::Operation;
 
 use crate::link::reply_of;
 
-/// How long a task waits after its operation has failed.
+/// How long a task waits after its operation has failed, and at most between two steps of a cleanup.
 const PAUSE: Span = Span::milliseconds(50);
 
 /// What an operation is for. Each task has one at a time.
@@ -33,6 +33,8 @@ pub(crate) struct OwnRequests {
     /// The operations that have ended, with their replies; `None` after a failure.
     ended: Vec<(Task, Option<Value>)>,
     paused_until: BTreeMap<Task, Instant>,
+    /// When the last step of a cleanup was submitted.
+    cleaned_at: Option<Instant>,
 }
 
 impl OwnRequests {
@@ -54,6 +56,9 @@ impl OwnRequests {
         }
         let id = cluster.new_call_id(ConnectionKind::Peer);
         self.running.insert(task, id);
+        if task == Task::Clean {
+            self.cleaned_at = Some(now.monotonic);
+        }
         match quorate_commands::shard_operation(operation) {
             Ok(batch) => {
                 cluster.submit(now, Requester::Client(id), ClientBatch::new(batch));
@@ -76,7 +81,11 @@ impl OwnRequests {
         self.paused_until.retain(|_, until| *until > now);
         for (task, reply) in &self.ended {
             self.running.remove(task);
-            self.paused_until.extend(reply.is_none().then_some((*task, now + PAUSE)));
+            // A step of a cleanup is short in the log, but long to execute. Without a pause of the same
+            // length, the slowest follower would fall behind, and its clients would wait.
+            let rest = self.cleaned_at.take_if(|_| *task == Task::Clean).map(|at| (now - at).min(PAUSE));
+            let pause = if reply.is_none() { Some(PAUSE) } else { rest };
+            self.paused_until.extend(pause.map(|pause| (*task, now + pause)));
         }
         std::mem::take(&mut self.ended)
     }
@@ -84,5 +93,24 @@ impl OwnRequests {
     /// When [`OwnRequests::take_ended`] has work.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         if self.ended.is_empty() { self.paused_until.values().min().copied() } else { Some(Instant(0)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_of_a_cleanup_is_followed_by_a_pause_of_its_length() {
+        let at = |milliseconds| Instant(0) + Span::milliseconds(milliseconds);
+        for (took, next) in [(4, 8), (900, 950)] {
+            let ended = [Task::Move, Task::Clean].map(|task| (task, Some(Value::Okay))).into();
+            let mut own = OwnRequests { ended, cleaned_at: Some(at(0)), ..OwnRequests::default() };
+            own.take_ended(at(took));
+            assert!(own.is_free(Task::Move) && !own.is_free(Task::Clean));
+            assert_eq!(own.deadline(), Some(at(next)));
+            own.take_ended(at(next));
+            assert!(own.is_free(Task::Clean));
+        }
     }
 }

@@ -226,3 +226,7 @@ class PatientValkey(Valkey):
     """With the default timeout, because a master can be silent for a second during a large move."""
 
     node_timeout = "15000"
+
+    def command(self, name: str) -> List[str]:
+        # With the default of 256 MB, a move under writes of 4 MB begins again and again.
+        return [*super().command(name), "--client-output-buffer-limit", "replica 0 0 0"]

@@ -284,7 +284,7 @@ pub const SLOT_KEYS_VISITED_PER_STEP: usize = 8_192;
 /// How many keys of slots that have moved one log entry deletes.
 pub const SLOT_KEYS_DELETED_PER_STEP: usize = 1_024;
 
-/// From cluster version 7 on, it also stops when their keys and values have this size, in bytes.
+/// From cluster version 7 on, such an entry also stops when it has deleted this many bytes of data.
 pub const SLOT_BYTES_DELETED_PER_STEP: usize = 512 << 10;
 
 /// The size from which a request with users, functions or messages for another shard is full, in bytes.

@@ -216,7 +216,7 @@ rules! {
         SkippedMessages,
         /// The keys of a hash slot can be counted and listed in a database of any size.
         SlotsInLargeDatabases,
-        /// A departure can have only some slots of a move, and a step of its cleanup deletes few bytes.
+        /// A departure can have only some slots of a move, and each step of its cleanup has a size limit.
         MovesInBatches,
         /// Keys move with their revisions and expiry times, and only their next owner deletes expired ones.
         ExactMoves,

@@ -404,7 +404,7 @@ fn rejected_writes_are_not_read() {
 
 type SimFile = <SimDisk as Disk>::File;
 
-/// A disk that counts the bytes that are read, and never gets to the files that it may delete later.
+/// A disk that counts the bytes that are read, and never completes a deletion in the background.
 #[derive(Clone, Debug, Default)]
 struct Counting {
     disk: SimDisk,

@@ -34,7 +34,7 @@ pub(crate) struct OwnRequests {
     ended: Vec<(Task, Option<Value>)>,
     paused_until: BTreeMap<Task, Instant>,
     /// When the last step of a cleanup was submitted.
-    cleaned_at: Option<Instant>,
+    cleanup_step_began: Option<Instant>,
 }
 
 impl OwnRequests {
@@ -57,7 +57,7 @@ impl OwnRequests {
         let id = cluster.new_call_id(ConnectionKind::Peer);
         self.running.insert(task, id);
         if task == Task::Clean {
-            self.cleaned_at = Some(now.monotonic);
+            self.cleanup_step_began = Some(now.monotonic);
         }
         match quorate_commands::shard_operation(operation) {
             Ok(batch) => {
@@ -81,10 +81,10 @@ impl OwnRequests {
         self.paused_until.retain(|_, until| *until > now);
         for (task, reply) in &self.ended {
             self.running.remove(task);
-            // A step of a cleanup is short in the log, but long to execute. Without a pause of the same
-            // length, the slowest follower would fall behind, and its clients would wait.
-            let rest = self.cleaned_at.take_if(|_| *task == Task::Clean).map(|at| (now - at).min(PAUSE));
-            let pause = if reply.is_none() { Some(PAUSE) } else { rest };
+            // Cleanup entries are small, but slow to execute. Without a pause as long as the last one took,
+            // the slowest follower would fall behind, and its clients would wait.
+            let began = self.cleanup_step_began.take_if(|_| *task == Task::Clean);
+            let pause = if reply.is_none() { Some(PAUSE) } else { began.map(|at| (now - at).min(PAUSE)) };
             self.paused_until.extend(pause.map(|pause| (*task, now + pause)));
         }
         std::mem::take(&mut self.ended)
@@ -105,7 +105,7 @@ mod tests {
         let at = |milliseconds| Instant(0) + Span::milliseconds(milliseconds);
         for (took, next) in [(4, 8), (900, 950)] {
             let ended = [Task::Move, Task::Clean].map(|task| (task, Some(Value::Okay))).into();
-            let mut own = OwnRequests { ended, cleaned_at: Some(at(0)), ..OwnRequests::default() };
+            let mut own = OwnRequests { ended, cleanup_step_began: Some(at(0)), ..OwnRequests::default() };
             own.take_ended(at(took));
             assert!(own.is_free(Task::Move) && !own.is_free(Task::Clean));
             assert_eq!(own.deadline(), Some(at(next)));

@@ -12,7 +12,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::direct::AppendBuffer;
-use super::removal::{Removal, remove_file};
+use super::removal::{Removal, remove_file, remove_files};
 use super::{Disk, DiskFailure, During, write_pieces};
 
 /// A directory on the file system. It is locked while this value exists.
@@ -20,7 +20,7 @@ use super::{Disk, DiskFailure, During, write_pieces};
 pub struct Directory {
     path: PathBuf,
     handle: File,
-    /// It ends before the lock is released.
+    /// Declared before the lock, so that its thread ends before the lock is released.
     removal: Removal,
     /// The operating system releases the lock when the process ends.
     _lock: File,
@@ -44,7 +44,8 @@ const LOCK_NAME: &str = "lock";
 /// Only the owner can open a new file, whatever the directory permits.
 const FILE_MODE: u32 = 0o600;
 
-/// Files are only deleted later if this many times their size is free, so that nobody waits for their space.
+/// Files are deleted in the background only if the free disk space is at least this multiple of their total
+/// size. Otherwise a write could find the disk full before they are gone.
 const FREE_FACTOR_MIN: u64 = 4;
 
 impl Directory {
@@ -226,7 +227,7 @@ impl Disk for Directory {
             return self.removal.begin(&paths);
         }
         self.removal.finish()?;
-        paths.iter().try_for_each(|path| remove_file(path))
+        remove_files(&paths)
     }
 
     fn sync_directory(&mut self) -> io::Result<()> {

@@ -8,10 +8,11 @@
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{self, Sender};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 use std::{fs, io};
+
+use crossbeam_channel::Sender;
 
 /// A large file shrinks by this many bytes at a time.
 const STEP_BYTES: u64 = 16 << 20;
@@ -29,6 +30,11 @@ pub(super) fn remove_file(path: &Path) -> io::Result<()> {
         drop(shrink(&file, path));
     }
     Ok(())
+}
+
+/// Deletes files in the calling thread.
+pub(super) fn remove_files(paths: &[PathBuf]) -> io::Result<()> {
+    paths.iter().try_for_each(|path| remove_file(path))
 }
 
 fn shrink(file: &fs::File, path: &Path) -> io::Result<()> {
@@ -55,10 +61,11 @@ pub(super) struct Removal {
 }
 
 impl Removal {
-    /// Begins to delete files, after the earlier ones. Without a thread, it deletes them at once.
+    /// Waits for the previous deletion, and begins the next one. If no thread can be started, deletes the
+    /// files before it returns.
     pub(super) fn begin(&mut self, paths: &[PathBuf]) -> io::Result<()> {
         self.finish()?;
-        let ((sender, receiver), own_paths) = (mpsc::channel(), paths.to_vec());
+        let ((sender, receiver), own_paths) = (crossbeam_channel::bounded(0), paths.to_vec());
         let remove = move |path: PathBuf| {
             let began = Instant::now();
             remove_if_present(&path)?;
@@ -69,7 +76,7 @@ impl Removal {
         let builder = thread::Builder::new().name("deletion".to_owned());
         match builder.spawn(move || own_paths.into_iter().try_for_each(remove)) {
             Ok(thread) => self.running = Some((sender, thread)),
-            Err(_) => paths.iter().try_for_each(|path| remove_file(path))?,
+            Err(_) => remove_files(paths)?,
         }
         Ok(())
     }

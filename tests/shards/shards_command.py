@@ -114,26 +114,30 @@ def say_waits(title: str, found: waits.Waits) -> None:
     times = [found.without_move.longest_wait, statistics.median(longest), max(longest)]
     say(title, f"{found.rate:.0f}", len(longest),
         f"{statistics.median(it.duration for it in found.moves):.1f} s",
-        *(f"{1e3 * it:.0f} ms" for it in times),
-        sum(it.unanswered for it in [found.without_move, *found.moves]))
+        *(f"{1e3 * it:.0f} ms" for it in times), found.unanswered())
 
 
 def wait(program: str) -> bool:
     say("", "", "", "", "longest wait", "longest wait", "longest wait")
     say("", "writes/s", "moves", "median time", "without move", "median move", "worst move",
         "unanswered")
+    is_correct = True
     for (name, values), share in itertools.product(waits.VALUES.items(), (10, 1)):
         for system in each_system(program, PatientValkey, 2, "wait"):
             with system as shards:
                 megabytes = waits.MEGABYTES // share
                 title = f"{name}, {megabytes} MB, {shards.name}"
                 try:
-                    say_waits(title, waits.measure(shards, values, megabytes))
+                    found = waits.measure(shards, values, megabytes)
                 except StartFailed as error:
                     if isinstance(shards, Quorate):
                         raise
                     say(title, error)
-    return True
+                    continue
+                say_waits(title, found)
+                if isinstance(shards, Quorate) and found.unanswered():
+                    is_correct = False
+    return is_correct
 
 
 def cost(program: str) -> bool:

@@ -54,7 +54,7 @@ class Values:
 
 @functools.lru_cache
 def _value_line(size: int) -> bytes:
-    """Valkey would compress equal bytes."""
+    """A random value, which Valkey cannot compress, and the end of its line."""
     return random.randbytes(size) + b"\r\n"
 
 
@@ -144,6 +144,9 @@ class Waits:
     rate: float
     without_move: Observation
     moves: List[Observation] = field(default_factory=list)
+
+    def unanswered(self) -> int:
+        return sum(it.unanswered for it in [self.without_move, *self.moves])
 
 
 def measure(shards: Shards, values: Values, megabytes: int) -> Waits:

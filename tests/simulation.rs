@@ -123,6 +123,13 @@ fn a_move_to_a_busy_shard_ends() {
     run_clean(4_187, Some((2, 5)));
 }
 
+/// The old nodes of two recovered shards run again, and move a slot between them after a refusal.
+#[test]
+fn a_move_among_old_nodes_takes_no_slot_from_new_ones() {
+    let options = RunOptions { shards: Some((2, 2)), events: Some(1), ..short_run(6_770) };
+    assert_eq!(run(&options).violation, None);
+}
+
 #[test]
 #[ignore = "takes minutes, depending on QUORATE_SEEDS; see the head of the file"]
 fn many_seeds_reach_each_step_of_a_move_with_each_fault() {

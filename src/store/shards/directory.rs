@@ -16,8 +16,12 @@ use super::slot_set::SlotSet;
 /// By how much an epoch increases if a shard was lost: more than by any moves that only lost shards know of.
 const EPOCHS_AFTER_LOSS: u64 = 1_000_000;
 
-/// By how much it increases after a recovery or a refusal: more than by moves that only old nodes know of.
-const EPOCHS_AFTER_RECOVERY: u64 = 100;
+/// By how much it increases after a recovery: more than by moves and refusals among old nodes.
+const EPOCHS_AFTER_RECOVERY: u64 = 100 * EPOCHS_AFTER_REFUSAL;
+
+/// By how much it increases if a receiver refuses sealed slots: more than by moves that only its old nodes
+/// know of.
+const EPOCHS_AFTER_REFUSAL: u64 = 100;
 
 /// The counter of a claim has the generation of its shard above these bits.
 const GENERATION_SHIFT: u32 = 20;
@@ -121,10 +125,10 @@ impl Directory {
     }
 
     /// Whether a slot has moved since an earlier directory, even if it has returned. Its epoch also grows
-    /// when it stays, but then by a multiple of `EPOCHS_AFTER_RECOVERY`.
+    /// when it stays, but then by a multiple of `EPOCHS_AFTER_REFUSAL`.
     pub fn has_moved_since(&self, earlier: &Directory, slot: u16) -> bool {
         let (now, before) = (self.at(slot), earlier.at(slot));
-        now.shard != before.shard || now.epoch.abs_diff(before.epoch) % EPOCHS_AFTER_RECOVERY != 0
+        now.shard != before.shard || now.epoch.abs_diff(before.epoch) % EPOCHS_AFTER_REFUSAL != 0
     }
 
     /// All slots as ascending ranges, each with its owner and epoch.
@@ -228,6 +232,11 @@ impl Directory {
         self.set_claim(shard, Claim { counter: generation << GENERATION_SHIFT, ..claim });
     }
 
+    /// Confirms the owner of refused slots, so that no recovery of the receiver brings an adoption back.
+    pub(super) fn outdo_adoption(&mut self, slots: &SlotSet, shard: ShardId) {
+        self.advance(slots, shard, EPOCHS_AFTER_REFUSAL);
+    }
+
     /// Confirms the owner of slots, so that an adoption by replaced nodes does not count if they return.
     pub(super) fn outdo_old_nodes(&mut self, slots: &SlotSet, shard: ShardId) {
         self.advance(slots, shard, EPOCHS_AFTER_RECOVERY);
@@ -324,11 +333,23 @@ mod tests {
     }
 
     #[test]
+    fn a_recovery_outdoes_refusals_and_a_move_among_old_nodes() {
+        let (own, other, slots) = (ShardId(0), ShardId(1), SlotSet::from_iter([7]));
+        let [mut old, mut new] = [own; 2].map(Directory::of_first);
+        (0..10).for_each(|_| old.outdo_adoption(&slots, own));
+        old.assign(&slots, other);
+        new.outdo_old_nodes(&slots, own);
+        new.merge(&old);
+        assert_eq!(new.owner(7), own);
+    }
+
+    #[test]
     fn a_slot_that_returns_has_moved_but_one_that_stays_has_not() {
         let (own, other, slots) = (ShardId(0), ShardId(1), SlotSet::from_iter([7]));
         let first = Directory::of_first(own);
         let mut later = first.clone();
         later.outdo_old_nodes(&slots, own);
+        later.outdo_adoption(&slots, own);
         later.reassign(&slots, own);
         assert!(!later.has_moved_since(&first, 7));
         for owner in [other, own] {

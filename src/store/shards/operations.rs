@@ -200,7 +200,7 @@ impl Store {
                 && !shard.recovery.is_unconfirmed
             {
                 // A recovery of the receiver can bring back an adoption, even one that was not committed.
-                shard.directory.outdo_old_nodes(&ended.slots, shard.id);
+                shard.directory.outdo_adoption(&ended.slots, shard.id);
             }
         })
     }

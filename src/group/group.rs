@@ -97,6 +97,8 @@ pub struct Group {
     reported_unresponsive: Option<Vec<NodeId>>,
     /// The last node that has sent the index of the last log entry that it has executed, and this index.
     executed_by_leader: Option<(NodeId, Index)>,
+    /// The contents of the [`PeerMessage::Shards`] with the highest index.
+    pub(crate) shards_of_leader: Option<(Index, u64)>,
     /// Whether clients must empty their caches, because this node is too far behind.
     pub has_stale_caches: bool,
     /// Nodes that have asked for votes in this turn although they were removed, and the log entries that have
@@ -151,6 +153,7 @@ impl Group {
             unresponsive: None,
             reported_unresponsive: None,
             executed_by_leader: None,
+            shards_of_leader: None,
             has_stale_caches: false,
             removed_candidates: Vec::new(),
             next_transfer: Instant(0),
@@ -313,6 +316,9 @@ impl Group {
             PeerMessage::HasCaches(true) => drop(self.peers_with_caches.insert(from)),
             PeerMessage::HasCaches(false) => drop(self.peers_with_caches.remove(&from)),
             PeerMessage::Executed(index) => self.executed_by_leader = Some((from, index)),
+            PeerMessage::Shards(index, digest) => {
+                self.shards_of_leader = self.shards_of_leader.max(Some((index, digest)));
+            }
             PeerMessage::Unresponsive(nodes) => self.unresponsive = Some((from, nodes)),
             PeerMessage::State(report) => self.integrity.receive(now.monotonic, from, report),
             PeerMessage::StateAfterExecution(it) => self.integrity.receive_doubt(now.monotonic, from, it),
@@ -401,6 +407,7 @@ impl Group {
         let changes_node =
             batch.admin.is_some() || batch.changes_users || batch.is_complete && batch.blocks_until.is_none();
         self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
+        self.note_unshared_change(number, &batch.request.batch);
         if (reads_own_node || changes_node) && batch.is_write() {
             self.pending.update(number, |pending| pending.reads_own_node = true);
         }
@@ -730,6 +737,7 @@ impl Group {
                             &PeerMessage::Executed(executed),
                             peers,
                         );
+                        self.send_shards(node, peers);
                     }
                     peers.send_response(&reply_to, response);
                 }

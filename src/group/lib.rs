@@ -55,7 +55,7 @@ pub use pending::{End, FollowerReads, Outcome};
 pub use port::{Caller, Changes, ClientPort, DISCARD_TIMEOUT, Port};
 pub use quorate_replica::{AdminRequest, Incident, Repair, Request, RequestNumber, test_faults};
 pub use request::{Administration, CatchUp, ClientBatch, Requester};
-pub use shared_changes::SharedChange;
+pub use shared_changes::{SharedChange, UNKNOWN_SHARDS};
 pub use silence::{Silence, arrival_time};
 pub use snapshot_schedule::SnapshotSchedule;
 pub use view::{ClusterView, Shared};

@@ -224,5 +224,7 @@ rules! {
         PauseAfterFlush,
         /// A recovered shard checks its slots with the others, and its old nodes stop serving.
         ShardRecoveries,
+        /// The leader of a shard tells which shards there are, before it responds to forwarded requests.
+        ShardsInResponses,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use quorate_commands::{Batch, ItemScope};
 use quorate_raft::Index;
 use quorate_store::Value;
 
@@ -42,6 +43,15 @@ impl Outcome {
             Outcome::Done(values) | Outcome::Partial(values, _) => Some(values),
             Outcome::Blocked | Outcome::Failed(_) => None,
         }
+    }
+
+    /// The replies of those commands of `batch` that may have changed users, functions or settings. An
+    /// aborted transaction returns nil.
+    pub fn replies_to_changes(&mut self, batch: &Batch) -> impl Iterator<Item = &mut Value> {
+        self.values_mut().into_iter().flatten().zip(batch.commands()).filter_map(|(reply, command)| {
+            let is_executed = !matches!(reply, Value::Error(_) | Value::Nil);
+            (is_executed && ItemScope::of([command]).is_some()).then_some(reply)
+        })
     }
 
     /// The read index, if this is the outcome of a request without commands that has succeeded.

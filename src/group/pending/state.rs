@@ -1,6 +1,7 @@
 //! A request in progress, and what it waits for.
 
 use quorate_base::time::Instant;
+use quorate_commands::Batch;
 use quorate_raft::{Index, NodeId};
 use quorate_replica::RequestNumber;
 
@@ -31,6 +32,8 @@ pub struct Pending {
     pub catch_up: Option<CatchUp>,
     /// Whether the client may next read from the state of this node what the request has changed.
     pub(crate) reads_own_node: bool,
+    /// Its commands, if they change users, functions or settings, and this node knows no other shards.
+    pub(crate) unshared_change: Option<Box<Batch>>,
     /// The maximum size of the replies, in bytes.
     pub(super) reply_bytes_max: usize,
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::limits::{QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX};
 use quorate_base::time::{Instant, Span};
+use quorate_commands::Batch;
 use quorate_raft::{Index, NodeId};
 use quorate_replica::RequestNumber;
 
@@ -41,6 +42,8 @@ pub struct PendingRequests {
     pub outcomes: Vec<(Requester, Outcome)>,
     /// For reads that have ended in this turn: the last log entry that the reply takes into account.
     pub read_at: Vec<(Requester, Index)>,
+    /// For requests that have ended in this turn: their [`Pending::unshared_change`].
+    pub(crate) unshared_changes: Vec<(Requester, Box<Batch>)>,
     /// How long a client waits. This is shorter than the timeouts of client libraries, so that clients get an
     /// answer and do not retry blindly.
     pub(super) timeout: Span,
@@ -137,6 +140,7 @@ impl PendingRequests {
             seal: None,
             outcomes: Vec::new(),
             read_at: Vec::new(),
+            unshared_changes: Vec::new(),
             timeout,
             clock: RequestClock::default(),
             backlog_at: None,
@@ -196,6 +200,7 @@ impl PendingRequests {
             blocks_until: batch.blocks_until,
             catch_up: batch.catch_up,
             reads_own_node: false,
+            unshared_change: None,
             reply_bytes_max: batch.request.reply_bytes_max,
         };
         // Only a member that sends false entries can have used the number (R27).
@@ -220,7 +225,8 @@ impl PendingRequests {
 
     /// Removes a request without an outcome.
     pub(super) fn remove(&mut self, number: RequestNumber) -> Option<Pending> {
-        let pending = self.requests.remove(&number)?;
+        let mut pending = self.requests.remove(&number)?;
+        self.unshared_changes.extend(pending.unshared_change.take().map(|batch| (pending.client, batch)));
         self.indexes.change(Listing::Remove, number, &pending);
         if let Some((_, attempt)) = pending.attempt() {
             self.forwarded.remove(attempt);

@@ -2,7 +2,7 @@
 
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::Batch;
-use quorate_raft::{Config, Recovered, WriteAck};
+use quorate_raft::{Config, Index, Message, Recovered, WriteAck};
 use quorate_replica::Replica;
 use quorate_store::Store;
 
@@ -19,6 +19,8 @@ pub(super) struct Cluster {
     pub(super) network: Network,
     /// Whether clients of the follower cache values.
     pub(super) has_caches: bool,
+    /// Whether the follower stores log entries, but does not learn that they are committed.
+    pub(super) is_follower_behind: bool,
 }
 
 impl Cluster {
@@ -31,7 +33,7 @@ impl Cluster {
             let replica = Replica::new(config, Recovered::default(), Store::default(), Instant(0), 1);
             Group::new(id, replica, SnapshotSchedule::new(1 << 30, 0, 0), Span::milliseconds(5_000), 1)
         });
-        let mut cluster = Cluster { groups, network, has_caches: false };
+        let mut cluster = Cluster { groups, network, has_caches: false, is_follower_behind: false };
         (0..50).for_each(|_| cluster.advance(Span::milliseconds(20)));
         assert!(cluster.groups[LEADER].leads());
         cluster
@@ -61,11 +63,21 @@ impl Cluster {
         let (group, peers) = (&mut self.groups[node], &mut self.network.nodes[node]);
         for message in messages {
             match message {
-                PeerMessage::Raft(envelope, clocks) => group.receive_raft(now, IDS[other], envelope, clocks),
+                PeerMessage::Raft(mut envelope, clocks) => {
+                    if let Message::Append { commit, .. } | Message::Heartbeat { commit, .. } =
+                        &mut envelope.message
+                        && self.is_follower_behind
+                    {
+                        *commit = Index(0);
+                    }
+                    group.receive_raft(now, IDS[other], envelope, clocks);
+                }
+                PeerMessage::Progress(_) if self.is_follower_behind => {}
                 message => group.receive(now, IDS[other], message, peers),
             }
         }
         group.set_caches(node == FOLLOWER && self.has_caches, peers);
+        group.unblock(now, peers);
         group.flush(now, &mut storage);
         group.apply(now, &mut storage);
         if let Some(write) = storage.write {

@@ -4,4 +4,5 @@ mod cluster;
 mod connections;
 mod network;
 mod requests;
+mod shared_changes;
 mod small_budgets;

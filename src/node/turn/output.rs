@@ -107,6 +107,7 @@ impl Node {
         for (requester, index) in self.group.pending.read_at.drain(..) {
             requester.client().into_iter().for_each(|client| self.ports.redis.set_read_at(client, index));
         }
+        self.group.check_unshared_changes();
         let mut outcomes = std::mem::take(&mut self.group.pending.outcomes);
         for (client, outcome) in self.ports.shards.take_outcomes() {
             outcomes.push((Requester::Client(client), outcome));

@@ -10,6 +10,7 @@ use std::str::FromStr;
 use quorate_base::limits::{CLIENT_ADDRESS_BYTES_MAX, SHARDS_MAX};
 use quorate_wire::resp::hash_slot::SLOTS;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::slot_set::SlotSet;
 
@@ -162,6 +163,11 @@ impl Directory {
     /// The shards that have not left, by id.
     pub fn shards(&self) -> impl Iterator<Item = (ShardId, &Claim)> {
         self.claims.iter().filter(|(_, claim)| !claim.has_left).map(|(id, claim)| (*id, claim))
+    }
+
+    /// A hash of the ids in [`Directory::shards`].
+    pub fn digest_of_ids(&self) -> u64 {
+        self.shards().fold(0, |digest, (id, _)| xxh3_64_with_seed(&id.0.to_le_bytes(), digest))
     }
 
     /// Whether no further shard may join.

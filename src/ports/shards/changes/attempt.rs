@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use quorate_base::limits::SHARED_ITEMS_PER_REQUEST;
 use quorate_base::time::{Instant, Now, Span};
-use quorate_commands::ItemScope;
 use quorate_group::pending::additional_timeout;
-use quorate_group::{ClusterView, Outcome, SharedChange};
+use quorate_group::{ClusterView, Outcome, SharedChange, UNKNOWN_SHARDS};
 use quorate_store::shards::{Exchange, Shard, ShardId};
 use quorate_store::{Store, Value};
 
@@ -178,7 +177,8 @@ impl Attempt {
         let shards = shard.directory.shards().map(|(id, _)| id).filter(|id| !self.silent.contains(id));
         let missing = self.poll.ask(now, shards, requests, cluster);
         let deadline = self.poll.began_at + PATIENCE + additional_timeout(self.change.batch.bytes());
-        let has_ended = missing.is_empty() || deadline <= now.monotonic;
+        let is_behind = self.phase == Phase::Confirming && cluster.lacks_shards();
+        let has_ended = missing.is_empty() && !is_behind || deadline <= now.monotonic;
         if has_ended {
             self.silent.extend(missing);
         }
@@ -194,8 +194,9 @@ impl Attempt {
         cluster: &mut ClusterView<'_>,
     ) -> Next {
         if self.phase == Phase::Confirming {
-            if let Some(doubt) = self.doubt(shard.id) {
-                let error = Value::Error(format!("UNCERTAIN the change was executed, but {doubt}").into());
+            let doubt = self.doubt(shard.id).map(|it| format!("UNCERTAIN the change was executed, but {it}"));
+            if let Some(error) = doubt.or_else(|| cluster.lacks_shards().then(|| UNKNOWN_SHARDS.to_owned())) {
+                let error = Value::Error(error.into());
                 self.replies_to_changes().for_each(|reply| *reply = error.clone());
             }
             return Next::End(self.outcome.take().expect("it has begun this phase"));
@@ -249,12 +250,9 @@ impl Attempt {
         names.chain((self.silent.len() > NAMED_MAX).then(|| "...".to_owned())).collect::<Vec<_>>().join(", ")
     }
 
-    /// The replies of the commands that may have changed items. An aborted transaction returns nil.
     fn replies_to_changes(&mut self) -> impl Iterator<Item = &mut Value> {
-        let replies = self.outcome.iter_mut().filter_map(Outcome::values_mut).flatten();
-        replies.zip(self.change.batch.request.batch.commands()).filter_map(|(reply, command)| {
-            let is_executed = !matches!(reply, Value::Error(_) | Value::Nil);
-            (is_executed && ItemScope::of([command]).is_some()).then_some(reply)
-        })
+        self.outcome
+            .iter_mut()
+            .flat_map(|outcome| outcome.replies_to_changes(&self.change.batch.request.batch))
     }
 }

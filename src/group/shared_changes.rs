@@ -57,8 +57,8 @@ impl Group {
     #[inline]
     pub(crate) fn note_unshared_change(&mut self, number: RequestNumber, batch: &Batch) {
         if batch.may_change_items()
-            && ItemScope::of(batch.commands()).is_some()
             && self.known_shards().is_none()
+            && ItemScope::of(batch.commands()).is_some()
         {
             self.pending.update(number, |pending| pending.unshared_change = Some(Box::new(batch.clone())));
         }

@@ -142,3 +142,19 @@ fn a_connection_to_a_new_shard_keeps_only_the_access_that_the_set_gives() {
     }
     assert!(listener.is_closed() && early.is_error("TRYAGAIN"));
 }
+
+#[test]
+fn a_new_shard_serves_nothing_until_all_shards_know_it() {
+    let mut set = shards("users-unknown", &[1, 1]);
+    let new = Nodes::new("users-unknown", 1).for_shard().started();
+    let mut client = new.client(new.leader());
+    wait_until("it can become a shard", || run(&mut client, "SHARD.STATE") == Reply::Nil);
+    set.0[0].kill(1);
+    let state = quorate_base::codec::encode(&set.state(1));
+    assert_eq!(client.run(&[b"SHARD.JOIN", id(2).to_string().as_bytes(), &state]), Reply::ok());
+    wait_until("it has the users", || run(&mut new.client(1), "AUTH u p0") == Reply::ok());
+    wait_until("it has given up on the first shard", || !state_at(&new, 1).unwrap().unreachable.is_empty());
+    assert!(run(&mut client, "PUBLISH c early").is_error("TRYAGAIN"));
+    set.0[0].restart(1);
+    wait_until("it has joined", || run(&mut client, "PUBLISH c late") == Reply::Integer(0));
+}

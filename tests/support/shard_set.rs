@@ -63,6 +63,11 @@ impl ShardSet {
             administrate(nodes, &[b"SHARD.JOIN", id(at).to_string().as_bytes(), &first]);
         }
         wait_until("the shards know each other", || (0..set.0.len()).all(|at| known(at) == set.0.len()));
+        if set.0.len() > 2 {
+            // A shard needs all others to complete its join. Only then is a change of users confirmed.
+            let change = || set.client(0).run_once(&["ACL", "DELUSER", "nobody"]);
+            wait_until("all shards have joined", || change() == Reply::Integer(0));
+        }
         set
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_group::{ClusterView, Notice};
 use quorate_raft::Term;
-use quorate_store::shards::{Operation, Shard, ShardId};
+use quorate_store::shards::{Exchange, Operation, Shard, ShardId};
 
 use crate::announcements::{Announcements, own_nodes};
 use crate::contacts::{Contacts, Purpose, Response};
@@ -117,6 +117,11 @@ impl Leader {
         self.announcements.merge(now, shard, &mut self.own, cluster);
         if shard.recovery.is_unconfirmed && self.announcements.has_all_replies(shard) {
             self.own.submit(now, Task::Confirm, &Operation::Confirm, cluster);
+        }
+        // A shard that does not know this one would confirm changes without it.
+        let is_joining = cluster.store().versions().is_joining;
+        if is_joining && self.sharing.is_complete() && self.announcements.has_all_replies(shard) {
+            self.own.submit(now, Task::Join, &Operation::Share(Exchange::Complete), cluster);
         }
     }
 

@@ -26,7 +26,7 @@ pub(crate) struct Sharing {
     /// The digest and the highest counter of the own versions in the last turn.
     seen: (u64, u64),
     was_joining: bool,
-    /// Whether this shard has all items of one that is not joining.
+    /// See [`Sharing::is_complete`].
     is_complete: bool,
     /// The receiver and the number of the departure.
     departure: Option<(ShardId, u64)>,
@@ -78,6 +78,11 @@ impl Sharing {
     pub(crate) fn holds_departure(&self) -> bool {
         let receiver = self.departure.and_then(|(to, _)| self.partners.get(&to));
         receiver.is_some_and(|receiver| receiver.preparation != Preparation::Done)
+    }
+
+    /// Whether this shard has all items of one that is not joining.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     /// Why a shard has other items than this one.
@@ -144,9 +149,6 @@ impl Sharing {
                 self.source = self.source.or((partner.step == Step::Fetching).then_some(*id));
                 contacts.send(*id, Purpose::Sharing, Operation::Share(exchange));
             }
-        }
-        if self.is_complete && store.versions().is_joining {
-            own.submit(now, Task::Join, &Operation::Share(Exchange::Complete), cluster);
         }
         if let Some(items) = self.fetched.take_if(|_| own.is_free(Task::Share)) {
             own.submit(now, Task::Share, &Operation::Share(Exchange::Put(items)), cluster);

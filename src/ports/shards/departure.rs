@@ -182,10 +182,9 @@ impl Departures {
                 }
             }
             (Step::Copying(copying), _, Some(verdict)) => {
-                let Copying { departure, copy, .. } = &**copying;
-                self.batch_size.set(departure.slots.len() * if copy.is_calm() { 2 } else { 1 });
-                (self.refusals, self.progress_at) = (0, Some(now));
-                self.step = Step::Decided(departure.clone(), verdict);
+                let departure = copying.departure.clone();
+                self.note_adoption(now);
+                self.step = Step::Decided(departure, verdict);
             }
             (Step::Asking(number), _, Some(verdict)) => {
                 self.step = present(*number).map_or(Step::Idle, |it| Step::Decided(it.clone(), verdict));
@@ -203,6 +202,14 @@ impl Departures {
                 (copying.in_flight, self.progress_at) = (copying.in_flight.saturating_sub(1), Some(now));
             }
             (_, reply, _) => self.fail(now, reply, shard),
+        }
+    }
+
+    /// The receiver has adopted the slots of the present copy.
+    fn note_adoption(&mut self, now: Instant) {
+        if let Step::Copying(copying) = &self.step {
+            self.batch_size.set(copying.departure.slots.len() * if copying.copy.is_calm() { 2 } else { 1 });
+            (self.refusals, self.progress_at) = (0, Some(now));
         }
     }
 
@@ -239,7 +246,7 @@ impl Departures {
         cluster: &mut ClusterView<'_>,
     ) {
         self.paused_until.take_if(|until| *until <= now.monotonic);
-        self.forget_ended(shard);
+        self.forget_ended(now.monotonic, shard);
         self.log_moved(shard, cluster);
         let (store, time) = (cluster.store(), cluster.time(now.monotonic));
         let has_batches = store.version().has(Rule::MovesInBatches);
@@ -310,7 +317,7 @@ impl Departures {
     }
 
     /// Becomes idle if the departure is not the present one any more.
-    fn forget_ended(&mut self, shard: &Shard) {
+    fn forget_ended(&mut self, now: Instant, shard: &Shard) {
         let departure = match &self.step {
             Step::Idle => return,
             Step::Departed(number, _) | Step::Comparing(number, _) | Step::Asking(number) => Err(*number),
@@ -325,6 +332,8 @@ impl Departures {
             && !slots.overlaps(&shard.slots())
         {
             self.moved.get_or_insert((*to, 0)).1 += slots.len();
+            // The announcement of the receiver can overtake its reply to the last part.
+            self.note_adoption(now);
             self.step = Step::Idle;
         }
         self.interrupt();
@@ -384,15 +393,33 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_receiver_that_is_never_ready_is_reported_until_it_begins() {
+    /// A shard whose first two slots are about to leave.
+    fn departing() -> Store {
         let (mut store, mut other, to) = (Store::latest(), Store::latest(), ShardId(2));
         store.enable_shards(ShardId(1), SetId(7)).unwrap();
         other.join_shards(to, store.shard().unwrap()).unwrap();
         other.execute_on_shard(Operation::Share(Exchange::Complete)).unwrap();
         store.execute_on_shard(Operation::Merge(other.shard().unwrap().directory.clone())).unwrap();
         store.plan_move(Move { to, slots: SlotSet::all() }).unwrap();
-        store.execute_on_shard(Operation::Depart).unwrap();
+        store.execute_on_shard(Operation::DepartWith(2)).unwrap();
+        store
+    }
+
+    #[test]
+    fn batches_grow_if_the_announcement_of_an_adoption_overtakes_the_reply() {
+        let store = departing();
+        let mut shard = Shard::clone(store.shard().unwrap());
+        let departure = shard.departure.take().unwrap();
+        let step = Step::Copying(Box::new(Copying::new(shard.id, &departure, Some(0))));
+        let mut departures = Departures { step, refusals: 1, ..Departures::default() };
+        shard.directory.reassign(&departure.slots, departure.to);
+        departures.forget_ended(Instant(0), &shard);
+        assert_eq!((departures.batch_size.slots(&store, &shard), departures.refusals), (4, 0));
+    }
+
+    #[test]
+    fn a_receiver_that_is_never_ready_is_reported_until_it_begins() {
+        let store = departing();
         let (shard, mut departures) = (store.shard().unwrap(), Departures::default());
         let departure = shard.departure.as_ref().unwrap();
         let mut problem_after = |reply| {

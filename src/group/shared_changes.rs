@@ -16,7 +16,7 @@ use crate::{ClientBatch, ClusterView, ConnectionId, Group};
 
 /// The reply to a change if its node has not asked all shards.
 pub const UNKNOWN_SHARDS: &str =
-    "UNCERTAIN the change was executed, but this node has not known all shards; repeat it to confirm it";
+    "UNCERTAIN the change was executed, but this node did not know all shards; repeat it to confirm it";
 
 /// Such a request. Each client has at most one.
 #[derive(Debug)]

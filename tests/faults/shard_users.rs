@@ -144,7 +144,7 @@ fn a_connection_to_a_new_shard_keeps_only_the_access_that_the_set_gives() {
 }
 
 #[test]
-fn a_new_shard_serves_nothing_until_all_shards_know_it() {
+fn a_new_shard_refuses_publish_until_all_shards_know_it() {
     let mut set = shards("users-unknown", &[1, 1]);
     let new = Nodes::new("users-unknown", 1).for_shard().started();
     let mut client = new.client(new.leader());

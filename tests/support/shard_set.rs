@@ -64,9 +64,9 @@ impl ShardSet {
         }
         wait_until("the shards know each other", || (0..set.0.len()).all(|at| known(at) == set.0.len()));
         if set.0.len() > 2 {
-            // A shard needs all others to complete its join. Only then is a change of users confirmed.
-            let change = || set.client(0).run_once(&["ACL", "DELUSER", "nobody"]);
-            wait_until("all shards have joined", || change() == Reply::Integer(0));
+            // ACL DELUSER succeeds only when all shards have joined. With an unknown user, it has no effect.
+            let delete_user = || set.client(0).run_once(&["ACL", "DELUSER", "unknown-user"]);
+            wait_until("all shards have joined", || delete_user() == Reply::Integer(0));
         }
         set
     }

@@ -109,7 +109,7 @@ pub enum PeerMessage {
     Clients(ClientsMessage),
     /// A request for log entries, or the reply, while there is no leader (R38). Needs cluster version 7.
     Repair(RepairMessage),
-    /// The digest of the ids of all shards after this log entry. Follows `Executed` if there are several.
-    /// Needs cluster version 7.
+    /// The digest of the ids of all shards after this log entry. Follows `Executed` if there are several
+    /// shards. Needs cluster version 7.
     Shards(Index, u64),
 }

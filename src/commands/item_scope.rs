@@ -6,7 +6,6 @@ use quorate_store::shards::ItemName;
 
 use super::invocation::Invocation;
 use super::properties::Items;
-use super::spec::{Command, Run};
 
 /// Some users, libraries and settings.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -14,11 +13,6 @@ pub struct ItemScope {
     names: BTreeSet<ItemName>,
     /// The names of functions are unique among all libraries, so a new one depends on all others.
     has_all_libraries: bool,
-}
-
-/// A quick test that is true for every command with a scope.
-pub(super) fn may_have_scope(command: &Command) -> bool {
-    matches!(command.run, Run::WriteUsers(_) | Run::WriteStore(_) | Run::LoadScript | Run::Transaction)
 }
 
 impl ItemScope {

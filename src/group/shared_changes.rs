@@ -56,10 +56,7 @@ impl Group {
     /// Marks a request of a client for [`Group::check_unshared_changes`], if it needs that.
     #[inline]
     pub(crate) fn note_unshared_change(&mut self, number: RequestNumber, batch: &Batch) {
-        if batch.may_change_items()
-            && self.known_shards().is_none()
-            && ItemScope::of(batch.commands()).is_some()
-        {
+        if batch.may_change_items() && self.known_shards().is_none() {
             self.pending.update(number, |pending| pending.unshared_change = Some(Box::new(batch.clone())));
         }
     }

@@ -42,10 +42,9 @@ impl Replica {
     /// leader must execute it before the client's next request arrives: it checks permissions, settings,
     /// leases and free memory when a request arrives.
     pub(crate) fn delegate_commit(&mut self, now: Instant, follower: NodeId, index: Index, batch: &Batch) {
-        let is_about_keys =
-            |run| matches!(run, Run::Read(_) | Run::Write(_) | Run::Script { .. } | Run::Transaction);
-        let is_plain = !batch.may_change_items()
-            && batch.commands().all(|it| is_about_keys(it.command.run) && it.database != Database::ETCD);
+        let is_about_keys = |run| matches!(run, Run::Read(_) | Run::Write(_) | Run::Script { .. });
+        let is_plain =
+            batch.commands().all(|it| is_about_keys(it.command.run) && it.database != Database::ETCD);
         if !is_plain || self.may_run_out_of_memory() {
             self.last_undelegated = index;
         } else if self.last_undelegated <= self.raft.status().applied

@@ -57,7 +57,6 @@ use super::acl;
 use super::arguments::Words;
 use super::error::CommandError;
 use super::invocation::Invocation;
-use super::item_scope::may_have_scope;
 use super::keyspace::geo::{
     GEORADIUS_STORE, {self},
 };
@@ -237,10 +236,29 @@ impl Batch {
         self.has_writes |= command.is_write();
         self.usually_changes_data = self.usually_changes_data || command.usually_changes_data(arguments);
         self.may_be_large |= command.may_be_large();
-        self.may_change_items |= may_have_scope(command);
         self.may_pad |= command.may_pad();
         self.needs_room |= command.needs_room(self.database);
-        self.version = self.version.max(needed_version(command, self.database, arguments));
+        self.may_change_items |= command.properties.items.is_some();
+        self.version = self.version.max(own_version(command, self.database, arguments));
+        if let Run::Transaction = command.run {
+            self.note_transaction(arguments);
+        }
+    }
+
+    /// Notes the watched keys and the commands of a transaction.
+    fn note_transaction(&mut self, arguments: &[&[u8]]) {
+        if transactions::watches_databases(arguments) {
+            self.version = self.version.max(ClusterVersion::V4);
+        }
+        let commands = arguments.first().into_iter().flat_map(|commands| Commands::new(commands));
+        for (position, inner) in commands.enumerate() {
+            self.may_change_items |= inner.command.properties.items.is_some();
+            self.version = self.version.max(match position {
+                _ if inner.mark().is_some() => Rule::TrackedScriptReads.since().max(inner.command.version()),
+                KEYS_PER_COMMAND_MAX.. => ClusterVersion::V6,
+                _ => own_version(inner.command, inner.database, &inner.words),
+            });
+        }
     }
 
     /// Appends a command, with a mark if there is one.
@@ -369,7 +387,7 @@ impl Batch {
         self.may_be_large
     }
 
-    /// Whether one of the commands may change users, functions or settings.
+    /// Whether one of the commands may change users, functions or settings, also inside a transaction.
     pub fn may_change_items(&self) -> bool {
         self.may_change_items
     }
@@ -632,14 +650,8 @@ impl fmt::Debug for Invocation<'_> {
     }
 }
 
-/// The cluster version that a command needs. A transaction also needs the versions of the commands in it.
-fn needed_version(command: &Command, database: Database, arguments: &[&[u8]]) -> ClusterVersion {
-    let own = own_version(command, database, arguments);
-    if let Run::Transaction = command.run { own.max(version_of_transaction(arguments)) } else { own }
-}
-
-/// Like [`needed_version`], but ignores the commands in a transaction. Version 4 has introduced the databases
-/// other than 0, and has higher size limits.
+/// The cluster version that a command needs, without the commands in a transaction. Version 4 has introduced
+/// the databases other than 0, and has higher size limits.
 fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> ClusterVersion {
     if arguments.len() > ARGUMENTS_MAX_V5 {
         return ClusterVersion::V6;
@@ -650,22 +662,6 @@ fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> Cl
         false => command.version(),
     };
     command.properties.version.map_or(version, |of_options| version.max(of_options(arguments)))
-}
-
-/// The cluster version that the watched keys and the commands of a transaction need.
-fn version_of_transaction(arguments: &[&[u8]]) -> ClusterVersion {
-    let of_watched = if transactions::watches_databases(arguments) {
-        ClusterVersion::V4
-    } else {
-        ClusterVersion::default()
-    };
-    let commands = arguments.first().into_iter().flat_map(|commands| Commands::new(commands));
-    let versions = commands.enumerate().map(|(position, inner)| match position {
-        _ if inner.mark().is_some() => Rule::TrackedScriptReads.since().max(inner.command.version()),
-        KEYS_PER_COMMAND_MAX.. => ClusterVersion::V6,
-        _ => own_version(inner.command, inner.database, &inner.words),
-    });
-    versions.fold(of_watched, ClusterVersion::max)
 }
 
 /// The approximate size of encoded words, in bytes. Counts one byte for the length of each word, which is
@@ -772,6 +768,16 @@ mod tests {
             batch.select(database);
             batch.add(&["hgetdel", "key", "fields", "1", "field"]);
             assert_eq!(batch.version(), ClusterVersion::V6);
+        }
+    }
+
+    #[test]
+    fn a_transaction_may_change_items_only_if_one_of_its_commands_does() {
+        for (inner, is_expected) in [(["set", "k", "v"], false), (["acl|setuser", "u", "on"], true)] {
+            let mut batch = Batch::one(&["get", "k"]);
+            batch.append(&Batch::one(&[&b"_exec"[..], Batch::one(&inner).as_bytes()]));
+            let decoded = Batch::try_from(batch.as_bytes().to_vec()).unwrap();
+            assert_eq!([batch.may_change_items(), decoded.may_change_items()], [is_expected; 2]);
         }
     }
 }

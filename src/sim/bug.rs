@@ -388,6 +388,8 @@ named! {
     ExpireSealedKeys = "expire-sealed-keys",
     /// A change of a user is confirmed when its own shard has it.
     ChangeUserLocally = "change-user-locally",
+    /// A follower that has missed the join of a shard confirms a change of a user without that shard.
+    ConfirmWithoutNewShard = "confirm-without-new-shard",
     /// Slots go to a shard that evicts keys, although their owner does not.
     MoveToCache = "move-to-cache",
     /// A recovered shard looks like its old nodes.

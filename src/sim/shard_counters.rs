@@ -43,6 +43,7 @@ named! {
     Batch = "moves of only some of the planned slots",
     Evicted = "evictions of keys that are arriving",
     UserChanged = "confirmed changes of a user",
+    JoinMissed = "changes of a user at a follower that was cut off when a shard joined",
     Watched = "transactions with WATCH that were executed",
     Recovered = "runs with recoveries",
     HeldBack = "entries held back by a seal",

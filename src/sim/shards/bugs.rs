@@ -4,7 +4,7 @@ use quorate_base::codec;
 use quorate_base::limits::FRAME_BYTES_MAX;
 use quorate_commands::Batch;
 use quorate_group::peers::BETWEEN_SHARDS;
-use quorate_group::{ClientBatch, Requester};
+use quorate_group::{ClientBatch, Requester, UNKNOWN_SHARDS};
 use quorate_store::shards::{Operation, Part};
 use quorate_store::{ClusterVersion, Value};
 use quorate_wire::frame::{Frames, append_frame_of};
@@ -24,6 +24,11 @@ fn shift_times(part: &mut Part, milliseconds: i64) {
     let (kind, shift, revisions): (u8, i64, Vec<u64>) =
         codec::decode(&part.blocks[0]).expect("it is an annex");
     part.blocks[0] = codec::encode(&(kind, shift + milliseconds, revisions)).into();
+}
+
+/// For the bug `ConfirmWithoutNewShard`: whether a node without that check would have replied `OK`.
+pub(super) fn confirms_by_bug(bug: Option<Bug>, replies: &[Value]) -> bool {
+    bug == Some(Bug::ConfirmWithoutNewShard) && replies == [Value::Error(UNKNOWN_SHARDS.into())]
 }
 
 impl ShardSet {

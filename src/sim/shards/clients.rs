@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use quorate_base::time::{Instant, Span};
 use quorate_store::Value;
 
+use super::bugs::confirms_by_bug;
 use super::links::ShardWire;
 use super::set::{SetEvent, ShardSet};
 use super::workload::{self, Kind, Request};
@@ -85,6 +86,13 @@ impl ShardSet {
         let unfinished =
             Unfinished { number, request, invoked, attempts: 0, replies: None, is_uncertain: false };
         self.clients[client].requests.push(unfinished);
+    }
+
+    /// Lets an idle client send a request now, usually to this node.
+    pub(super) fn send_at_once(&mut self, client: usize, place: Place, request: Request) {
+        self.clients[client].routes.insert(request.tag, place);
+        self.add_request(client, request);
+        self.schedule_attempt(client, Span(0));
     }
 
     fn create_requests(&mut self, client: usize) {
@@ -209,7 +217,7 @@ impl ShardSet {
             .trace_line(self.now, || format!("client {at}, request {number}, shard {shard}: {replies:?}"));
         let is_result = match request.kind {
             Kind::Watch => return self.checker.check_watch(&replies),
-            Kind::ChangeUser if replies == [Value::Okay] => {
+            Kind::ChangeUser if replies == [Value::Okay] || confirms_by_bug(self.bug, &replies) => {
                 return self.checker.confirm_change(&request.commands[0][3]);
             }
             Kind::ChangeUser => return Ok(()),

@@ -11,6 +11,7 @@ use super::links::Links;
 use super::queues::Queues;
 use super::settings::SetSettings;
 use super::subscribers::Subscribers;
+use super::users::CutOffFollower;
 use crate::bug::Bug;
 use crate::events::OutsideEvent;
 use crate::fault::Fault;
@@ -72,6 +73,7 @@ pub(super) struct ShardSet {
     pub(super) history: History,
     pub(super) queues: Queues,
     pub(super) subscribers: Subscribers,
+    pub(super) cut_off: Option<CutOffFollower>,
     pub(super) faults_stopped: bool,
     /// The kinds of faults that the run began with.
     faults: Vec<Fault>,
@@ -123,6 +125,7 @@ impl ShardSet {
             history: History::default(),
             queues: Queues::default(),
             subscribers: Subscribers::default(),
+            cut_off: None,
             faults_stopped: false,
             trace,
         };
@@ -203,8 +206,12 @@ impl ShardSet {
             }
         }
         for index in committed + 1..=world.oracle.committed() {
-            let step = self.checker.step_of(shard);
+            let (step, had_joined) = (self.checker.step_of(shard), self.checker.shard(shard).is_some());
             self.checker.check_entry(&self.worlds, shard, index)?;
+            if !had_joined && self.checker.shard(shard).is_some() {
+                self.hide_join_from_follower(shard);
+            }
+            self.change_user_at_cut_off_follower();
             for key in self.checker.flushed.drain(..) {
                 self.history.add_deletion(self.clients.len(), &key, self.events);
                 self.queues.note_deletion(&key);

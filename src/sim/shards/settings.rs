@@ -103,7 +103,7 @@ impl SetSettings {
         (self.tags, self.client_gap, self.operator_gap) = (1, Span(20_000), Span(30_000));
         (self.cancels, self.flushes, self.leaver, self.small_shard) = (0, 0, None, None);
         (self.first_shards, self.work_max) = (self.nodes.len(), 600);
-        self.changes_user = bug == Bug::ChangeUserLocally;
+        self.changes_user = matches!(bug, Bug::ChangeUserLocally | Bug::ConfirmWithoutNewShard);
         self.caches = if bug == Bug::MoveToCache { 1..2 } else { 0..0 };
         self.has_large_collections = matches!(bug, Bug::LosePiece | Bug::LoseEdits | Bug::MoveToCache);
         if matches!(

@@ -158,9 +158,7 @@ pub(super) fn random_request(prng: &mut Prng, settings: &SetSettings, number: u6
                 Kind::Watch,
             );
         }
-        11 | 12 if settings.changes_user => {
-            return plain(vec![words(&format!("acl setuser {USER} ~p{number}"))], Kind::ChangeUser);
-        }
+        11 | 12 if settings.changes_user => return Request { tag, ..change_of_user(number) },
         1 | 2 => checked(fill("get @v")),
         3 => checked(fill("set @v #;")),
         4 => checked(fill("append @v #;")),
@@ -192,4 +190,10 @@ pub(super) fn random_request(prng: &mut Prng, settings: &SetSettings, number: u6
         request.commands[0].splice(..0, fill("once #"));
     }
     request
+}
+
+/// Adds a key pattern with the number of the request to the user.
+pub(super) fn change_of_user(number: u64) -> Request {
+    let commands = vec![words(&format!("acl setuser {USER} ~p{number}"))];
+    Request { tag: 0, commands, kind: Kind::ChangeUser }
 }

@@ -3,6 +3,7 @@
 use quorate_base::time::Span;
 
 use super::set::{SetEvent, ShardSet};
+use crate::bug::Bug;
 use crate::fault::Fault;
 use crate::oracle::Checked;
 use crate::settings::ELECTION_TIMEOUT;
@@ -14,6 +15,13 @@ impl ShardSet {
         if self.checker.step_of(shard).is_none() && self.prng.chance(500) {
             // A part that was held back is most dangerous right after the end of its move.
             (0..self.worlds.len()).for_each(|other| self.restore_path(shard, other));
+        }
+        if self.options.bug == Some(Bug::AskWithoutClosing)
+            && self.checker.step_of(shard) == Some(MoveStep::Sealed)
+            && let Some(receiver) = self.checker.partner_of(shard).filter(|_| self.prng.chance(500))
+        {
+            self.delay_requests(shard, receiver);
+            return self.enqueue_within(ELECTION_TIMEOUT.times(8), SetEvent::RestorePath(shard, receiver));
         }
         // The two steps behind the seal are the shortest ones, and decide the move.
         let is_sealed = matches!(self.checker.step_of(shard), Some(MoveStep::Sealed | MoveStep::Adopted));
@@ -38,11 +46,7 @@ impl ShardSet {
         self.trace_line(|| format!("-- fault: {} from shard {shard} to shard {other}", fault.name()));
         match fault {
             Fault::Refuse => self.reset_links(shard, other),
-            // The sender gives up its connection, but what it has sent arrives later.
-            Fault::Clog => {
-                self.stall_links(shard, other);
-                self.enqueue_within(Span(30_000), SetEvent::ResetLinks(shard, other));
-            }
+            Fault::Clog => self.delay_requests(shard, other),
             _ => {
                 self.checker.counters.count(Situation::LinkCut, true);
                 self.links.cut.insert((shard, other));
@@ -52,6 +56,12 @@ impl ShardSet {
             self.enqueue_within(ELECTION_TIMEOUT.times(8), SetEvent::RestorePath(shard, other));
         }
         Ok(())
+    }
+
+    /// The sender gives up its connections, but what it has sent arrives when the path is restored.
+    fn delay_requests(&mut self, shard: usize, other: usize) {
+        self.stall_links(shard, other);
+        self.enqueue_within(Span(30_000), SetEvent::ResetLinks(shard, other));
     }
 
     /// Counts a fault if its shard takes part in a move.

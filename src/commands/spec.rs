@@ -275,6 +275,8 @@ impl Flags {
     pub const VERSION_6: Flags = Flags(1 << 23);
     /// Needs cluster version 7. Not reported to clients.
     pub const VERSION_7: Flags = Flags(1 << 24);
+    /// Needs cluster version 8. Not reported to clients.
+    pub const VERSION_8: Flags = Flags(1 << 25);
     /// Runs on a background thread if it processes many elements; see `execute::large` for the conditions.
     /// Follows from the property `work`. Not reported to clients.
     pub const LARGE: Flags = Flags(1 << 22);
@@ -716,7 +718,9 @@ impl Command {
 
     /// The cluster version that it needs.
     pub(super) fn version(&self) -> ClusterVersion {
-        if self.flags.has(Flags::VERSION_7) {
+        if self.flags.has(Flags::VERSION_8) {
+            ClusterVersion::V8
+        } else if self.flags.has(Flags::VERSION_7) {
             ClusterVersion::V7
         } else if self.flags.has(Flags::VERSION_6) {
             ClusterVersion::V6

@@ -227,4 +227,8 @@ rules! {
         /// The leader of a shard tells which shards there are, before it responds to forwarded requests.
         ShardsInResponses,
     }
+    V8 {
+        /// A transaction or a script that reaches a limit is undone as a whole.
+        WholeTransactions,
+    }
 }

@@ -14,10 +14,10 @@
 //!
 //! # How to gate a feature
 //!
-//! Use the first version that no release has; at present, [`ClusterVersion::V7`]. Except for a new command,
+//! Use the first version that no release has; at present, [`ClusterVersion::V8`]. Except for a new command,
 //! give the change a name in the table of [`Rule`], and ask for it with [`ClusterVersion::has`].
 //!
-//! * **A command** gets the flag of the version in its row, such as `VERSION_7`. This is all: the leader
+//! * **A command** gets the flag of the version in its row, such as `VERSION_8`. This is all: the leader
 //!   rejects requests with the command until the version is active, and other nodes do not forward them to a
 //!   leader that does not know the command. So neither the log nor a message contains it before. For
 //!   scripts, it is an unknown command until then.
@@ -62,8 +62,10 @@ impl ClusterVersion {
     pub const V5: ClusterVersion = ClusterVersion(5);
     /// Release 0.4.0 (build 4b2a43a5).
     pub const V6: ClusterVersion = ClusterVersion(6);
-    /// Release 0.5.0.
+    /// Release 0.5.0 (build 3a6c1e92).
     pub const V7: ClusterVersion = ClusterVersion(7);
+    /// Release 0.6.0.
+    pub const V8: ClusterVersion = ClusterVersion(8);
 
     /// The version before this one.
     #[must_use]
@@ -112,7 +114,7 @@ pub struct SupportedVersions {
 /// The versions that this build supports.
 impl Default for SupportedVersions {
     fn default() -> SupportedVersions {
-        SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V7 }
+        SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V8 }
     }
 }
 

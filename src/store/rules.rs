@@ -228,6 +228,10 @@ rules! {
         ShardsInResponses,
     }
     V8 {
+        /// The cluster remembers the order of the latest declarations of passwords and users.
+        DeclarationHistory,
+        /// A shard knows which items all shards have, and can set them to the same values without the others.
+        ConfirmedItems,
         /// A transaction or a script that reaches a limit is undone as a whole.
         WholeTransactions,
     }

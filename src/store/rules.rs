@@ -226,6 +226,8 @@ rules! {
         ShardRecoveries,
         /// The leader of a shard tells which shards there are, before it responds to forwarded requests.
         ShardsInResponses,
+        /// Release 0.4.0 cannot have restored the data, so a restore continues at revisions with 14 digits.
+        ShortRevisions,
     }
     V8 {
         /// The cluster remembers the order of the latest declarations of passwords and users.

@@ -443,6 +443,13 @@ pub const CLIENT_ADDRESS_BYTES_MAX: usize = 261;
 /// Maximum size of the subscriptions of all clients of a node, in bytes. Further subscriptions are rejected.
 pub const SUBSCRIPTIONS_BYTES_MAX: usize = 64 << 20;
 
+/// A log entry with the numbers of a node's subscribers ends at about this size, in bytes.
+pub const SUBSCRIBER_REPORT_BYTES: usize = 256 << 10;
+
+/// Maximum number of steps in which PUBLISH in a script compares its channel with patterns. Further patterns
+/// count as matches.
+pub const PUBLISH_STEPS_MAX: u64 = 5_000_000;
+
 /// Maximum size of the keys for which a node remembers which clients have cached them, in bytes. Beyond that,
 /// the node tells clients to remove some keys from their caches.
 pub const TRACKED_BYTES_MAX: usize = 128 << 20;

@@ -236,5 +236,7 @@ rules! {
         ConfirmedItems,
         /// A transaction or a script that reaches a limit is undone as a whole.
         WholeTransactions,
+        /// Nodes report their subscribers through the log, and PUBLISH and PUBSUB count them in scripts.
+        SubscriberCounts,
     }
 }

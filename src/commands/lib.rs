@@ -107,8 +107,8 @@ pub use cross_slot::record_cross_slot;
 pub use error::CommandError;
 pub use execute::{
     KeyListing, Slots, apply, apply_some, change_nothing, common_slot, fingerprint, is_remembered, large,
-    may_only_read, must_wait, next_claim, prefetch, read, read_within, redirection, replies_without_change,
-    slots_of, stored_replies, with_logged_scripts,
+    leading_reads, may_only_read, must_wait, next_claim, prefetch, read, read_within, redirection,
+    replies_without_change, slots_of, stored_replies, with_logged_scripts,
 };
 pub use growth::{Growth, padding_of};
 pub use hot_keys::HotKeys;

@@ -34,7 +34,7 @@ use super::subcommands::{container, help};
 use crate::properties::{Channels, ScriptWork};
 
 pub(super) const COMMANDS: &[Command] = commands! {
-    "publish" 3 [PUBSUB LOADING STALE FAST VERSION_4] [] Keys::None,
+    "publish" 3 [PUBSUB LOADING STALE FAST VERSION_4 SHORT_REPLY] [] Keys::None,
         "pubsub" "2.0.0" "O(N+M) with N subscribers of the channel and M patterns"
         "Sends a message to the subscribers of a channel on all nodes."
         syntax "channel message"
@@ -63,7 +63,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Unsubscribes from patterns, or from all of them."
         syntax "[pattern ...]"
         => Run::Subscription(|call| unsubscribe(call, Kind::Pattern));
-    "spublish" 3 [PUBSUB LOADING STALE FAST VERSION_4] [] Keys::None,
+    "spublish" 3 [PUBSUB LOADING STALE FAST VERSION_4 SHORT_REPLY] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N subscribers of the shard channel"
         "Sends a message to the subscribers of a shard channel on all nodes."
         syntax "channel message"

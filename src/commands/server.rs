@@ -51,7 +51,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         syntax "[section ...]"
         => Run::Local(info::info),
         tips: &[tips::VARYING_OUTPUT, tips::ALL_SHARDS, tips::SPECIAL_RESPONSE];
-    "dbsize" 1 [READONLY FAST] [KEYSPACE] Keys::None,
+    "dbsize" 1 [READONLY FAST SHORT_REPLY] [KEYSPACE] Keys::None,
         "server" "1.0.0" "O(1)"
         "Returns the number of keys in the database."
         => Run::Read(dbsize),
@@ -133,20 +133,20 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "server" "1.0.0" "O(N) with N keys"
         "Returns all keys and functions as an RDB file, for redis-cli --rdb, and closes the connection."
         => Run::Special(Special::Sync);
-    "flushdb" -1 [WRITE DELETES_ALL_KEYS] [KEYSPACE DANGEROUS] Keys::None,
+    "flushdb" -1 [WRITE DELETES_ALL_KEYS SHORT_REPLY] [KEYSPACE DANGEROUS] Keys::None,
         "server" "1.0.0" "O(N) with N keys in the database"
         "Deletes all keys of the database."
         syntax "[ASYNC | SYNC]"
         => Run::Write(flush_database),
         tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
-    "flushall" -1 [WRITE DELETES_ALL_KEYS] [KEYSPACE DANGEROUS] Keys::None,
+    "flushall" -1 [WRITE DELETES_ALL_KEYS SHORT_REPLY] [KEYSPACE DANGEROUS] Keys::None,
         "server" "1.0.0" "O(N) with N keys in all databases"
         "Deletes all keys of all databases."
         syntax "[ASYNC | SYNC]"
         => Run::WriteDatabases(flush_all),
         databases: DatabaseUse::All,
         tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
-    "swapdb" 3 [WRITE FAST VERSION_4] [KEYSPACE DANGEROUS] Keys::None,
+    "swapdb" 3 [WRITE FAST VERSION_4 SHORT_REPLY] [KEYSPACE DANGEROUS] Keys::None,
         "server" "4.0.0" "O(1)"
         "Exchanges the keys of two databases."
         syntax "index1 index2"

@@ -293,6 +293,8 @@ impl Flags {
 
     // The remaining flags are not reported to clients either.
 
+    /// Returns a number, a status or an id, and no data can make it fail at a limit; see `execute::limits`.
+    pub(crate) const SHORT_REPLY: Flags = Flags(1 << 61);
     /// Has events of its own for the keys that it removes, instead of `del`.
     pub(crate) const NO_DEL_EVENT: Flags = Flags(1 << 32);
     /// Writes its key and returns the old value, which counts as a hit or a miss.

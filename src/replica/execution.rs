@@ -168,7 +168,7 @@ impl Replica {
         }
         self.checkpoints.record(index, clock_before, &self.store);
         let (reply_to, whole) = self.recipient(at, update);
-        let is_sealed = values.is_empty() && update.commands.clone().next().is_some();
+        let is_sealed = values.is_empty() && quorate_commands::must_wait(&self.store, update.commands);
         if let Some(before) = memory_before {
             self.window.record_applied(index, before, self.store.databases().memory());
         }

@@ -27,11 +27,12 @@ pub(super) const CLUSTER_NAME: &str = "simulated";
 /// The cluster secret, by which nodes recognize each other.
 pub(super) const SECRET: &[u8] = b"secret";
 
-/// The cluster versions that the older releases support: 0.2.0, 0.3.0 and 0.4.0.
-const OLDER_RELEASES: [SupportedVersions; 3] = [
+/// The cluster versions that the older releases support: 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
+const OLDER_RELEASES: [SupportedVersions; 4] = [
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V4 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V5 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V6 },
+    SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V7 },
 ];
 
 /// How many of 1,000 messages, syncs or recoveries a fault affects if `--faults` selects it but the seed does
@@ -311,7 +312,7 @@ impl Settings {
         }
         settings.choose_founders(prng, options.seed);
         if settings.injected_faults.contains(&Fault::ChangeRelease) {
-            settings.versions = OLDER_RELEASES[if bug.is_some() { 0 } else { (options.seed % 3) as usize }];
+            settings.versions = OLDER_RELEASES[if bug.is_some() { 0 } else { (options.seed % 4) as usize }];
         }
         settings.choose_random_scripts(options);
         settings.choose_generated_requests(options);

@@ -42,6 +42,8 @@ pub struct Databases {
     changes: Vec<(Database, Change)>,
     /// Whether changes are recorded.
     records_changes: bool,
+    /// The databases that were exchanged while old entries are recorded, in order.
+    swaps: Vec<(Database, Database)>,
     pub(super) recent_deletions: RecentDeletions,
     settings: Settings,
     version: ClusterVersion,
@@ -60,6 +62,7 @@ impl Default for Databases {
             unused: unused_keyspace(ClusterVersion::default()),
             changes: Vec::new(),
             records_changes: false,
+            swaps: Vec::new(),
             recent_deletions: RecentDeletions::default(),
             settings: Settings::default(),
             version: ClusterVersion::default(),
@@ -181,7 +184,11 @@ impl Databases {
     /// Exchanges the keys of two databases.
     pub fn swap(&mut self, one: Database, other: Database) {
         self.create_up_to(index_of(one.max(other)));
-        self.spaces.iter_mut().for_each(|space| space.old_entries.give_up());
+        if !self.version.has(Rule::WholeTransactions) {
+            self.spaces.iter_mut().for_each(|space| space.old_entries.give_up());
+        } else if self.spaces[0].old_entries.is_recording() {
+            self.swaps.push((one, other));
+        }
         self.spaces.swap(index_of(one), index_of(other));
         let revision = Revision(self.revision().0 + 1);
         self.spaces.iter_mut().for_each(|space| space.set_revision(revision));
@@ -214,13 +221,14 @@ impl Databases {
 
     /// Ends the recording that `record_old_entries` has begun, and keeps the changes.
     pub fn forget_old_entries(&mut self) {
+        self.swaps = Vec::new();
         self.spaces.iter_mut().for_each(Keyspace::forget_old_entries);
         self.spaces.iter_mut().for_each(Keyspace::end_command);
     }
 
     /// Gives all keys that have changed since the call of [`Databases::record_old_entries`] their old values
     /// and expiry times, and ends the recording. Returns `false` if all keys of a database were deleted or
-    /// replaced meanwhile: then nothing is restored.
+    /// replaced meanwhile before cluster version 8: then nothing is restored.
     ///
     /// For WATCH, this is a change of these keys, too: they get a new revision. Clients of the etcd API
     /// notice nothing, from cluster version 6 on.
@@ -229,6 +237,10 @@ impl Databases {
             self.forget_old_entries();
             return false;
         }
+        for (one, other) in std::mem::take(&mut self.swaps).into_iter().rev() {
+            self.spaces.swap(index_of(one), index_of(other));
+        }
+        self.spaces.iter_mut().for_each(Keyspace::undo_flush);
         let old: Vec<Vec<_>> =
             self.spaces.iter_mut().map(|space| space.old_entries.end().collect()).collect();
         for (database, old) in Database::all().zip(old) {

@@ -10,6 +10,8 @@
 //! ([`Keyspace::with_hidden_fields`]), and writes first delete those that they name
 //! ([`Keyspace::expire_fields`]).
 
+mod flushed;
+
 use std::collections::BTreeSet;
 use std::mem;
 use std::ops::{Bound, Range};
@@ -102,6 +104,8 @@ pub struct Keyspace {
     changes: Changes,
     /// The entries before a script has changed them, while the script runs.
     pub(super) old_entries: OldEntries,
+    /// The entries at its first flush.
+    flushed: Option<Box<flushed::Flushed>>,
     /// All writes, if this is an [`Excerpt`](super::Excerpt).
     pub(super) writes: Option<Vec<Write>>,
     /// What another API knows about the keys. `None` until one of its clients has used this database.
@@ -1043,10 +1047,12 @@ impl Keyspace {
                 .iter()
                 .for_each(|(key, entry)| before_change(&mut self.extension, &key.to_key(), Some(entry)));
         }
-        if let Some(snapshot) = &mut self.snapshot {
-            snapshot.save_all(&mut self.entries);
+        if self.old_entries.is_recording() && self.version.has(Rule::WholeTransactions) {
+            self.set_entries_aside();
+        } else {
+            self.snapshot.iter_mut().for_each(|snapshot| snapshot.save_all(&mut self.entries));
+            self.old_entries.give_up();
         }
-        self.old_entries.give_up();
         self.discard_entries();
         self.digest = 0;
         self.sizes = Sizes::default();
@@ -1075,6 +1081,7 @@ impl Keyspace {
     /// Ends the recording of old entries. If a large collection was deleted meanwhile, the recording had the
     /// last copy.
     pub(super) fn forget_old_entries(&mut self) {
+        self.complete_flush();
         self.old_entries.forget(|entry| self.garbage.add_value(entry.value().view()));
     }
 

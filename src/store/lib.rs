@@ -52,6 +52,7 @@ mod key;
 mod keyspace;
 mod messages;
 mod object;
+mod old_items;
 mod paused_expiry;
 mod recent_deletions;
 mod record;
@@ -95,6 +96,7 @@ pub use object::{
     AnyObject, Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, Map, MapRef, Name, Object,
     ObjectRef, ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
 };
+pub use old_items::OldItems;
 pub use room::{Room, RoomUsage};
 pub use rules::Rule;
 pub use script_reads::{ScriptReads, UndeclaredKeys};

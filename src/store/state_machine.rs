@@ -379,6 +379,8 @@ impl Store {
     pub fn attempt<R, E>(&mut self, change: impl FnOnce(&mut Store) -> Result<R, E>) -> (Result<R, E>, bool) {
         let (messages, ready) = (self.messages.len(), self.blocked.ready_count());
         let relayed = self.relay.positions.published;
+        // A flush restarts the moves of slots.
+        let shard = self.shard.clone().map(|shard| (shard, self.shard_digest));
         self.databases.record_old_entries();
         let keys_before = self.databases.counted_bytes() as u64;
         self.room_usage =
@@ -396,6 +398,9 @@ impl Store {
             self.messages.truncate(messages);
             self.relay.truncate(relayed);
             self.blocked.truncate_ready(ready);
+            if let Some((shard, _)) = shard.filter(|(_, digest)| *digest != self.shard_digest) {
+                self.set_shard(Some(Arc::unwrap_or_clone(shard)));
+            }
         }
         // The next command may need as much memory again.
         while lacks_memory && self.databases.free_garbage() {}

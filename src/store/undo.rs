@@ -1,6 +1,6 @@
-//! The entries of keys before a script has changed them.
+//! The entries of keys before a script or a transaction has changed them.
 //!
-//! If a script exceeds a limit, all its changes are undone. Until then they are visible to the script only,
+//! If it exceeds a limit, all its changes are undone. Until then they are visible to no other client,
 //! because a node executes nothing else meanwhile.
 //!
 //! A copy of a collection is cheap, but that of a long string is not. So if a script changes only parts of a
@@ -101,7 +101,9 @@ enum Recording {
     On,
     /// The present change is saved already.
     Paused,
-    /// All keys were deleted or replaced. Their number has no limit, so these changes remain.
+    /// The keyspace has set all entries aside. An undo drops the later ones, so their changes are not saved.
+    Flushed,
+    /// All keys were deleted or replaced before cluster version 8. These changes remain.
     GivenUp,
 }
 
@@ -199,8 +201,13 @@ impl OldEntries {
         &mut self.listed[position].1
     }
 
-    /// Must be called before all keys are deleted or replaced. That cannot be undone, so this drops the old
-    /// entries, and records no more of them for this script.
+    /// Must be called when all entries are set aside, with their size in bytes.
+    pub(super) fn note_flush(&mut self, bytes: usize) {
+        (self.recording, self.bytes) = (Recording::Flushed, self.bytes + bytes as u64);
+    }
+
+    /// Before cluster version 8, must be called before all keys are deleted or replaced.
+    /// That cannot be undone, so this drops the old entries, and records no more of them for this script.
     pub(super) fn give_up(&mut self) {
         if self.is_recording() {
             *self = OldEntries { recording: Recording::GivenUp, ..OldEntries::default() };

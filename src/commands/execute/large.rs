@@ -141,8 +141,7 @@ impl Job {
             let needs_entry = invocation.command.flags.has(Flags::NEEDS_ENTRY);
             // A transaction can be large although each of its commands is below the limit.
             let is_worthwhile = is_large(own_steps(store, invocation).saturating_mul(8));
-            let fits =
-                || room::allowance_of(store, invocation.command).is_none() && room::fits(store, invocation);
+            let fits = || room::allowance_of(store, invocation).is_none() && room::fits(store, invocation);
             if is_worthwhile && !needs_entry && job.commands.len() < JOB_COMMANDS_MAX && fits() {
                 job.add(
                     store,
@@ -226,7 +225,7 @@ pub fn finish_read(store: &Store, result: Precomputed) -> Value {
 
 /// If a job has executed this command with the same keys, repeats its writes and returns its outcome.
 pub(super) fn take_result(store: &mut Store, invocation: &Invocation<'_>) -> Option<Outcome> {
-    let has_allowance = || room::allowance_of(store, invocation.command).is_some();
+    let has_allowance = || room::allowance_of(store, invocation).is_some();
     if store.precomputed().is_empty() || invocation.is_in_script || has_allowance() {
         return None;
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `checks` | whether a command may run: cluster version, permission and memory |
 //! | `room` | refuses or undoes what needs too much memory |
+//! | `limits` | which commands can reach a limit, and which errors report one |
 //! | `once` | commands with a token |
 //! | `cached_scripts` | the keys that scripts read, for CLIENT TRACKING |
 //! | `routing` | whether a shard serves the keys of a command |
@@ -22,6 +23,7 @@ mod cached_scripts;
 mod checks;
 mod key_listing;
 pub mod large;
+pub(crate) mod limits;
 mod lookups;
 mod notifications;
 mod once;
@@ -37,6 +39,7 @@ pub use blocked_clients::next_claim;
 pub use cached_scripts::with_logged_scripts;
 pub(super) use checks::check;
 pub use key_listing::KeyListing;
+pub use limits::leading_reads;
 use once::Once;
 pub use once::{fingerprint, is_remembered, stored_replies};
 use quorate_base::limits::{
@@ -66,7 +69,8 @@ pub fn apply(store: &mut Store, update: &Update<'_>) -> Vec<Value> {
 /// commands that were not executed, which must be proposed again.
 ///
 /// If an update with the same request id was applied before, this one only advances the clock, and returns
-/// the replies of the first one. If it has keys of sealed slots, no command is executed ([`must_wait`]).
+/// the replies of the first one. No command is executed if it has keys of sealed slots ([`must_wait`]), or
+/// begins with a read whose reply is too large for a log entry ([`leading_reads`]).
 pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Commands<'a>) {
     let room_of_node = store.replace_room(update.commands.room());
     let result = apply_in_room(store, update);
@@ -128,8 +132,8 @@ fn replace_unstorable(replies: &mut [Value]) {
     }
 }
 
-/// Executes commands in order until the replies might exceed their limit. The first is always executed.
-/// Returns the replies, and the commands that were not executed. `request` has the token of a single command.
+/// Executes commands in order until the replies might exceed their limit. Returns the replies, and the
+/// commands that were not executed. `request` has the token of a single command.
 fn execute_some<'a>(
     store: &mut Store,
     mut commands: Commands<'a>,
@@ -162,7 +166,7 @@ fn execute_some<'a>(
         if version.has(Rule::ReplyRoomChecks) && invocation.transaction().is_none() {
             // A command that removes several elements can have a reply longer than `value_reply_max`. So the
             // command itself checks the size before it removes them.
-            invocation.reply_bytes_max = reply_limit(room).min(memory_for_replies);
+            invocation.reply_bytes_max = reply_limit(room).min(room::reply_bytes_max(store));
         }
         let once = Once::of(&invocation, request);
         if let Some(reply) = once.as_ref().and_then(|it| it.reply_without_execution(store, &invocation)) {
@@ -174,13 +178,13 @@ fn execute_some<'a>(
             continue;
         }
         let mut reply = reply(execute(store, &invocation));
-        if !is_first
-            && version.has(Rule::ReplyRoomChecks)
-            && invocation.command.is_write()
-            && is_too_long(&reply)
+        let rule =
+            if invocation.command.is_write() { Rule::ReplyRoomChecks } else { Rule::WholeTransactions };
+        if !is_first && is_too_long(&reply) && version.has(rule)
+            || limits::must_be_read_alone(store, &invocation, &reply)
         {
-            // The command had no effect. It is proposed again: at the start of the next log entry, its reply
-            // has more room.
+            // The command had no effect, and is sent again. Its reply has more room at the start of the next
+            // log entry, or as a read.
             return (replies, rest);
         }
         blocked_clients::serve(store);
@@ -220,7 +224,7 @@ pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
     let outcome = check(store, invocation).and_then(|()| match invocation.command.run {
         Run::Read(_) if !temporary::fits(store, invocation) => Err(crate::memory_limit::does_not_fit()),
         Run::Read(run) if invocation.is_in_script => {
-            let bytes = room::allowance_of(store, invocation.command);
+            let bytes = room::allowance_of(store, invocation);
             allowance::within(bytes, || lookups::read(store, invocation, run, false))
         }
         Run::Read(run) => lookups::read(store, invocation, run, true),
@@ -296,8 +300,9 @@ fn is_too_long(reply: &Value) -> bool {
     matches!(reply, Value::Error(error) if ErrorKind::ReplyTooLong.matches(&**error))
 }
 
-/// Executes all commands, such as those of a transaction. Their replies have a common size limit. A reply
-/// that exceeds it is replaced by an error, although the command has taken effect.
+/// Executes all commands of a transaction before cluster version 8, or of a converted entry. Their replies
+/// have a common size limit. A reply that exceeds it is replaced by an error, although the command has
+/// taken effect.
 ///
 /// From cluster version 4 on, commands that remove or replace the values that they return check the limit
 /// first. If the reply would be too long, they return the error and have no effect.

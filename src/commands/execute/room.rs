@@ -2,15 +2,9 @@
 //!
 //! A short command can need much memory. It is refused if that is known in advance. Otherwise it is executed
 //! and measured, and undone if it does not fit. So are scripts and transactions, as a whole.
-//!
-//! # Known limitations
-//!
-//! * A transaction cannot be undone if it has a script, deletes all keys, changes users, functions or
-//!   settings, or uses the database of the etcd API while that is in use. Each of its commands is then
-//!   refused on its own.
 
 use quorate_base::limits::{REPLY_BYTES_MAX, RESTORED_BYTES_MAX};
-use quorate_store::{Database, Store};
+use quorate_store::{Database, Rule, Store};
 
 use super::temporary;
 use crate::allowance;
@@ -39,7 +33,7 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>, execute: E
     let outcome = if must_be_attempted(store, invocation) {
         attempt(store, invocation, execute)
     } else if fits(store, invocation) {
-        allowance::within(allowance_of(store, invocation.command), || execute(store, invocation))
+        allowance::within(allowance_of(store, invocation), || execute(store, invocation))
     } else {
         Err(does_not_fit())
     };
@@ -71,8 +65,7 @@ pub(super) fn is_exceeded(store: &Store) -> bool {
 fn execute_and_measure(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> Outcome {
     let has_grown_too_much = |store: &Store| invocation.may_grow() && store.has_grown_too_much();
     if !is_exceeded(store) && !has_grown_too_much(store) && fits(store, invocation) {
-        let outcome =
-            allowance::within(allowance_of(store, invocation.command), || execute(store, invocation));
+        let outcome = allowance::within(allowance_of(store, invocation), || execute(store, invocation));
         store.count_command(message_bytes(store, invocation));
         let is_refused = outcome.as_ref().is_err_and(|error| *error == does_not_fit());
         if !is_refused
@@ -101,6 +94,10 @@ fn message_bytes(store: &Store, invocation: &Invocation<'_>) -> usize {
 /// Whether it is only known afterwards if a command or a transaction fits, and it can be undone.
 fn must_be_attempted(store: &Store, invocation: &Invocation<'_>) -> bool {
     let Some(commands) = invocation.transaction() else { return invocation.command.builds_value() };
+    if store.version().has(Rule::WholeTransactions) {
+        // The transaction makes its own attempt.
+        return false;
+    }
     let can_be_undone = |inner: Invocation<'_>| match inner.command.run {
         // Watches of the etcd API would miss all but the last change of a key.
         _ if inner.database == Database::ETCD && store.databases().is_extended(Database::ETCD) => false,
@@ -141,9 +138,16 @@ pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
         || store.has_room_for(steps().saturating_mul(BYTES_PER_STEP))
 }
 
+/// The limit for the reply to a command or a transaction in a log entry, in bytes. Unlike a script, it has no
+/// other values, so it can use the whole share for the execution.
+pub(super) fn reply_bytes_max(store: &Store) -> usize {
+    let half = store.room().reply_bytes_max();
+    if store.version().has(Rule::WholeTransactions) { REPLY_BYTES_MAX.min(2 * half) } else { half }
+}
+
 /// The [`allowance`] of a command in a log entry or a script, in bytes; `None` if it has the usual limits.
-pub(super) fn allowance_of(store: &Store, command: &Command) -> Option<usize> {
-    let room = store.room();
+pub(super) fn allowance_of(store: &Store, invocation: &Invocation<'_>) -> Option<usize> {
+    let (room, command) = (store.room(), invocation.command);
     if command.flags.has(Flags::DECODES_PAYLOAD) {
         // The elements are collected before the value is built.
         let free = room.keys_max().saturating_sub(store.databases().counted_bytes() as u64) / 2;
@@ -151,7 +155,9 @@ pub(super) fn allowance_of(store: &Store, command: &Command) -> Option<usize> {
         return Some(bytes).filter(|bytes| *bytes < RESTORED_BYTES_MAX);
     }
     let builds_reply = matches!(command.run, Run::Read(_)) || command.flags.has(Flags::KEY_PATTERNS);
-    Some(room.reply_bytes_max()).filter(|bytes| builds_reply && *bytes < REPLY_BYTES_MAX)
+    let bytes = Some(room.reply_bytes_max()).filter(|bytes| builds_reply && *bytes < REPLY_BYTES_MAX)?;
+    let left = invocation.reply_bytes_max.min(reply_bytes_max(store));
+    Some(if store.version().has(Rule::WholeTransactions) { left } else { bytes })
 }
 
 impl Command {

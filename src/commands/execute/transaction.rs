@@ -1,21 +1,22 @@
 //! Executes transactions.
 
 use quorate_base::limits::{EXPIRED_FIELDS_PER_COMMAND_MAX, KEYS_PER_COMMAND_MAX, TRANSACTION_COMMANDS_MAX};
-use quorate_store::{Keyspace, Rule, Store, Value};
+use quorate_store::{Keyspace, OldItems, Rule, Store, Value};
 
 use super::checks::{check, is_open};
-use super::{execute_all, notifications};
-use crate::batch::Batch;
+use super::limits::{SHORT_REPLY_BYTES, aborts_transaction, may_reach_limit};
+use super::{REPLY_HEAD_BYTES, execute_all, notifications, reply, room};
+use crate::batch::{Batch, Commands};
 use crate::error::{CommandError, DISCARDED};
 use crate::invocation::Invocation;
 use crate::keyspace::transactions::WatchedKey;
-use crate::spec::Outcome;
+use crate::spec::{Outcome, Run};
 
 /// `_exec commands [key revision]...`
 ///
 /// Executes the commands of a transaction, if the watched keys have not changed. No other command runs
 /// between them. As in Redis, a command that fails changes nothing, and the others take effect. But if the
-/// user may not execute one of them, none is executed.
+/// user may not execute one of them, or one reaches a limit, none takes effect.
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     let args = invocation.arguments();
     let count_max =
@@ -48,7 +49,74 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
         }
     }
     store.interpreter().begin_transaction();
-    let replies = execute_all(store, commands, count.saturating_sub(KEYS_PER_COMMAND_MAX));
+    let replies = match store.version().has(Rule::WholeTransactions) {
+        true => execute_all_or_none(store, commands, count),
+        false => Ok(execute_all(store, commands, count.saturating_sub(KEYS_PER_COMMAND_MAX))),
+    };
     store.interpreter().end_transaction();
-    Ok(Value::Array(replies))
+    replies
+        .map(Value::Array)
+        .map_err(|CommandError(error)| CommandError(format!("{DISCARDED}{error}").into()))
+}
+
+/// Executes `count` commands, or returns the error of the first one that reaches a limit.
+///
+/// An undo needs time and memory. So the attempt ends with the last command that may reach a limit, and most
+/// transactions need none.
+fn execute_all_or_none(
+    store: &mut Store,
+    mut commands: Commands<'_>,
+    count: usize,
+) -> Result<Vec<Value>, CommandError> {
+    let attempted = (1..).zip(commands).filter(|(_, it)| may_reach_limit(it)).last().map_or(0, |it| it.0);
+    // Short replies need no more memory than their commands, so only the size of a message limits them.
+    let memory = room::reply_bytes_max(store) + count * SHORT_REPLY_BYTES;
+    let reserved = (count - attempted) * SHORT_REPLY_BYTES;
+    let room = store.version().reply_bytes_max().min(memory).saturating_sub(reserved);
+    let mut replies = Replies { values: Vec::with_capacity(count), room };
+    if attempted > 0 {
+        let old_items = commands.take(attempted).any(|it| changes_items(&it)).then(|| OldItems::of(store));
+        let (outcome, _) = store.attempt(|store| {
+            commands.by_ref().take(attempted).try_for_each(|invocation| replies.attempt(store, invocation))
+        });
+        outcome.inspect_err(|_| old_items.into_iter().for_each(|items| items.restore(store)))?;
+    }
+    commands.for_each(|invocation| replies.add_short(reply(super::execute(store, &invocation))));
+    Ok(replies.values)
+}
+
+/// Whether a command may change what [`OldItems`] contains.
+fn changes_items(invocation: &Invocation<'_>) -> bool {
+    matches!(invocation.command.run, Run::WriteUsers(_) | Run::WriteStore(_) | Run::LoadScript)
+}
+
+/// The replies to the commands of a transaction.
+struct Replies {
+    values: Vec<Value>,
+    /// How many more bytes they may have, beside those that are reserved for [`Replies::add_short`].
+    room: usize,
+}
+
+impl Replies {
+    /// Executes a command, and adds its reply. After an error, the transaction must be undone.
+    fn attempt(&mut self, store: &mut Store, mut invocation: Invocation<'_>) -> Result<(), CommandError> {
+        invocation.reply_bytes_max = self.room.saturating_sub(REPLY_HEAD_BYTES);
+        let reply = match super::execute(store, &invocation) {
+            Err(error) if aborts_transaction(&error) => return Err(error),
+            outcome => reply(outcome),
+        };
+        // The flag `allow-oom` ends with its script.
+        store.change_room_usage(|usage| usage.ignores_maxmemory = false);
+        self.room = self.room.checked_sub(reply.size()).ok_or_else(CommandError::reply_too_long)?;
+        self.values.push(reply);
+        Ok(())
+    }
+
+    /// Adds the reply to a command that cannot reach a limit. Only an error can exceed the reserved bytes,
+    /// and then a shorter one may replace it.
+    fn add_short(&mut self, reply: Value) {
+        let rest = (self.room + SHORT_REPLY_BYTES).checked_sub(reply.size());
+        self.room = rest.unwrap_or(self.room);
+        self.values.push(if rest.is_some() { reply } else { CommandError::reply_too_long().into() });
+    }
 }

@@ -9,7 +9,7 @@
 use quorate_base::limits::READ_REPLY_BYTES;
 use quorate_store::{Database, Keyspace, Store, Value};
 
-use super::{check, lookups, read, scripts};
+use super::{check, limits, lookups, read, scripts};
 use crate::arguments::to_key;
 use crate::batch::Batch;
 use crate::error::CommandError;
@@ -70,7 +70,10 @@ fn reply_without_change(store: &Store, empty: &mut Keyspace, invocation: &Invoca
     let run = match invocation.command.run {
         Run::Write(run) => run,
         Run::Script { .. } => return scripts::try_read(store, invocation),
-        _ if is_read(invocation) => return Some(read(store, invocation)),
+        _ if is_read(invocation) => {
+            return Some(read(store, invocation))
+                .filter(|it| !limits::must_be_read_alone(store, invocation, it));
+        }
         _ => return None,
     };
     match find_reason(store, invocation)? {

@@ -2,9 +2,10 @@
 
 use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::portable::to_usize;
-use quorate_store::{Bytes, Key, Keyspace, Value};
+use quorate_store::{Bytes, ClusterVersion, Key, Keyspace, Value};
 use quorate_wire::resp::number::parse_i64;
 
+use super::bitmaps::check_offset;
 use super::events;
 use super::strings::bytes_of;
 use crate::arguments::{Arguments, to_integer, to_option};
@@ -63,7 +64,7 @@ type Step = (Field, Operation, Overflow);
 
 impl Field {
     /// Parses a type, such as `u8`, and an offset. `#3` is the offset of the fourth integer of this type.
-    fn parse(kind: &[u8], offset: &[u8]) -> Result<Field, CommandError> {
+    fn parse(kind: &[u8], offset: &[u8], version: ClusterVersion) -> Result<Field, CommandError> {
         let invalid_type = || CommandError::new(INVALID_TYPE);
         let (first, bits) = kind.split_first().ok_or_else(invalid_type)?;
         let bits_max = match first {
@@ -75,9 +76,7 @@ impl Field {
         let bits = bits.filter(|bits| (1..=bits_max).contains(bits)).ok_or_else(invalid_type)?;
         let (factor, number) = offset.strip_prefix(b"#").map_or((1, offset), |number| (bits, number));
         let offset = parse_i64(number).and_then(|offset| to_usize(offset)?.checked_mul(factor));
-        let offset = offset.filter(|offset| *offset < 8 * VALUE_BYTES_MAX - bits);
-        let offset =
-            offset.ok_or_else(|| CommandError::new("bit offset is not an integer or out of range"))?;
+        let offset = check_offset(offset, 8 * VALUE_BYTES_MAX - bits, version)?;
         Ok(Field { is_signed: *first == b'i', bits, offset })
     }
 
@@ -127,21 +126,22 @@ impl Field {
 
 /// Parses operations: `GET type offset`, `SET type offset value`, `INCRBY type offset increment`. `OVERFLOW
 /// WRAP | SAT | FAIL` applies to the operations after it.
-fn parse(args: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
+/// The version only decides the text of an error.
+fn parse(args: &[&[u8]], version: ClusterVersion) -> Result<Vec<Step>, CommandError> {
     let (mut steps, mut overflow, mut rest) = (Vec::new(), Overflow::Wrap, args);
     while let [name, arguments @ ..] = rest {
         rest = match (&*to_option(name), arguments) {
             ("get", [kind, offset, rest @ ..]) => {
-                steps.push((Field::parse(kind, offset)?, Operation::Get, overflow));
+                steps.push((Field::parse(kind, offset, version)?, Operation::Get, overflow));
                 rest
             }
             ("set", [kind, offset, value, rest @ ..]) => {
-                let field = Field::parse(kind, offset)?;
+                let field = Field::parse(kind, offset, version)?;
                 steps.push((field, Operation::Set(to_integer(value)?), overflow));
                 rest
             }
             ("incrby", [kind, offset, increment, rest @ ..]) => {
-                let field = Field::parse(kind, offset)?;
+                let field = Field::parse(kind, offset, version)?;
                 steps.push((field, Operation::Increment(to_integer(increment)?), overflow));
                 rest
             }
@@ -163,12 +163,17 @@ fn parse(args: &[&[u8]]) -> Result<Vec<Step>, CommandError> {
 /// Whether BITFIELD with these arguments needs the permission to write. As in Redis, invalid operations need
 /// it, too.
 fn writes_value(args: &[&[u8]]) -> bool {
-    parse(&args[1..]).map_or(true, |steps| steps.iter().any(is_write))
+    parse(&args[1..], ClusterVersion::default()).map_or(true, |steps| steps.iter().any(is_write))
 }
 
 /// The length that a string has at least after these operations, in bytes.
 fn written_length(operations: &[&[u8]]) -> Option<usize> {
-    parse(operations).ok()?.into_iter().filter(is_write).map(|(field, ..)| field.end()).max()
+    parse(operations, ClusterVersion::default())
+        .ok()?
+        .into_iter()
+        .filter(is_write)
+        .map(|(field, ..)| field.end())
+        .max()
 }
 
 fn is_write((_, operation, _): &Step) -> bool {
@@ -198,7 +203,7 @@ fn integer(number: i128) -> Value {
 
 /// `BITFIELD key [operation ...]`
 fn bitfield(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let (key, steps) = (args.key(0)?, parse(&args[1..])?);
+    let (key, steps) = (args.key(0)?, parse(&args[1..], store.version())?);
     let Some(end) = steps.iter().filter(|step| is_write(step)).map(|(field, ..)| field.end()).max() else {
         return read_all(store, &key, steps);
     };
@@ -225,7 +230,7 @@ fn read_all(store: &Keyspace, key: &Key, steps: Vec<Step>) -> Outcome {
 
 /// `BITFIELD_RO key [GET type offset ...]`
 fn bitfield_ro(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let steps = parse(&args[1..])?;
+    let steps = parse(&args[1..], store.version())?;
     if steps.iter().any(is_write) {
         return Err(CommandError::new("BITFIELD_RO only supports the GET subcommand"));
     }

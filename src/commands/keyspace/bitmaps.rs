@@ -4,7 +4,7 @@ use std::iter::once;
 
 use quorate_base::limits::VALUE_BYTES_MAX;
 use quorate_base::portable::to_usize;
-use quorate_store::{Expiry, Keyspace, Rule, Value};
+use quorate_store::{ClusterVersion, Expiry, Keyspace, Rule, Value};
 
 use super::strings::{bytes_of, nearest_positions, positions};
 use super::{events, searches};
@@ -48,16 +48,30 @@ pub(crate) const COMMANDS: &[Command] = commands! {
 
 /// Parses the offset of a bit, which is the second argument. Returns the position of the byte that holds the
 /// bit, and the position of the bit in that byte, counted from the lowest bit.
-fn byte_and_bit(args: &Arguments<'_>) -> Result<(usize, u8), CommandError> {
-    let invalid = || CommandError::new("bit offset is not an integer or out of range");
-    let offset = args.integer(1).ok().and_then(to_usize).ok_or_else(invalid)?;
-    let bit = 7 - u8::try_from(offset % 8).expect("below eight");
-    if offset / 8 < VALUE_BYTES_MAX { Ok((offset / 8, bit)) } else { Err(invalid()) }
+fn byte_and_bit(args: &Arguments<'_>, version: ClusterVersion) -> Result<(usize, u8), CommandError> {
+    let offset = check_offset(args.integer(1).ok().and_then(to_usize), 8 * VALUE_BYTES_MAX, version)?;
+    Ok((offset / 8, 7 - u8::try_from(offset % 8).expect("below eight")))
+}
+
+/// Checks that the offset of a bit is a number below `end`. If Redis accepts it, the error names our limit.
+pub(super) fn check_offset(
+    offset: Option<usize>,
+    end: usize,
+    version: ClusterVersion,
+) -> Result<usize, CommandError> {
+    const INVALID: &str = "bit offset is not an integer or out of range";
+    match offset {
+        Some(offset) if offset < end => Ok(offset),
+        Some(offset) if u32::try_from(offset).is_ok() && version.has(Rule::WholeTransactions) => {
+            Err(CommandError::new(&format!("{INVALID}: a string has at most {VALUE_BYTES_MAX} bytes")))
+        }
+        _ => Err(CommandError::new(INVALID)),
+    }
 }
 
 /// `SETBIT key offset 0|1`: the value grows as necessary.
 fn setbit(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    let (at, bit) = byte_and_bit(args)?;
+    let (at, bit) = byte_and_bit(args, store.version())?;
     let is_set = match args[2] {
         b"0" => false,
         b"1" => true,
@@ -80,7 +94,7 @@ fn setbit(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `GETBIT key offset`: bits after the end of the value are 0.
 fn getbit(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let (at, bit) = byte_and_bit(args)?;
+    let (at, bit) = byte_and_bit(args, store.version())?;
     let byte = bytes_of(store, &args.key(0)?)?.get(at).copied().unwrap_or(0);
     Ok(Value::Integer(i64::from(byte >> bit & 1)))
 }

@@ -44,38 +44,38 @@ pub(super) struct ExpiryTime<'a> {
 }
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "expire" -3 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
+    "expire" -3 [WRITE FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "1.0.0" "O(1)"
         "Sets the expiry time of a key in seconds from now."
         syntax "key seconds [NX | XX | GT | LT]"
         => Run::Write(|store, args| expire(store, args, Unit::Seconds, TimeBase::Now));
-    "pexpire" -3 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
+    "pexpire" -3 [WRITE FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "2.6.0" "O(1)"
         "Sets the expiry time of a key in milliseconds from now."
         syntax "key milliseconds [NX | XX | GT | LT]"
         => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Now));
-    "expireat" -3 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
+    "expireat" -3 [WRITE FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "1.2.0" "O(1)"
         "Sets the expiry time of a key as Unix time in seconds."
         syntax "key unix-seconds [NX | XX | GT | LT]"
         => Run::Write(|store, args| expire(store, args, Unit::Seconds, TimeBase::Epoch));
-    "pexpireat" -3 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
+    "pexpireat" -3 [WRITE FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "2.6.0" "O(1)"
         "Sets the expiry time of a key as Unix time in milliseconds."
         syntax "key unix-milliseconds [NX | XX | GT | LT]"
         => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Epoch));
-    "persist" 2 [WRITE FAST] [KEYSPACE] Keys::One(usage::RW_UPDATE),
+    "persist" 2 [WRITE FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "2.2.0" "O(1)"
         "Removes the expiry time of a key."
         syntax "key"
         => Run::Write(persist);
-    "ttl" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO_ACCESS),
+    "ttl" 2 [READONLY FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "1.0.0" "O(1)"
         "Returns the remaining time to live of a key in seconds."
         syntax "key"
         => Run::Read(|store, args| ttl(store, args, Unit::Seconds, TimeBase::Now)),
         tips: &[tips::VARYING_OUTPUT];
-    "pttl" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO_ACCESS),
+    "pttl" 2 [READONLY FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "2.6.0" "O(1)"
         "Returns the remaining time to live of a key in milliseconds."
         syntax "key"

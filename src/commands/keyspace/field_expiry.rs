@@ -37,7 +37,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Sets the expiry time of fields as Unix time in milliseconds."
         syntax "key unix-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]"
         => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Epoch));
-    "hsetex" -6 [WRITE DENYOOM FAST VERSION_6] [HASH] Keys::One(usage::RW_UPDATE),
+    "hsetex" -6 [WRITE DENYOOM FAST VERSION_6 SHORT_REPLY] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "8.0.0" "O(N) with N fields"
         "Sets fields of a hash; options add a condition or an expiry time."
         syntax "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT \

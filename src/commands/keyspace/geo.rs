@@ -35,7 +35,7 @@ const AFTER_MEMBER: i64 = 5;
 const POSITION_STEPS: usize = 64;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "geoadd" -5 [WRITE DENYOOM VERSION_4] [GEO] Keys::One(usage::RW_UPDATE),
+    "geoadd" -5 [WRITE DENYOOM VERSION_4 SHORT_REPLY] [GEO] Keys::One(usage::RW_UPDATE),
         "geo" "3.2.0" "O(log(N)) for each member"
         "Adds members with positions, or changes positions."
         syntax "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]"

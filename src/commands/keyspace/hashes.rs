@@ -16,17 +16,17 @@ use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "hset" -4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
+    "hset" -4 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "2.0.0" "O(N) with N fields"
         "Sets fields of a hash. Returns the number of new fields."
         syntax "key field value [field value ...]"
         => Run::Write(|store, args| set(store, args).map(Value::count));
-    "hmset" -4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_UPDATE),
+    "hmset" -4 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [HASH] Keys::One(usage::RW_UPDATE),
         "hash" "2.0.0" "O(N) with N fields"
         "Sets fields of a hash."
         syntax "key field value [field value ...]"
         => Run::Write(|store, args| set(store, args).map(|_| Value::Okay));
-    "hsetnx" 4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_INSERT),
+    "hsetnx" 4 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [HASH] Keys::One(usage::RW_INSERT),
         "hash" "2.0.0" "O(1)"
         "Sets a field of a hash if the field does not exist."
         syntax "key field value"
@@ -62,12 +62,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Read(|store, args| all(store, args, |_, value| [value.into()]).map(Value::Array)),
         work: |store, args| work::of_all(store, args, work::COPY),
         tips: &[tips::VARYING_ORDER];
-    "hlen" 2 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO),
+    "hlen" 2 [READONLY FAST VERSION_4 SHORT_REPLY] [HASH] Keys::One(usage::RO),
         "hash" "2.0.0" "O(1)"
         "Returns the number of fields of a hash."
         syntax "key"
         => Run::Read(length);
-    "hexists" 3 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO),
+    "hexists" 3 [READONLY FAST VERSION_4 SHORT_REPLY] [HASH] Keys::One(usage::RO),
         "hash" "2.0.0" "O(1)"
         "Returns whether a field exists."
         syntax "key field"
@@ -77,12 +77,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the length of the value of a field."
         syntax "key field"
         => Run::Read(|store, args| Ok(Value::count(value_of(store, args)?.map_or(0, <[u8]>::len))));
-    "hdel" -3 [WRITE FAST VERSION_4] [HASH] Keys::One(usage::RW_DELETE),
+    "hdel" -3 [WRITE FAST VERSION_4 SHORT_REPLY] [HASH] Keys::One(usage::RW_DELETE),
         "hash" "2.0.0" "O(N) with N fields to delete"
         "Deletes fields of a hash."
         syntax "key field [field ...]"
         => Run::Write(delete);
-    "hincrby" 4 [WRITE DENYOOM FAST VERSION_4] [HASH] Keys::One(usage::RW_ACCESS_UPDATE),
+    "hincrby" 4 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [HASH] Keys::One(usage::RW_ACCESS_UPDATE),
         "hash" "2.0.0" "O(1)"
         "Increments the integer value of a field."
         syntax "key field increment"

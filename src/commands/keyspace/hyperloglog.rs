@@ -27,7 +27,8 @@ use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 const REGISTER_STEPS: usize = 5_000;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "pfadd" -2 [WRITE DENYOOM FAST UNKNOWN_GROWTH VERSION_4] [HYPERLOGLOG] Keys::One(usage::RW_INSERT),
+    "pfadd" -2 [WRITE DENYOOM FAST UNKNOWN_GROWTH VERSION_4 SHORT_REPLY] [HYPERLOGLOG]
+        Keys::One(usage::RW_INSERT),
         "hyperloglog" "2.8.9" "O(N) with N elements"
         "Adds elements to a HyperLogLog. Returns whether its estimate may have changed."
         syntax "key [element ...]"

@@ -18,33 +18,33 @@ use crate::tips;
 const SCAN_COUNT: u64 = 10;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "del" -2 [WRITE] [KEYSPACE] Keys::All(usage::RM_DELETE),
+    "del" -2 [WRITE SHORT_REPLY] [KEYSPACE] Keys::All(usage::RM_DELETE),
         "generic" "1.0.0" "O(N) with N keys"
         "Deletes keys."
         syntax "key [key ...]"
         => Run::Write(delete),
         script_work: ScriptWork::Deletion,
         tips: &[tips::MULTI_SHARD, tips::AGG_SUM];
-    "unlink" -2 [WRITE FAST] [KEYSPACE] Keys::All(usage::RM_DELETE),
+    "unlink" -2 [WRITE FAST SHORT_REPLY] [KEYSPACE] Keys::All(usage::RM_DELETE),
         "generic" "4.0.0" "O(N) with N keys"
         "Deletes keys."
         syntax "key [key ...]"
         => Run::Write(delete),
         script_work: ScriptWork::Deletion,
         tips: &[tips::MULTI_SHARD, tips::AGG_SUM];
-    "exists" -2 [READONLY FAST] [KEYSPACE] Keys::All(usage::RO),
+    "exists" -2 [READONLY FAST SHORT_REPLY] [KEYSPACE] Keys::All(usage::RO),
         "generic" "1.0.0" "O(N) with N keys"
         "Returns how many of the given keys exist."
         syntax "key [key ...]"
         => Run::Read(|store, args| count_keys(store, args, |key| store.inspect(key).is_some())),
         tips: &[tips::MULTI_SHARD, tips::AGG_SUM];
-    "touch" -2 [READONLY FAST] [KEYSPACE] Keys::All(usage::RO),
+    "touch" -2 [READONLY FAST SHORT_REPLY] [KEYSPACE] Keys::All(usage::RO),
         "generic" "3.2.1" "O(N) with N keys"
         "Returns how many of the given keys exist."
         syntax "key [key ...]"
         => Run::Read(|store, args| count_keys(store, args, |key| store.contains(key))),
         tips: &[tips::MULTI_SHARD, tips::AGG_SUM];
-    "type" 2 [READONLY FAST] [KEYSPACE] Keys::One(usage::RO),
+    "type" 2 [READONLY FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RO),
         "generic" "1.0.0" "O(1)"
         "Returns the type of a value."
         syntax "key"
@@ -76,12 +76,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns a random key."
         => Run::Read(random_key),
         tips: &[tips::VARYING_OUTPUT, tips::ALL_SHARDS, tips::SPECIAL_RESPONSE];
-    "rename" 3 [WRITE NO_DEL_EVENT] [KEYSPACE] Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_UPDATE),
+    "rename" 3 [WRITE NO_DEL_EVENT SHORT_REPLY] [KEYSPACE]
+        Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_UPDATE),
         "generic" "1.0.0" "O(1)"
         "Renames a key."
         syntax "key newkey"
         => Run::Write(rename);
-    "renamenx" 3 [WRITE FAST NO_DEL_EVENT] [KEYSPACE] Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_INSERT),
+    "renamenx" 3 [WRITE FAST NO_DEL_EVENT SHORT_REPLY] [KEYSPACE]
+        Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_INSERT),
         "generic" "1.0.0" "O(1)"
         "Renames a key if the new name does not exist."
         syntax "key newkey"
@@ -96,7 +98,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         shard_refusal: refusal_of_copy,
         version: version_of_copy,
         databases: DatabaseUse::SelectedAndNamedFrom(2);
-    "move" 3 [WRITE FAST NO_DEL_EVENT VERSION_4] [KEYSPACE] Keys::One(usage::RW_ACCESS_DELETE),
+    "move" 3 [WRITE FAST NO_DEL_EVENT VERSION_4 SHORT_REPLY] [KEYSPACE] Keys::One(usage::RW_ACCESS_DELETE),
         "generic" "1.0.0" "O(1)"
         "Moves a key to another database."
         syntax "key database"

@@ -11,22 +11,22 @@ use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "lpush" -3 [WRITE DENYOOM FAST VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
+    "lpush" -3 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [LIST] Keys::One(usage::RW_INSERT),
         "list" "1.0.0" "O(N) with N values"
         "Inserts values at the start of a list. Returns its length."
         syntax "key element [element ...]"
         => Run::Write(|store, args| push(store, args, End::Left, false));
-    "rpush" -3 [WRITE DENYOOM FAST VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
+    "rpush" -3 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [LIST] Keys::One(usage::RW_INSERT),
         "list" "1.0.0" "O(N) with N values"
         "Appends values to a list. Returns its length."
         syntax "key element [element ...]"
         => Run::Write(|store, args| push(store, args, End::Right, false));
-    "lpushx" -3 [WRITE DENYOOM FAST VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
+    "lpushx" -3 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [LIST] Keys::One(usage::RW_INSERT),
         "list" "2.2.0" "O(N) with N values"
         "Inserts values at the start of a list if the list exists."
         syntax "key element [element ...]"
         => Run::Write(|store, args| push(store, args, End::Left, true));
-    "rpushx" -3 [WRITE DENYOOM FAST VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
+    "rpushx" -3 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [LIST] Keys::One(usage::RW_INSERT),
         "list" "2.2.0" "O(N) with N values"
         "Appends values to a list if the list exists."
         syntax "key element [element ...]"
@@ -49,7 +49,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]"
         => Run::Write(pop_from_first),
         work: |store, args| work::of_pop_from_first(store, args, work::COPY);
-    "llen" 2 [READONLY FAST VERSION_4] [LIST] Keys::One(usage::RO),
+    "llen" 2 [READONLY FAST VERSION_4 SHORT_REPLY] [LIST] Keys::One(usage::RO),
         "list" "1.0.0" "O(1)"
         "Returns the length of a list."
         syntax "key"
@@ -72,26 +72,26 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Read(find),
         work: |store, args| work::of_list_search(store, args, args[1], i64::from(args.len() == 2)),
         script_work: ScriptWork::Search;
-    "lset" 4 [WRITE DENYOOM VERSION_4] [LIST] Keys::One(usage::RW_UPDATE),
+    "lset" 4 [WRITE DENYOOM VERSION_4 SHORT_REPLY] [LIST] Keys::One(usage::RW_UPDATE),
         "list" "1.0.0" "O(log N) with N values"
         "Replaces the value at a position."
         syntax "key index element"
         => Run::Write(set);
-    "linsert" 5 [WRITE DENYOOM VERSION_4] [LIST] Keys::One(usage::RW_INSERT),
+    "linsert" 5 [WRITE DENYOOM VERSION_4 SHORT_REPLY] [LIST] Keys::One(usage::RW_INSERT),
         "list" "2.2.0" "O(N) with N values before the position"
         "Inserts a value before or after another one."
         syntax "key <BEFORE | AFTER> pivot element"
         => Run::Write(insert),
         work: |store, args| work::of_list_search(store, args, args[2], 1),
         script_work: ScriptWork::Search;
-    "lrem" 4 [WRITE VERSION_4] [LIST] Keys::One(usage::RW_DELETE),
+    "lrem" 4 [WRITE VERSION_4 SHORT_REPLY] [LIST] Keys::One(usage::RW_DELETE),
         "list" "1.0.0" "O(N) with N values"
         "Removes values that are equal to the given one."
         syntax "key count element"
         => Run::Write(remove),
         work: |store, args| work::of_list_search(store, args, args[2], args.integer(1)?),
         script_work: ScriptWork::Search;
-    "ltrim" 4 [WRITE VERSION_4] [LIST] Keys::One(usage::RW_DELETE),
+    "ltrim" 4 [WRITE VERSION_4 SHORT_REPLY] [LIST] Keys::One(usage::RW_DELETE),
         "list" "1.0.0" "O(N) with N values removed"
         "Removes all values outside of a range."
         syntax "key start stop"

@@ -245,6 +245,9 @@ fn decode(store: &Keyspace, payload: &[u8]) -> Result<Object, CommandError> {
     let skipped = reader
         .byte()
         .and_then(|value_type| read_value(&mut reader, value_type, dialect, &mut |part| builder.add(&part)));
+    if builder.bytes > RESTORED_BYTES_MAX && store.version().has(Rule::WholeTransactions) {
+        return Err(CommandError::new("payload exceeds maximum allowed size"));
+    }
     let object = skipped.ok().filter(Option::is_none).and_then(|_| builder.finish());
     object.ok_or_else(|| CommandError::new("Bad data format"))
 }

@@ -24,18 +24,18 @@ use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "sadd" -3 [WRITE DENYOOM FAST VERSION_4] [SET] Keys::One(usage::RW_INSERT),
+    "sadd" -3 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [SET] Keys::One(usage::RW_INSERT),
         "set" "1.0.0" "O(N) with N members to add"
         "Adds members to a set. Returns the number of new ones."
         syntax "key member [member ...]"
         => Run::Write(add),
         unchanged: |store, args| has_members(store, args).then_some(Value::Integer(0));
-    "srem" -3 [WRITE FAST VERSION_4] [SET] Keys::One(usage::RW_DELETE),
+    "srem" -3 [WRITE FAST VERSION_4 SHORT_REPLY] [SET] Keys::One(usage::RW_DELETE),
         "set" "1.0.0" "O(N) with N members to remove"
         "Removes members from a set."
         syntax "key member [member ...]"
         => Run::Write(remove);
-    "smove" 4 [WRITE FAST VERSION_4] [SET] Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
+    "smove" 4 [WRITE FAST VERSION_4 SHORT_REPLY] [SET] Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "set" "1.0.0" "O(1)"
         "Moves a member from one set to another."
         syntax "source destination member"
@@ -47,7 +47,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Write(pop),
         work: work::of_random_pop,
         tips: &[tips::VARYING_OUTPUT];
-    "scard" 2 [READONLY FAST VERSION_4] [SET] Keys::One(usage::RO),
+    "scard" 2 [READONLY FAST VERSION_4 SHORT_REPLY] [SET] Keys::One(usage::RO),
         "set" "1.0.0" "O(1)"
         "Returns the number of members of a set."
         syntax "key"
@@ -59,7 +59,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Read(|store, args| reply_members(set_of(store, args)?, store)),
         work: |store, args| work::of_all(store, args, work::COPY),
         tips: &[tips::VARYING_ORDER];
-    "sismember" 3 [READONLY FAST VERSION_4] [SET] Keys::One(usage::RO),
+    "sismember" 3 [READONLY FAST VERSION_4 SHORT_REPLY] [SET] Keys::One(usage::RO),
         "set" "1.0.0" "O(1)"
         "Returns whether a set has a member."
         syntax "key member"

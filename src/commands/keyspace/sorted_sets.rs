@@ -19,23 +19,23 @@ use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "zadd" -4 [WRITE DENYOOM FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_UPDATE),
+    "zadd" -4 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RW_UPDATE),
         "sorted-set" "1.2.0" "O(log N) for each member, with N members"
         "Adds members to a sorted set, or changes their scores."
         syntax "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]"
         => Run::Write(add),
         unchanged: |store, args| has_members(store, args).then_some(Value::Integer(0));
-    "zincrby" 4 [WRITE DENYOOM FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_UPDATE),
+    "zincrby" 4 [WRITE DENYOOM FAST VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RW_ACCESS_UPDATE),
         "sorted-set" "1.2.0" "O(log N) with N members"
         "Increments the score of a member."
         syntax "key increment member"
         => Run::Write(increment);
-    "zrem" -3 [WRITE FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
+    "zrem" -3 [WRITE FAST VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "1.2.0" "O(M log N) with N members, M of them to remove"
         "Removes members from a sorted set."
         syntax "key member [member ...]"
         => Run::Write(remove);
-    "zscore" 3 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+    "zscore" 3 [READONLY FAST VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "1.2.0" "O(1)"
         "Returns the score of a member."
         syntax "key member"
@@ -45,7 +45,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the scores of several members."
         syntax "key member [member ...]"
         => Run::Read(scores);
-    "zcard" 2 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO),
+    "zcard" 2 [READONLY FAST VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RO),
         "sorted-set" "1.2.0" "O(1)"
         "Returns the number of members of a sorted set."
         syntax "key"
@@ -60,7 +60,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the position of a member, from the highest score."
         syntax "key member [WITHSCORE]"
         => Run::Read(|store, args| rank(store, args, true));
-    "zcount" 4 [READONLY FAST VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
+    "zcount" 4 [READONLY FAST VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "2.0.0" "O(log N) with N members"
         "Returns the number of members with a score in a range."
         syntax "key min max"
@@ -114,21 +114,21 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Write(store_range),
         temporary: Temporary::Found,
         work: work::of_stored_range;
-    "zremrangebyrank" 4 [WRITE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
+    "zremrangebyrank" 4 [WRITE VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "2.0.0" "O(M log N) with N members, M of them removed"
         "Removes the members in a range of positions."
         syntax "key start stop"
         => Run::Write(|store, args| remove_range(store, args, By::Position)),
         work: |store, args| work::of_removed_range(store, args, By::Position),
         script_work: ScriptWork::Deletion;
-    "zremrangebyscore" 4 [WRITE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
+    "zremrangebyscore" 4 [WRITE VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "1.2.0" "O(M log N) with N members, M of them removed"
         "Removes the members with a score in a range."
         syntax "key min max"
         => Run::Write(|store, args| remove_range(store, args, By::Score)),
         work: |store, args| work::of_removed_range(store, args, By::Score),
         script_work: ScriptWork::Deletion;
-    "zremrangebylex" 4 [WRITE VERSION_4] [SORTEDSET] Keys::One(usage::RW_DELETE),
+    "zremrangebylex" 4 [WRITE VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "2.8.9" "O(M log N) with N members, M of them removed"
         "Removes the members with a name in a range, if all scores are equal."
         syntax "key min max"

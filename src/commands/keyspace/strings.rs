@@ -24,7 +24,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the value of a key."
         syntax "key"
         => Run::Read(get);
-    "set" -3 [WRITE DENYOOM] [STRING] Keys::One(usage::RW_VARIABLE),
+    "set" -3 [WRITE DENYOOM SHORT_REPLY] [STRING] Keys::One(usage::RW_VARIABLE),
         "string" "1.0.0" "O(1)"
         "Sets the value of a key; options add a condition or an expiry time."
         syntax "key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET] [EX \
@@ -48,18 +48,18 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Sets the value of a key and returns the old value."
         syntax "key value"
         => Run::Write(getset);
-    "setnx" 3 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::OW_INSERT),
+    "setnx" 3 [WRITE DENYOOM FAST SHORT_REPLY] [STRING] Keys::One(usage::OW_INSERT),
         "string" "1.0.0" "O(1)"
         "Sets the value of a key if the key does not exist."
         syntax "key value"
         => Run::Write(setnx),
         unchanged: |_, args| args.value(1).is_ok().then_some(Value::Integer(0));
-    "setex" 4 [WRITE DENYOOM] [STRING] Keys::One(usage::OW_UPDATE),
+    "setex" 4 [WRITE DENYOOM SHORT_REPLY] [STRING] Keys::One(usage::OW_UPDATE),
         "string" "2.0.0" "O(1)"
         "Sets the value of a key with an expiry time in seconds."
         syntax "key seconds value"
         => Run::Write(|store, args| set_with_expiry(store, args, Unit::Seconds));
-    "psetex" 4 [WRITE DENYOOM] [STRING] Keys::One(usage::OW_UPDATE),
+    "psetex" 4 [WRITE DENYOOM SHORT_REPLY] [STRING] Keys::One(usage::OW_UPDATE),
         "string" "2.6.0" "O(1)"
         "Sets the value of a key with an expiry time in milliseconds."
         syntax "key milliseconds value"
@@ -70,40 +70,40 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key [key ...]"
         => Run::Read(mget),
         tips: &[tips::MULTI_SHARD];
-    "mset" -3 [WRITE DENYOOM] [STRING] Keys::Pairs(usage::OW_UPDATE),
+    "mset" -3 [WRITE DENYOOM SHORT_REPLY] [STRING] Keys::Pairs(usage::OW_UPDATE),
         "string" "1.0.1" "O(N) with N keys"
         "Sets the values of several keys."
         syntax "key value [key value ...]"
         => Run::Write(mset),
         tips: &[tips::MULTI_SHARD, tips::ALL_SUCCEEDED];
-    "msetnx" -3 [WRITE DENYOOM] [STRING] Keys::Pairs(usage::OW_INSERT),
+    "msetnx" -3 [WRITE DENYOOM SHORT_REPLY] [STRING] Keys::Pairs(usage::OW_INSERT),
         "string" "1.0.1" "O(N) with N keys"
         "Sets the values of several keys if none of them exists."
         syntax "key value [key value ...]"
         => Run::Write(msetnx);
-    "msetex" -4 [WRITE DENYOOM MOVABLEKEYS] [STRING] Keys::Counted(usage::OW_UPDATE),
+    "msetex" -4 [WRITE DENYOOM MOVABLEKEYS SHORT_REPLY] [STRING] Keys::Counted(usage::OW_UPDATE),
         "string" "8.4.0" "O(N) with N keys"
         "Sets the values of several keys; options add a condition or an expiry time."
         syntax "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT \
                 unix-seconds | PXAT unix-milliseconds | KEEPTTL]"
         => Run::Write(msetex),
         tips: &[tips::MULTI_SHARD, tips::ALL_SUCCEEDED];
-    "incr" 2 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
+    "incr" 2 [WRITE DENYOOM FAST SHORT_REPLY] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Increments the integer value of a key by one."
         syntax "key"
         => Run::Write(|store, args| add(store, args, 1));
-    "decr" 2 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
+    "decr" 2 [WRITE DENYOOM FAST SHORT_REPLY] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Decrements the integer value of a key by one."
         syntax "key"
         => Run::Write(|store, args| add(store, args, -1));
-    "incrby" 3 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
+    "incrby" 3 [WRITE DENYOOM FAST SHORT_REPLY] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Increments the integer value of a key."
         syntax "key increment"
         => Run::Write(incrby);
-    "decrby" 3 [WRITE DENYOOM FAST] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
+    "decrby" 3 [WRITE DENYOOM FAST SHORT_REPLY] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "1.0.0" "O(1)"
         "Decrements the integer value of a key."
         syntax "key decrement"
@@ -118,7 +118,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Appends bytes to the value of a key."
         syntax "key value"
         => Run::Write(append);
-    "strlen" 2 [READONLY FAST] [STRING] Keys::One(usage::RO),
+    "strlen" 2 [READONLY FAST SHORT_REPLY] [STRING] Keys::One(usage::RO),
         "string" "2.2.0" "O(1)"
         "Returns the length of a value."
         syntax "key"
@@ -145,12 +145,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key offset value"
         => Run::Write(setrange),
         padding: |args| usize::try_from(parse_i64(args[1])?).ok().filter(|_| !args[2].is_empty());
-    "delex" -2 [WRITE FAST] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
+    "delex" -2 [WRITE FAST SHORT_REPLY] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
         "string" "8.4.0" "O(1)"
         "Deletes a key; options add a condition on its value."
         syntax "key [IFEQ value | IFNE value | IFDEQ digest | IFDNE digest]"
         => Run::Write(delex);
-    "delifeq" 3 [WRITE FAST] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
+    "delifeq" 3 [WRITE FAST SHORT_REPLY] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
         "string" "9.0.0" "O(1)"
         "Deletes a key if it has the given value."
         syntax "key value"

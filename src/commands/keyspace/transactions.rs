@@ -34,7 +34,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "transactions" "2.2.0" "O(1)"
         "Undoes WATCH."
         => Run::Special(Special::Unwatch);
-    "revision" 2 [READONLY FAST VERSION_4] [KEYSPACE] Keys::One(usage::RO),
+    "revision" 2 [READONLY FAST VERSION_4 SHORT_REPLY] [KEYSPACE] Keys::One(usage::RO),
         "transactions" "7.0.0" "O(1)"
         "Returns the number of the last change of a key, which only grows: a fencing token."
         syntax "key"

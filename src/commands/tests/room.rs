@@ -106,8 +106,8 @@ fn above_the_limit_scripts_can_delete_and_replace_but_not_add() {
 }
 
 #[test]
-fn a_script_that_cannot_be_undone_adds_nothing_above_the_limit() {
-    let mut machine = SmallMachine::new();
+fn in_version_7_a_script_that_cannot_be_undone_adds_nothing_above_the_limit() {
+    let mut machine = SmallMachine { store: Store::with_version(ClusterVersion::V7), ..SmallMachine::new() };
     machine.prepare(&repeated(30, "setrange k# 100000 x"));
     assert_oom(&machine.eval("redis.call('swapdb', 1, 2) redis.call('set', 'new', 1)"));
     assert_eq!(machine.keys(), 30);
@@ -153,7 +153,7 @@ fn a_transaction_is_undone_as_a_whole() {
     let mut with_script = of_words(&["eval", "return 1", "0"]);
     with_script.append(&repeated(12, "copy z k#"));
     assert_oom(&machine.transaction(&with_script));
-    assert!(machine.store.databases().counted_bytes() as u64 <= 4 * MIB);
+    assert_eq!(machine.keys(), 2);
 }
 
 #[test]
@@ -161,13 +161,12 @@ fn commands_stop_while_they_build_a_large_result() {
     let mut machine = SmallMachine::new();
     machine.prepare(&repeated(1, "setrange a 99999 x"));
     machine.prepare(&repeated(100, "sadd s #"));
-    machine.prepare(&repeated(100, "setrange w# 19999 x"));
+    machine.prepare(&repeated(100, "setrange w# 29999 x"));
     assert_oom(&machine.run(&["sort", "s", "get", "w*", "store", "k"]));
-    for read in [format!("mget{}", " a".repeat(20)), "srandmember s -1000000".into()] {
+    for read in [format!("mget{}", " a".repeat(30)), "srandmember s -1000000".into()] {
         assert_oom(&machine.transaction(&repeated(1, &read)));
     }
-    let replies = machine.apply(&transaction(&[], &repeated(20, "get a")).expect("it is short"));
-    assert!(replies[0].size() < 1_100_000);
+    assert!(machine.transaction(&repeated(30, "get a")).starts_with("-EXECABORT"));
     assert!(machine.apply(&repeated(20, "get a")).len() < 10, "the others are proposed again");
     machine.prepare(&repeated(30, &format!("rpush l {}", "x".repeat(100_000))));
     let Value::Bytes(payload) = machine.prepare(&of_words(&["dump", "l"])).remove(0) else { panic!() };

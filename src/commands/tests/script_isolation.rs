@@ -65,13 +65,14 @@ fn clients_of_the_etcd_api_do_not_notice_a_stopped_script() {
 
 #[test]
 fn the_changes_of_a_script_are_one_revision_of_the_etcd_api() {
-    for (end, keys) in [(String::new(), 3), (format!("redis.call('flushdb') {STOP}"), 0)] {
+    let flush = "redis.call('flushdb')";
+    for (end, revisions, keys) in [("", 1, 3), (flush, 1, 0), (&format!("{flush} {STOP}"), 0, 1)] {
         let mut shell = Shell::with_lock();
         let before = shell.etcd().revision();
         shell.eval(&format!(
             "redis.call('select', 15) redis.call('set', 'a', 1) redis.call('set', 'b', 1) {end}"
         ));
-        assert_eq!((shell.etcd().revision(), shell.etcd().key_count()), (before + 1, keys), "{end}");
+        assert_eq!((shell.etcd().revision(), shell.etcd().key_count()), (before + revisions, keys), "{end}");
         assert_eq!(restore(&snapshot(&mut shell.store, 100)).as_ref(), Ok(&shell.store));
     }
 }
@@ -220,7 +221,9 @@ fn in_version_5_an_error_after_statuses_that_are_too_long_still_undoes_the_scrip
 #[test]
 fn a_long_reply_leaves_fewer_steps_for_the_next_script_of_a_transaction() {
     let mut shell = Shell::with_scripts();
-    let mut batch = of_words(&["eval", "local t = {} t[1], t[2] = t, t return t", "0"]);
+    let mut batch = of_words(&["eval", "local t = {} for i = 1, 15 do t = {t, t} end return t", "0"]);
+    shell.apply(&Batch::one(&["_config", "script-steps-max", "10000"]));
+    assert!(shell.apply(&batch).elements().is_some());
     batch.append(&of_words(&["eval", "return 1", "0"]));
     let reply = format_reply(&shell.apply(&transaction(&[], &batch).expect("it is short")));
     assert!(reply.contains("it needs too many steps"), "{reply}");

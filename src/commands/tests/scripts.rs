@@ -139,14 +139,16 @@ fn a_script_serves_clients_that_wait() {
 }
 
 #[test]
-fn a_stopped_script_does_not_keep_its_transaction_from_serving_clients() {
-    let mut shell = Shell::with_scripts();
-    shell.send_blocked(1, "blpop a 0");
-    let mut batch = of_words(&["rpush", "a", "x"]);
-    batch.append(&of_words(&["eval", "redis.call('set', 'b', 1) string.rep('x', 1e9)", "0"]));
-    let reply = format_reply(&shell.apply(&transaction(&[], &batch).expect("it is short")));
-    assert!(reply.contains("nothing was done"), "{reply}");
-    assert_eq!(shell.store.blocked().len(), 0, "the client was served");
+fn a_transaction_with_a_stopped_script_serves_clients_unless_it_is_undone() {
+    for (version, waiting) in [(ClusterVersion::V7, 0), (ClusterVersion::V8, 1)] {
+        let mut shell = Shell::with_version(version);
+        shell.send_blocked(1, "blpop a 0");
+        let mut batch = of_words(&["rpush", "a", "x"]);
+        batch.append(&of_words(&["eval", "redis.call('set', 'b', 1) string.rep('x', 1e9)", "0"]));
+        let reply = format_reply(&shell.apply(&transaction(&[], &batch).expect("it is short")));
+        assert!(reply.contains("nothing was done"), "{reply}");
+        assert_eq!(shell.store.blocked().len(), waiting);
+    }
 }
 
 #[test]
@@ -373,11 +375,11 @@ fn long_scripts_do_not_add_up() {
     let entry = Update::encode(ClusterTime(shell.clock), None, &batch);
     let (replies, rest) = apply_some(&mut shell.store, &Update::decode(&entry).expect("it was just encoded"));
     assert_eq!((replies, rest.count()), (vec![Value::Integer(1)], 3));
-    let Value::Array(replies) = shell.apply(&transaction(&[], &batch).expect("it is short")) else {
-        panic!("a transaction has a list of replies")
-    };
-    assert_eq!(replies[..3], [Value::Integer(1), Value::Integer(1), Value::Integer(1)]);
-    assert!(format_reply(&replies[3]).starts_with("-ERR nothing was done"));
+    let [three, four] = [3, 4].map(|count| {
+        format_reply(&shell.apply(&transaction(&[], &batch.first(count)).expect("it is short")))
+    });
+    assert_eq!(three, "[1 1 1]");
+    assert!(four.starts_with("-EXECABORT") && four.contains("too many steps"), "{four}");
 }
 
 #[test]

@@ -43,8 +43,8 @@ fn transactions_cannot_be_nested() {
 }
 
 #[test]
-fn replies_that_are_too_long_are_replaced_by_errors() {
-    let mut shell = Shell::new();
+fn version_7_replaces_replies_that_are_too_long_by_errors() {
+    let mut shell = Shell::with_version(ClusterVersion::V7);
     let value = "v".repeat(VALUE_BYTES);
     let swap = format!("getset k {value}");
     shell.execute(&swap);
@@ -59,7 +59,7 @@ fn replies_that_are_too_long_are_replaced_by_errors() {
 
 #[test]
 fn a_value_is_not_removed_if_there_is_no_room_to_return_it() {
-    let mut shell = Shell::new();
+    let mut shell = Shell::with_version(ClusterVersion::V7);
     let value = "v".repeat(VALUE_BYTES);
     for command in ["set k", "set s", "rpush l", "rpush m", "sadd t", "zadd z 1"] {
         shell.execute(&format!("{command} {value}"));
@@ -271,8 +271,8 @@ fn a_watched_key_that_expires_has_changed() {
 }
 
 #[test]
-fn the_replies_to_a_long_transaction_fit_into_a_snapshot_with_all_errors() {
-    let mut shell = Shell::with_scripts();
+fn in_version_7_the_replies_to_a_long_transaction_fit_into_a_snapshot_with_all_errors() {
+    let mut shell = Shell::with_version(ClusterVersion::V7);
     shell.log(&["set", "k", &"x".repeat(1 << 20)]);
     let (mut commands, [get, increment]) =
         (Batch::default(), [["get", "k"], ["incr", "n"]].map(|it| Batch::one(&it)));

@@ -3,6 +3,7 @@
 
 use quorate_base::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
 use quorate_base::time::{Instant, Now};
+use quorate_commands::leading_reads;
 use quorate_raft::{NodeId, Term};
 use quorate_replica::{Event, Job, OwnEntry, Reply, ReplyTo, Request, RequestNumber, Response};
 use quorate_store::Rule;
@@ -88,8 +89,9 @@ impl Group {
         let executed = Some(self.replica.status().applied);
         for OwnEntry { attempt, values, is_large } in self.replica.attempts.own_entries.drain(..) {
             match self.pending.forwarded.get(attempt) {
-                // A slot of the request was sealed.
-                Some(_) if values.is_empty() => {
+                // A slot of the request was sealed. If it begins with a read, that may have been too large
+                // instead, so the port gets the request back.
+                Some(it) if values.is_empty() && leading_reads(&it.batch.request.batch) == 0 => {
                     self.pending.repeat(now, attempt);
                     self.has_new_requests = true;
                 }

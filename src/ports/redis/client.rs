@@ -14,6 +14,7 @@ use quorate_base::limits::{
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{
     ClientState, Command, DenialLog, Flags, NodeInfo, Rejection, SlowCommand, Special, Statistics, Words,
+    leading_reads,
 };
 use quorate_group::{Buffers, ClientBatch, End, Outcome, Received, RequestNumber};
 use quorate_store::Value;
@@ -96,6 +97,8 @@ pub(super) struct Client {
     deferred: Option<Box<OwnedRequest>>,
     /// The rest of a batch that was executed in part.
     remaining: Option<Box<ClientBatch>>,
+    /// The rest of a batch whose first reads are executed alone.
+    after_reads: Option<Box<ClientBatch>>,
     /// How much memory this connection may use, and how many bytes of its input are handled in one turn.
     pub(super) share: Share,
     /// By [`PermitSize`].
@@ -167,6 +170,7 @@ impl Client {
             needs_input: true,
             deferred: None,
             remaining: None,
+            after_reads: None,
             share: Share::default(),
             permits: [Permit::None; 2],
             reply_permit: None,
@@ -454,7 +458,10 @@ impl Client {
 
     /// The memory outside of the buffers, without shared replies, in bytes.
     fn queued_bytes(&self) -> usize {
-        self.session.held_bytes() + self.large_replies.as_ref().map_or(0, |queue| queue.own_bytes())
+        let after_reads = self.after_reads.as_ref().map_or(0, |batch| batch.bytes());
+        after_reads
+            + self.session.held_bytes()
+            + self.large_replies.as_ref().map_or(0, |queue| queue.own_bytes())
     }
 
     /// What counts in [`ClientMemory`](super::client_memory::ClientMemory).
@@ -927,13 +934,31 @@ impl Client {
     /// Only the first commands of the batch were executed, or none. Either the reply would have become too
     /// large, or the others need a log entry. They are submitted again when the client has read this part. If
     /// not even the first value of a read fits the share, the connection needs a permit.
-    pub(super) fn reply_in_part(&mut self, values: Vec<Value>, remaining: Box<ClientBatch>) {
+    pub(super) fn reply_in_part(&mut self, values: Vec<Value>, mut remaining: Box<ClientBatch>) {
         self.end();
+        let batch = &remaining.request.batch;
+        if values.is_empty()
+            && remaining.is_write()
+            && let count @ 1.. = leading_reads(batch)
+        {
+            // The reply was too large for a log entry.
+            self.after_reads = Some(Box::new(ClientBatch::new(batch.without_first(count))));
+            *remaining = ClientBatch::new(batch.first(count));
+        }
         // A write without a value was not too large: it only has to be sent again.
         self.reply_permit = (values.is_empty() && !remaining.is_write()).then(|| self.next_permit());
         let write = |session: &mut Session, output: &mut Vec<u8>| session.write_some(values, output);
         self.session.write_wanted(self.buffers.output(), write);
         self.remaining = Some(remaining);
+    }
+
+    /// Converts the outcome of reads that were executed alone into that of their whole batch.
+    pub(super) fn outcome_of_batch(&mut self, outcome: Outcome) -> Outcome {
+        match (self.after_reads.take_if(|_| !matches!(outcome, Outcome::Partial(..))), outcome) {
+            (Some(rest), Outcome::Done(values)) => Outcome::Partial(values, rest),
+            // If the reads have failed, the commands after them get the same error.
+            (_, outcome) => outcome,
+        }
     }
 
     /// Moves the large replies that were just written into the queue, with the output before them.

@@ -393,6 +393,7 @@ impl Clients {
                 }
             }
         }
+        let outcome = client.outcome_of_batch(outcome);
         if let Outcome::Done(values) = &outcome
             && client.session.needed_no_password(values)
         {

@@ -508,10 +508,10 @@ fn select_after_a_transaction_in_the_same_packet_lasts() {
 fn the_replies_that_a_node_adds_to_a_transaction_are_limited() {
     let mut client = TestClient::new(Some(2));
     let long = format!("COMMAND INFO{}", " client".repeat(100));
-    let lines: Vec<&str> = ["MULTI"].into_iter().chain([&*long; 100]).chain(["EXEC"]).collect();
+    let lines: Vec<&str> = ["MULTI", "SET a 1"].into_iter().chain([&*long; 100]).chain(["EXEC"]).collect();
     let reply = client.ask_together(&lines);
-    assert!(reply.ends_with("-ERR the replies of this transaction are too long; send this command alone "));
-    assert!(reply.len() < 2 << 20, "{}", reply.len());
+    assert!(reply.contains("+QUEUED -EXECABORT") && reply.ends_with("exceed 1 MiB "), "{reply}");
+    client.check(&[("GET a", "$-1")]);
     assert_eq!(client.session.queued_bytes(), 0);
 }
 

@@ -17,6 +17,7 @@ use crate::arguments::{Words, to_database, to_option};
 use crate::error::CommandError;
 use crate::execute;
 use crate::execute::checks::{check_permission, check_version, unknown_in_script};
+use crate::execute::limits::is_limit;
 use crate::invocation::Invocation;
 use crate::keyspace::geo::{
     GEORADIUS_STORE, {self},
@@ -162,6 +163,8 @@ pub(super) struct ScriptHost<'a, 'b> {
     pub(super) registry: Option<Registry>,
     /// Whether the script has called `redis.acl_check_cmd`.
     pub(super) has_checked_permission: bool,
+    /// The error of a command that has reached a limit, and so has stopped the script.
+    pub(super) limit_error: Option<CommandError>,
 }
 
 impl<'a, 'b> ScriptHost<'a, 'b> {
@@ -186,6 +189,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             attempted_write: false,
             registry: None,
             has_checked_permission: false,
+            limit_error: None,
         }
     }
 
@@ -312,6 +316,12 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             }
         };
         if execute::room::is_exceeded(self.access.store()) {
+            return Err(Error::Limit(LimitError::Memory));
+        }
+        if outcome.as_ref().is_err_and(is_limit) && self.access.store().version().has(Rule::WholeTransactions)
+        {
+            // No `pcall` catches this.
+            self.limit_error = outcome.err();
             return Err(Error::Limit(LimitError::Memory));
         }
         let reply = outcome.unwrap_or_else(Value::from);

@@ -240,13 +240,18 @@ pub(super) fn run_in(
     machine.begin(limits, seed);
     // A read runs on one node only, so it must leave nothing in the interpreter.
     let saved = if let Access::Read(_) = access { machine.heap.save_writable() } else { None };
-    let result = run(machine, &mut ScriptHost::new(access, invocation, is_readonly, flags));
-    let (outcome, reply_steps) = match result {
-        Ok(value) => {
+    let mut host = ScriptHost::new(access, invocation, is_readonly, flags);
+    let result = run(machine, &mut host);
+    let (outcome, reply_steps) = match (result, host.limit_error) {
+        (_, Some(CommandError(error))) => {
+            let text = format!("{error}; the script was stopped, and nothing was done");
+            (Err(ScriptError { error: CommandError(text.into()), undoes: true }), 0)
+        }
+        (Ok(value), None) => {
             let bytes_max = invocation.reply_bytes_max.min(access.store().room().reply_bytes_max());
             reply::of_result(machine, access.store().version(), value, bytes_max)
         }
-        Err(failure) => (Err(explain(access.store(), machine, failure, &call.source)), 0),
+        (Err(failure), None) => (Err(explain(access.store(), machine, failure, &call.source)), 0),
     };
     // The reply cannot stop this script, but leaves fewer steps for the later ones of a transaction.
     let later_steps = reply_steps + machine.restoring_steps();

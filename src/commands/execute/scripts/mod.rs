@@ -9,8 +9,8 @@
 //! the script like a read, and appends it to the log if it attempts to write. From then on, it appends the
 //! script at once ([`may_only_read`]).
 //!
-//! If a script exceeds a limit, or its reply is too long, all its changes are undone. After any other error,
-//! as in Redis, the commands before it have taken effect.
+//! If a script, its reply or one of its commands exceeds a limit, all its changes are undone. After any other
+//! error, as in Redis, the commands before it have taken effect.
 //!
 //! Log entries of cluster version 5 keep the results and step counts that build 06f8c339 gives them, even
 //! where these are wrong, because that build may execute the same entries. They differ only where it would
@@ -143,6 +143,10 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
         keep(store, hash, text)?;
     }
     let call = Call { source, keys, values, is_readonly: is_readonly(invocation) };
+    if store.room_usage().is_some() {
+        // The attempt is that of a transaction, which is undone as a whole.
+        return machine::run(&mut Access::Write(store), invocation, &call).map_err(|error| error.error);
+    }
     let (outcome, is_undone) = store.attempt(|store| {
         let outcome = machine::run(&mut Access::Write(store), invocation, &call);
         // Only the errors of limits undo the changes. The other errors are replies.

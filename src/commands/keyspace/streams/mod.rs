@@ -37,14 +37,14 @@ pub(super) use producers::restore_producers;
 pub(crate) use read::{StreamRead, has_block_option, reading_group, wait_time};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
-    "xadd" -5 [WRITE DENYOOM FAST VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
+    "xadd" -5 [WRITE DENYOOM FAST VERSION_5 SHORT_REPLY] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(1), or O(N) when N entries are trimmed"
         "Appends an entry to a stream. Returns its id."
         syntax "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [IDMPAUTO producer | IDMP producer message] \
                 [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]"
         => Run::Write(entries::add),
         tips: &[tips::VARYING_OUTPUT];
-    "xlen" 2 [READONLY FAST VERSION_5] [STREAM] Keys::One(usage::RO),
+    "xlen" 2 [READONLY FAST VERSION_5 SHORT_REPLY] [STREAM] Keys::One(usage::RO),
         "stream" "5.0.0" "O(1)"
         "Returns the number of entries."
         syntax "key"
@@ -61,7 +61,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key end start [COUNT count]"
         => Run::Read(|store, args| entries::range(store, args, true)),
         work: |store, args| work::of_range(store, args, true);
-    "xdel" -3 [WRITE FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
+    "xdel" -3 [WRITE FAST WAKES_NO_CLIENTS VERSION_5 SHORT_REPLY] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "5.0.0" "O(M log N) with N entries, M of them deleted"
         "Deletes entries. Returns their number."
         syntax "key id [id ...]"
@@ -81,7 +81,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Remembers the message of a producer for an existing entry."
         syntax "key producer message id"
         => Run::Write(producers::record);
-    "xtrim" -4 [WRITE WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
+    "xtrim" -4 [WRITE WAKES_NO_CLIENTS VERSION_5 SHORT_REPLY] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "5.0.0" "O(N) with N entries removed"
         "Removes the oldest entries. Returns their number."
         syntax "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]"
@@ -139,7 +139,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] \
                 STREAMS key [key ...] id [id ...]"
         => Run::Write(read::read_group);
-    "xack" -4 [WRITE FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
+    "xack" -4 [WRITE FAST WAKES_NO_CLIENTS VERSION_5 SHORT_REPLY] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(M log N) with N pending entries, M of them acknowledged"
         "Acknowledges entries. Returns how many of them were pending."
         syntax "key group id [id ...]"

@@ -70,12 +70,12 @@ pub(super) enum TransactionCommand {
 /// The assumed size of a reply that this node adds to a transaction, in bytes.
 pub(super) const LOCAL_REPLY_BYTES: usize = 16 << 10;
 
-/// Limit for the replies that this node itself adds to a transaction, in bytes. When they exceed it, all
-/// further ones are errors: nothing else runs on this node while it creates these replies.
+/// Limit for the replies that this node itself adds to a transaction, in bytes. If another one follows, the
+/// transaction is discarded: nothing else runs on this node while it creates these replies.
 const LOCAL_REPLIES_BYTES_MAX: usize = 1 << 20;
 
 const LOCAL_REPLIES_TOO_LONG: &str =
-    "ERR the replies of this transaction are too long; send this command alone";
+    "EXECABORT Transaction discarded because of: ERR the replies to commands such as INFO exceed 1 MiB";
 
 /// The memory that a command in a transaction needs in addition to its words, in bytes.
 const QUEUED_COMMAND_BYTES: usize = 64;
@@ -213,6 +213,25 @@ impl Session {
         let Some(command) = command.ok().filter(|command| command.size() <= COMMAND_BYTES_MAX) else {
             return self.reply(output, |writer| writer.error(TRANSACTION_TOO_LARGE));
         };
+        let mut local_bytes = 0;
+        let mut stored = transaction.batch.commands();
+        let reply = |command| match command {
+            TransactionCommand::Store => Some(match stored.next().map(|it| (it.command.run, it)) {
+                Some((Run::Publish { is_sharded }, publish)) => {
+                    ExecReply::Published(self.count_receivers(node, is_sharded, publish.arguments()[0]))
+                }
+                _ => ExecReply::Value,
+            }),
+            TransactionCommand::Local(_) if local_bytes > LOCAL_REPLIES_BYTES_MAX => None,
+            TransactionCommand::Local(request) => {
+                let encoded = self.call_queued(request.view(), node);
+                local_bytes += encoded.len();
+                Some(ExecReply::Encoded(encoded))
+            }
+        };
+        let Some(replies) = transaction.commands.into_iter().map(reply).collect() else {
+            return self.reply(output, |writer| writer.error(LOCAL_REPLIES_TOO_LONG));
+        };
         if self.state.is_tracking {
             node.tracking.borrow_mut().record_all_reads(self.state.id, transaction.batch.commands());
         }
@@ -220,30 +239,12 @@ impl Session {
         // After a SELECT in the transaction, the database of later commands depends on the result of EXEC.
         let changes_database = transaction.database != self.state.database;
         batch.is_complete |= changes_database;
-        let mut local_bytes = 0;
-        let mut stored = transaction.batch.commands();
-        let reply = |command| match command {
-            TransactionCommand::Store => match stored.next().map(|it| (it.command.run, it)) {
-                Some((Run::Publish { is_sharded }, publish)) => {
-                    ExecReply::Published(self.count_receivers(node, is_sharded, publish.arguments()[0]))
-                }
-                _ => ExecReply::Value,
-            },
-            TransactionCommand::Local(request) => {
-                let is_too_long = local_bytes > LOCAL_REPLIES_BYTES_MAX;
-                let encoded = self.call_queued(request.view(), node, is_too_long);
-                local_bytes += encoded.len();
-                ExecReply::Encoded(encoded)
-            }
-        };
-        let replies: Vec<ExecReply> = transaction.commands.into_iter().map(reply).collect();
         self.queued_bytes += local_bytes;
         self.queue.push(QueuedReply::Exec(replies, changes_database.then_some(transaction.database)));
     }
 
-    /// The reply to a command of a transaction that this node answers by itself. `is_too_long` says whether
-    /// the replies before it have reached their limit.
-    fn call_queued(&mut self, request: Request<'_>, node: &NodeInfo, is_too_long: bool) -> Vec<u8> {
+    /// The reply to a command of a transaction that this node answers by itself.
+    fn call_queued(&mut self, request: Request<'_>, node: &NodeInfo) -> Vec<u8> {
         let words = Words::new(request.iter());
         let command = commands::find(&words);
         let checked = command.and_then(|command| {
@@ -255,9 +256,6 @@ impl Session {
             Ok((command, command.run))
         });
         match checked {
-            Ok((_, Run::Local(_))) if is_too_long => {
-                self.encode(|writer| writer.error(LOCAL_REPLIES_TOO_LONG))
-            }
             Ok((command, Run::Local(run))) => self.call_for_all_nodes((command, run), &words, node),
             Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
             Ok((_, Run::Special(Special::Select))) => {

@@ -1,0 +1,77 @@
+//! Which commands can reach a limit of quorate, and which errors report one.
+//!
+//! As in Redis, a transaction continues after an error such as `WRONGTYPE`. But Redis does not have our
+//! limits, so no application expects that a read fails at one and the deletion behind it runs. A transaction
+//! or a script is therefore undone as a whole ([`Rule::WholeTransactions`]). This file decides results, so a
+//! change needs a new rule.
+
+use quorate_base::limits::{KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX};
+use quorate_store::{Rule, Store, Value};
+
+use super::is_too_long;
+use crate::batch::Batch;
+use crate::error::CommandError;
+use crate::invocation::Invocation;
+use crate::memory_limit::{OUT_OF_MEMORY, does_not_fit};
+use crate::spec::{Flags, Run};
+
+/// How the errors for limits begin. New ones should use one of the first two.
+const LIMIT_ERRORS: [&str; 15] = [
+    "ERR nothing was done: ",
+    "OOM nothing was done: ",
+    "ERR answer exceeds maximum allowed size",
+    "ERR command exceeds maximum allowed size",
+    "ERR key exceeds maximum allowed size",
+    "ERR pattern exceeds maximum allowed size",
+    "ERR payload exceeds maximum allowed size",
+    "ERR string exceeds maximum allowed size",
+    "ERR bit offset is not an integer or out of range: ",
+    "ERR too many keys in one command",
+    "ERR a polygon can have at most ",
+    "ERR a script can have at most ",
+    "ERR the reply of the script has too many levels",
+    "ERR Insufficient memory, transient memory for LCS",
+    "ERR FUNCTION LOAD timeout",
+];
+
+/// The size of a reply to a command with [`Flags::SHORT_REPLY`] that succeeds, in bytes. The longest is the
+/// id of a stream entry.
+pub(crate) const SHORT_REPLY_BYTES: usize = Value::OWN_BYTES + 48;
+
+/// Whether a command has failed at a limit, so that its script must be undone.
+pub(crate) fn is_limit(error: &CommandError) -> bool {
+    LIMIT_ERRORS.iter().any(|start| error.0.starts_with(start))
+}
+
+/// Whether a command has failed at a limit, so that its transaction must be undone. That includes a script
+/// that could not write because the memory is full. As in Redis, the script itself may catch this error.
+pub(super) fn aborts_transaction(error: &CommandError) -> bool {
+    is_limit(error) || [OUT_OF_MEMORY, "OOM allow-oom flag"].iter().any(|start| error.0.starts_with(start))
+}
+
+/// Whether a command may fail at a limit, with any data.
+pub(crate) fn may_reach_limit(invocation: &Invocation<'_>) -> bool {
+    let Invocation { command, words, .. } = invocation;
+    !command.flags.has(Flags::SHORT_REPLY)
+        || words.len() > KEYS_PER_COMMAND_MAX
+        // With the option GET, SET returns a value.
+        || words.iter().any(|word| word.len() > KEY_BYTES_MAX || word.eq_ignore_ascii_case(b"get"))
+}
+
+/// Whether a read among writes has failed for lack of room. Outside of the log, only one node builds its
+/// reply, which can then be larger.
+pub(super) fn must_be_read_alone(store: &Store, invocation: &Invocation<'_>, reply: &Value) -> bool {
+    matches!(reply, Value::Error(error) if is_too_long(reply) || *error == does_not_fit().0)
+        && is_read_of_client(invocation)
+        && store.version().has(Rule::WholeTransactions)
+}
+
+/// The number of reads at the start of a batch. If the batch comes back without any reply, they must be sent
+/// without its other commands.
+pub fn leading_reads(batch: &Batch) -> usize {
+    batch.commands().take_while(is_read_of_client).count()
+}
+
+fn is_read_of_client(invocation: &Invocation<'_>) -> bool {
+    matches!(invocation.command.run, Run::Read(_)) && !invocation.command.flags.has(Flags::INTERNAL)
+}

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::fmt::Debug;
 
+use quorate_base::time::Span;
 use quorate_store::{ClusterTime, Store, Value};
 
 use crate::batch::Batch;
@@ -27,6 +28,17 @@ pub trait LeaderState: Any + Debug + Send + Sync {
         is_behind: bool,
         propose: &mut dyn FnMut(ClusterTime, &Batch) -> bool,
     );
+
+    /// Reports that requests may have waited for `delay` until `time`, because of long commands. `unapplied`:
+    /// the commands in the log that the store does not include yet.
+    fn record_delay(
+        &mut self,
+        _store: &Store,
+        _time: ClusterTime,
+        _delay: Span,
+        _unapplied: &mut dyn Iterator<Item = Invocation<'_>>,
+    ) {
+    }
 
     /// Whether these reads could see something that has ended by `time`. Then they go through the log.
     fn is_stale_for(&self, store: &Store, time: ClusterTime, reads: &Batch) -> bool;

@@ -35,6 +35,7 @@ impl Node {
         self.group.silence.record_busy_time(busy);
         self.group.pending.record_busy_time(heartbeats.began(), busy);
         self.group.replica.record_busy_time(busy);
+        self.group.replica.record_delay(heartbeats.began() + busy, busy);
     }
 
     /// If this node leads without leases, tells its followers.

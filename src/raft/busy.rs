@@ -33,6 +33,12 @@ impl Raft {
         }
     }
 
+    /// When this leader has sent the latest message to which a follower has replied.
+    pub fn last_acknowledged_at(&self, follower: NodeId) -> Option<Instant> {
+        let Role::Leader(leader) = &self.role else { return None };
+        Some(leader.followers.iter().find(|known| known.id == follower)?.last_acked?.sent)
+    }
+
     /// Reports that this node was running, but could not receive messages for this time since the last flush.
     /// That time does not count as silence of the leader (R6) or of the followers (R7). Leases end as usual.
     pub fn record_busy_time(&mut self, busy: Span) {

@@ -12,6 +12,7 @@ use quorate_raft::{Index, ReadId};
 use quorate_store::{ClusterTime, Rule};
 
 use crate::Replica;
+use crate::delays::Backlog;
 use crate::reads::PendingRead;
 
 /// Keys that expire within this many milliseconds of each other share a log entry, unless a read waits.
@@ -42,6 +43,8 @@ pub struct ExpiryState {
     claim_at: Option<ClusterTime>,
     /// The last applied entry at that search, and the earliest time of the next one.
     searched: (Index, Instant),
+    /// The work behind which renewals of leases may wait on this leader.
+    pub(super) backlog: Option<Backlog>,
 }
 
 impl Replica {

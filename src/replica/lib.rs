@@ -24,6 +24,7 @@ mod administration;
 mod attempts;
 mod checkpoints;
 mod clock;
+mod delays;
 mod disk_capacity;
 mod events;
 mod execution;

@@ -1,9 +1,11 @@
 //! The renewals of leases that only the leader knows; see [`Renewals`].
 
-use quorate_store::etcd::{Leases, Renewals};
+use quorate_base::time::Span;
+use quorate_store::etcd::{LeaseId, Leases, Renewals};
 use quorate_store::{ClusterTime, Database, Store, Value};
 
 use super::command::{execute_lease_request, renewals_command};
+use super::{EtcdRequest, decode};
 use crate::batch::Batch;
 use crate::invocation::Invocation;
 use crate::leader_state::LeaderState;
@@ -11,6 +13,18 @@ use crate::spec::Run;
 
 fn leases(store: &Store) -> Option<&Leases> {
     Some(store.databases().get(Database::ETCD).etcd()?.leases())
+}
+
+/// The lease that a command creates.
+fn granted_lease(invocation: &Invocation<'_>) -> Option<LeaseId> {
+    /// Longer requests are not decoded, because they are no grants.
+    const GRANT_BYTES_MAX: usize = 32;
+    let may_grant = invocation.command.name == "_etcd"
+        && invocation.arguments().first().is_some_and(|request| request.len() <= GRANT_BYTES_MAX);
+    match may_grant.then(|| decode(invocation))? {
+        Ok(EtcdRequest::Grant(id, _)) => id,
+        _ => None,
+    }
 }
 
 impl LeaderState for Renewals {
@@ -31,8 +45,8 @@ impl LeaderState for Renewals {
     ) {
         let due = match leases(store) {
             Some(leases) => self.due(leases, time),
-            // The entries of earlier leaders can create leases.
-            None if is_behind => self.due(&Leases::default(), time),
+            // Entries that are not applied yet can create leases.
+            None if is_behind || self.has_delayed_grants() => self.due(&Leases::default(), time),
             None => None,
         };
         if let Some((stamp, renewals)) = due
@@ -40,6 +54,21 @@ impl LeaderState for Renewals {
         {
             self.set_logged(&renewals);
         }
+        self.record_entry(time);
+    }
+
+    fn record_delay(
+        &mut self,
+        store: &Store,
+        time: ClusterTime,
+        delay: Span,
+        unapplied: &mut dyn Iterator<Item = Invocation<'_>>,
+    ) {
+        let no_leases = Leases::default();
+        let leases = leases(store).unwrap_or(&no_leases);
+        self.extend(leases, time, delay);
+        let granted = unapplied.filter_map(|invocation| granted_lease(&invocation));
+        granted.filter(|id| leases.get(*id).is_none()).for_each(|id| self.record_delayed_grant(id, time));
     }
 
     /// The log entry deletes the keys of an ended lease first. So no client reads a lock that already belongs

@@ -22,6 +22,9 @@ const STEPS_PER_MICROSECOND: usize = 10;
 /// Number of ticks in an election timeout.
 const TICKS_PER_TIMEOUT: u64 = 10;
 
+/// The longest time between two ticks. The leader must learn of a long command before short leases end.
+const INTERVAL_MAX: Span = Span::milliseconds(100);
+
 /// The heartbeats and connections of a node while it executes commands.
 #[derive(Debug)]
 pub struct BusyHeartbeats {
@@ -65,7 +68,7 @@ impl BusyHeartbeats {
 
     /// How often [`BusyHeartbeats::tick`] must be called.
     pub fn interval(&self) -> Span {
-        self.election_timeout.divided(TICKS_PER_TIMEOUT)
+        self.election_timeout.divided(TICKS_PER_TIMEOUT).min(INTERVAL_MAX)
     }
 
     /// Takes the buffers of the connections. `peers` must not be used until [`BusyHeartbeats::end`].

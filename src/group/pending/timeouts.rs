@@ -172,6 +172,7 @@ impl Group {
     /// Another node executes long commands (R30). That delays requests if it is the leader, or if this node
     /// leads and needs its acknowledgements.
     pub(crate) fn wait_for_busy_node(&mut self, now: Instant, node: NodeId, peers: &Peers) {
+        self.replica.record_busy_follower(now, node);
         let is_voter = self.replica.membership().get(node).is_some_and(|member| !member.role.is_learner());
         if self.leads() && is_voter {
             self.pending.has_waited = true;

@@ -15,6 +15,7 @@ impl Node {
     pub(super) fn process(&mut self, now: Now) {
         self.group.pending.begin_turn(now.monotonic);
         self.check_pause(now);
+        self.group.replica.measure_backlog(now.monotonic);
         self.activate_version(now);
         self.group.replica.identify_cluster(now, &self.shared.process.run_id);
         self.peers

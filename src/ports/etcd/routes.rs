@@ -10,7 +10,7 @@ use quorate_commands::etcd::{
 };
 use quorate_group::AdminRequest;
 use quorate_store::Database;
-use quorate_store::etcd::KeyRange;
+use quorate_store::etcd::{KeyRange, LeaseId};
 use quorate_wire::http::{Request, Response, Status};
 use quorate_wire::resp::errors::REMOVED;
 use serde_json::json;
@@ -294,7 +294,15 @@ impl Handler<'_> {
         let mut batch = commands::Batch::default();
         batch.set_user(user.map(AuthenticatedUser::id));
         for request in requests {
-            command(request, has_metadata, &mut batch)
+            // With an id, the leader can keep a lease from ending while its grant waits in the log.
+            let with_id = match *request {
+                EtcdRequest::Grant(None, seconds) => {
+                    let id = LeaseId((self.cluster.random_number() >> 1).cast_signed());
+                    Some(EtcdRequest::Grant((id.0 != 0).then_some(id), seconds))
+                }
+                _ => None,
+            };
+            command(with_id.as_ref().unwrap_or(request), has_metadata, &mut batch)
                 .map_err(|_| Failure::new(INVALID_ARGUMENT, "etcdserver: request is too large"))?;
         }
         Ok(batch)

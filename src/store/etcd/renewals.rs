@@ -6,9 +6,13 @@
 //!
 //! A new leader does not know the renewals of the previous leader. So it first renews all leases, as in etcd.
 //! No lease ends early, but some end later.
+//!
+//! A long command delays renewals and their replies, and the leader cannot see those that wait in a socket.
+//! So it extends the leases that would end during such a delay or soon after it; see [`Renewals::extend`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_base::time::Span;
 use serde::{Deserialize, Serialize};
 
 use super::leases::{Lease, LeaseId, Leases};
@@ -32,7 +36,31 @@ pub struct Renewals {
     times: BTreeMap<LeaseId, ClusterTime>,
     /// The leases whose last renewal is not in the log, not even in an uncommitted entry.
     unlogged: BTreeSet<LeaseId>,
+    /// The leases that were extended since their clients have last renewed them.
+    extensions: BTreeMap<LeaseId, Extension>,
+    /// Unlogged renewals of leases whose grants have waited in the log. They count only once they are
+    /// applied, because an entry between the two may end the lease.
+    delayed_grants: BTreeMap<LeaseId, ClusterTime>,
+    /// The latest timestamp of this leader's entries. The log deletes the leases that have ended by then.
+    last_entry: ClusterTime,
 }
+
+/// What limits the extensions of a lease, so that it ends even if long commands never stop.
+#[derive(Clone, Copy, Debug)]
+struct Extension {
+    /// The end of the lease without extensions.
+    original_end: ClusterTime,
+    /// The end with them. If the lease has another one, it was renewed or granted again.
+    end: ClusterTime,
+    longest_delay_ms: u64,
+}
+
+/// A lease is extended by at most this many times the longest delay. A renewal and its reply need several
+/// turns of two nodes, each of which can have a long command.
+const DELAYS_MAX: u64 = 8;
+
+/// A delay counts as at least this long, so that an extension lasts until the next report of that delay.
+const DELAY_MIN: Span = Span::milliseconds(300);
 
 /// Maximum number of leases to check for one request. After an election, thousands can end together. If there
 /// are more, the answer is the cautious one: a lease may have ended, and renewals are due.
@@ -78,6 +106,48 @@ impl Renewals {
         Some(lease.seconds)
     }
 
+    /// Called when requests may have waited for `delay` until `now`, and repeatedly while that continues.
+    /// Lets each lease last for the same time from now on, but not for more than its duration.
+    pub fn extend(&mut self, leases: &Leases, now: ClusterTime, delay: Span) {
+        if self.is_new_leader() {
+            return;
+        }
+        if self.times.len().max(self.extensions.len()) > 2 * leases.ids().len() {
+            self.remove_outdated(leases);
+        }
+        let delay_ms = delay.max(DELAY_MIN).0 / 1_000;
+        let wanted = ClusterTime(now.0.saturating_add(delay_ms));
+        for (_, id) in leases.ended(wanted) {
+            // A lease that an entry is going to delete must not be confirmed to a client again.
+            let Some(lease) = self.find(leases, id, self.last_entry) else { continue };
+            let earlier = self.extensions.get(&id).filter(|earlier| earlier.end == lease.expires_at);
+            let original_end = earlier.map_or(lease.expires_at, |earlier| earlier.original_end);
+            let longest_delay_ms = earlier.map_or(0, |earlier| earlier.longest_delay_ms).max(delay_ms);
+            let latest = ClusterTime(original_end.0.saturating_add(longest_delay_ms * DELAYS_MAX));
+            let end = wanted.min(latest).min(lease.end_after(now));
+            if end > lease.expires_at {
+                self.extensions.insert(id, Extension { original_end, end, longest_delay_ms });
+                self.times.insert(id, ClusterTime(end.0.saturating_sub(lease.seconds.saturating_mul(1_000))));
+                self.unlogged.insert(id);
+            }
+        }
+    }
+
+    /// Lets a lease begin at `now` whose grant still waits in the log: its client cannot renew it yet.
+    pub fn record_delayed_grant(&mut self, id: LeaseId, now: ClusterTime) {
+        self.delayed_grants.insert(id, now);
+    }
+
+    /// Whether renewals are due for leases that the store may not contain yet.
+    pub fn has_delayed_grants(&self) -> bool {
+        !self.delayed_grants.is_empty()
+    }
+
+    /// Must be called for each entry that the leader proposes, with its timestamp.
+    pub fn record_entry(&mut self, time: ClusterTime) {
+        self.last_entry = self.last_entry.max(time);
+    }
+
     /// Returns the renewals that must be written to the log before an entry with the timestamp `now`, because
     /// a lease would end without them. Their log entry must have the returned timestamp, at which no lease
     /// ends yet. When they are in the log, [`Renewals::set_logged`] must be called.
@@ -85,6 +155,15 @@ impl Renewals {
         if self.all.is_none() {
             // With the lowest timestamp, the entry does not advance the clock, so it ends no lease.
             return Some((ClusterTime::default(), LoggedRenewals::All(now)));
+        }
+        let renewals = || {
+            let unlogged = self.unlogged.iter().map(|id| (id, &self.times[id]));
+            LoggedRenewals::Some(
+                unlogged.chain(&self.delayed_grants).map(|(id, time)| (*id, *time)).collect(),
+            )
+        };
+        if self.has_delayed_grants() {
+            return Some((ClusterTime::default(), renewals()));
         }
         if self.unlogged.is_empty() {
             return None;
@@ -95,12 +174,12 @@ impl Renewals {
             return None;
         }
         let before_first_end = ClusterTime(first_end.0.saturating_sub(1));
-        let renewals = self.unlogged.iter().map(|id| (*id, self.times[id])).collect();
-        Some((before_first_end, LoggedRenewals::Some(renewals)))
+        Some((before_first_end, renewals()))
     }
 
     /// Must be called when the log contains the renewals that [`Renewals::due`] has returned.
     pub fn set_logged(&mut self, renewals: &LoggedRenewals) {
+        self.delayed_grants.clear();
         match renewals {
             LoggedRenewals::All(time) => self.all = Some(*time),
             LoggedRenewals::Some(_) => self.unlogged.clear(),
@@ -112,6 +191,7 @@ impl Renewals {
         let is_newer = |lease: Lease, time| lease.expires_at < lease.end_after(time);
         self.times.retain(|id, time| leases.get(*id).is_some_and(|lease| is_newer(lease, *time)));
         self.unlogged.retain(|id| self.times.contains_key(id));
+        self.extensions.retain(|id, _| leases.get(*id).is_some());
     }
 }
 
@@ -167,6 +247,40 @@ mod tests {
         assert_eq!(renewals.due(&leases, ClusterTime(15_000)), None);
         assert!(!renewals.may_have_ended_lease(&leases, ClusterTime(24_999)));
         assert!(renewals.may_have_ended_lease(&leases, ClusterTime(25_000)));
+    }
+
+    /// Reports a delay, with both times in milliseconds. Returns the end of the lease.
+    fn end_after_delay(renewals: &mut Renewals, now: u64, delay: u64) -> u64 {
+        renewals.extend(&leases(), ClusterTime(now), Span::milliseconds(delay));
+        renewals.find(&leases(), ID, ClusterTime(0)).unwrap().expires_at.0
+    }
+
+    #[test]
+    fn a_delay_extends_only_a_lease_that_would_end_and_by_at_most_its_duration() {
+        assert_eq!(end_after_delay(&mut renewals(), 5_000, 3_000), 11_000);
+        assert_eq!(end_after_delay(&mut renewals(), 12_000, 3_000), 15_000);
+        let mut renewals = renewals();
+        assert_eq!(end_after_delay(&mut renewals, 40_000, 30_000), 50_000);
+        let logged = LoggedRenewals::Some(vec![(ID, ClusterTime(40_000))]);
+        assert_eq!(renewals.due(&leases(), ClusterTime(40_000)), Some((ClusterTime(10_999), logged)));
+    }
+
+    #[test]
+    fn a_lease_that_an_entry_ends_is_not_extended() {
+        let mut renewals = renewals();
+        renewals.record_entry(ClusterTime(11_000));
+        assert_eq!(end_after_delay(&mut renewals, 12_000, 3_000), 11_000);
+    }
+
+    #[test]
+    fn endless_delays_do_not_keep_a_lease_without_renewals() {
+        let mut renewals = renewals();
+        let last_end = |renewals: &mut Renewals, from| {
+            (from..60).map(|second| end_after_delay(renewals, second * 1_000, 1_000)).max()
+        };
+        assert_eq!(last_end(&mut renewals, 2), Some(19_000));
+        assert_eq!(renewals.renew(&leases(), ID, ClusterTime(18_000)), Some(10));
+        assert_eq!(last_end(&mut renewals, 18), Some(36_000));
     }
 
     #[test]

@@ -44,6 +44,7 @@ mod faults {
     mod entry_memory;
     mod etcd;
     mod etcd_delays;
+    mod etcd_leases;
     mod etcd_lists;
     mod expensive_entries;
     mod expiry;
@@ -51,6 +52,7 @@ mod faults {
     mod fatal_entries;
     mod first_writes;
     mod follow;
+    mod frozen_disk;
     mod full_disk;
     mod full_memory;
     mod golden;

@@ -409,6 +409,10 @@ fn raft(node: &NodeInfo) -> String {
             change.term.0, change.cause,
         );
     }
+    if !statistics.stalled_disks.is_empty() {
+        let ids: Vec<String> = statistics.stalled_disks.iter().map(|id| id.0.to_string()).collect();
+        let _ = write!(text, "stalled_disks:{}\r\n", ids.join(","));
+    }
     if let Some(count) = node.tolerated_failures() {
         let _ = write!(text, "tolerated_failures:{count}\r\n");
     }

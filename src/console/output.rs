@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
-use log::LevelFilter;
+use log::{LevelFilter, Log, Metadata, Record};
 use quorate_base::escape::printable;
 
 use super::failure::Failure;
@@ -21,7 +21,7 @@ pub fn start_log(replica: &str, default_level: LevelFilter) -> Result<(), Failur
         _ => default_level,
     };
     let replica = replica.to_owned();
-    env_logger::Builder::new()
+    let logger = env_logger::Builder::new()
         .filter_level(level)
         // Their messages repeat errors that we report, and can contain signed addresses.
         .filter_module("rustls", LevelFilter::Off)
@@ -37,8 +37,25 @@ pub fn start_log(replica: &str, default_level: LevelFilter) -> Result<(), Failur
                 printable(&message)
             )
         })
-        .init();
-    Ok(())
+        .build();
+    log::set_max_level(logger.filter());
+    log::set_boxed_logger(Box::new(Logger(logger)))
+        .map_err(|error| Failure::io(format!("cannot start the log: {error}")))
+}
+
+/// Marks each log line as a call that can hang: stderr may be a full pipe, or a file on a frozen disk.
+struct Logger(env_logger::Logger);
+
+impl Log for Logger {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        self.0.enabled(metadata)
+    }
+
+    fn log(&self, record: &Record<'_>) {
+        quorate_runtime::file_call(|| self.0.log(record));
+    }
+
+    fn flush(&self) {}
 }
 
 pub(super) fn parse_log_level(text: &str) -> Result<LevelFilter, Failure> {

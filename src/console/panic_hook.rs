@@ -11,7 +11,7 @@ use super::EXIT_INTERNAL;
 /// Makes every panic print one line and, unless it is contained, end the process.
 pub fn install() {
     panic::set_hook(Box::new(|panic| {
-        eprintln!("quorate: {}", describe(panic));
+        quorate_runtime::file_call(|| eprintln!("quorate: {}", describe(panic)));
         if !quorate_base::contain::is_contained() {
             process::exit(i32::from(EXIT_INTERNAL));
         }

@@ -26,6 +26,7 @@ use crate::disk_capacity::DiskCapacities;
 use crate::forwarded_writes::ForwardedWrites;
 use crate::log_repair::LogRepair;
 use crate::request::{Requester, check_administration};
+use crate::stalled_disks::StalledDisks;
 use crate::workers::{LogReport, LogRequest, SnapshotReport, SnapshotRequest};
 use crate::{
     BackupRequest, ClientBatch, ConnectionId, FileChecks, FollowerReads, Integrity, Job, Notice, Silence,
@@ -83,6 +84,7 @@ pub struct Group {
     must_report_disk: bool,
     /// The other nodes whose disks are full.
     full_peers: BTreeSet<NodeId>,
+    pub(crate) stalled_disks: StalledDisks,
     pub(crate) disk_capacities: DiskCapacities,
     /// Whether clients of this node cache values (CLIENT TRACKING), wait for changes at the etcd port, or
     /// wait until this node has executed their writes.
@@ -147,6 +149,7 @@ impl Group {
             is_disk_full: false,
             must_report_disk: false,
             full_peers: BTreeSet::new(),
+            stalled_disks: StalledDisks::new(request_timeout),
             disk_capacities: DiskCapacities::default(),
             has_caches: false,
             peers_with_caches: BTreeSet::new(),
@@ -310,6 +313,7 @@ impl Group {
                 }
             }
             PeerMessage::Executing => self.wait_for_busy_node(now.monotonic, from, peers),
+            PeerMessage::DiskStalled => self.stalled_disks.record_report(now.monotonic, from),
             PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
             PeerMessage::DiskFull(false) => drop(self.full_peers.remove(&from)),
             PeerMessage::DiskCapacity(bytes) => self.disk_capacities.set(from, bytes),

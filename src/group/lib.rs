@@ -33,6 +33,7 @@ mod request;
 mod shared_changes;
 mod silence;
 mod snapshot_schedule;
+mod stalled_disks;
 #[cfg(test)]
 mod tests;
 mod view;

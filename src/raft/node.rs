@@ -533,7 +533,7 @@ impl Raft {
     }
 
     /// Whether a log write takes so long that this node should not lead (R8).
-    pub(super) fn is_disk_stalled(&self, now: Instant) -> bool {
+    pub fn is_disk_stalled(&self, now: Instant) -> bool {
         self.log.oldest_write_expected_by().is_some_and(|at| at + self.config.write_timeout <= now)
     }
 

@@ -26,6 +26,11 @@ impl Replica {
         self.raft.forget_leader(now)
     }
 
+    /// See [`Raft::is_disk_stalled`](quorate_raft::Raft::is_disk_stalled).
+    pub fn is_disk_stalled(&self, now: Instant) -> bool {
+        self.raft.is_disk_stalled(now)
+    }
+
     /// Whether the next [`Replica::apply`] may execute commands.
     pub fn may_execute(&self) -> bool {
         !self.effects.committed.is_empty() || !self.pending_reads.is_empty()

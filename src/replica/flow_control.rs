@@ -106,6 +106,11 @@ impl Replica {
             while let Some((reply_to, _)) = self.waiting.pop() {
                 self.reply(reply_to, Response::Busy);
             }
+            // The snapshot hangs. R8 would never notice this disk, because nothing is written to the log.
+            let status = self.raft.status();
+            if self.snapshot_backlog.is_some() && status.applied == status.last.index {
+                self.transfer_leadership(now);
+            }
         }
     }
 

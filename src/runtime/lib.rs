@@ -4,6 +4,7 @@
 
 mod clock;
 mod events;
+mod file_calls;
 mod mailbox;
 mod parts;
 mod placement;
@@ -15,6 +16,7 @@ use std::{io, thread};
 
 pub use clock::{Clock, arbitrary_seed, timestamp, utc};
 pub use events::{await_events, await_readable};
+pub use file_calls::{FileCalls, file_call};
 use log::error;
 pub use mailbox::{Gone, Mailbox, MailboxSender, Undelivered, mailbox};
 pub use placement::Placement;

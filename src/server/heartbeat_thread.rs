@@ -2,6 +2,7 @@
 //!
 //! The node thread lends it the sockets for the time of each execution. Almost all executions end before this
 //! thread looks at them, and then cost only two uncontended locks. [`BusyHeartbeats`] decides what is sent.
+//! Nothing is sent while the node thread waits for a file, so a node whose disk hangs is replaced.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use quorate_base::id_map::IdMap;
 use quorate_base::time::{Now, Span};
 use quorate_node::peers::BusyHeartbeats;
 use quorate_node::{ConnectionId, Node};
-use quorate_runtime::Clock;
+use quorate_runtime::{Clock, FileCalls};
 
 use super::event_loop::Connection;
 use super::host::Host;
@@ -29,6 +30,7 @@ struct Shared {
 /// The execution in progress, if there is one.
 struct Execution {
     heartbeats: BusyHeartbeats,
+    node_thread: FileCalls,
     /// The connections of the node. `None` between executions.
     connections: Option<IdMap<ConnectionId, Connection>>,
     /// The connections whose sockets this thread has filled.
@@ -40,9 +42,11 @@ struct Execution {
 }
 
 impl HeartbeatThread {
+    /// To be called on the node thread.
     pub(super) fn start(host: &Host, clock: Clock, election_timeout: Span) -> io::Result<HeartbeatThread> {
         let execution = Execution {
             heartbeats: BusyHeartbeats::new(election_timeout),
+            node_thread: FileCalls::of_this_thread(),
             connections: None,
             full: Vec::new(),
             is_idle: true,
@@ -107,7 +111,8 @@ impl Execution {
     /// Sends heartbeats if the execution takes long, after the output that was unsent at its beginning.
     fn send_heartbeats(&mut self, now: Now) {
         let Some(connections) = &mut self.connections else { return };
-        if !self.heartbeats.tick(now) {
+        // Without ticks, the node afterwards treats the wait as a pause of its process.
+        if self.node_thread.is_waiting() || !self.heartbeats.tick(now) {
             return;
         }
         for (id, buffers) in self.heartbeats.outputs() {

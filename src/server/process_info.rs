@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_commands::ProcessInfo;
 use quorate_node::DiskSpace;
-use quorate_runtime::Clock;
+use quorate_runtime::{Clock, file_call};
 use rustix::fs::statvfs;
 
 use crate::control_group;
@@ -52,7 +52,7 @@ pub(super) fn set_data_directory(path: PathBuf) {
 
 /// The space for that directory; see [`space::measure`].
 pub(super) fn disk_space(plenty: u64) -> DiskSpace {
-    DATA.with_borrow(|data| space::measure(data, plenty))
+    DATA.with_borrow(|data| file_call(|| space::measure(data, plenty)))
 }
 
 /// When this process was started, in seconds since 1970. Calculated only once, because the result depends on
@@ -84,7 +84,7 @@ pub(super) fn read() -> ProcessInfo {
         started_at: *STARTED_AT.get_or_init(|| now.saturating_sub(uptime)),
         cpu: processor_time(&stat).unwrap_or_default(),
         disk: DATA
-            .with_borrow(|data| statvfs(data))
+            .with_borrow(|data| file_call(|| statvfs(data)))
             .map_or((0, 0), |found| (found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)),
     }
 }

@@ -9,6 +9,7 @@ PACKAGES: Dict[str, str] = {
     "etcd": "etcd-server",
     "faketime": "faketime",
     "ip": "iproute2",
+    "mkfs.ext4": "e2fsprogs",
     "nft": "nftables",
     "redis-server": "redis-server",
     "strace": "strace",

@@ -352,8 +352,8 @@ impl NodeInfo {
     }
 
     /// How many more voters can fail without making writes impossible, as far as this node knows. Voters that
-    /// are disconnected, lag behind, have a full disk or cannot use their store count as failed. `None`:
-    /// writes are impossible already.
+    /// are disconnected, lag behind, have a full or stalled disk or cannot use their store count as failed.
+    /// `None`: writes are impossible already.
     pub fn tolerated_failures(&self) -> Option<usize> {
         let leader = self.status.leader?;
         if self.has_full_disk(leader) || self.condition_of(leader) != Condition::Serving {
@@ -367,7 +367,8 @@ impl NodeInfo {
         let is_healthy = |id: NodeId| {
             let is_reachable = id == self.id
                 || self.links.iter().any(|link| link.to == id && link.is_connected && is_caught_up(link));
-            is_reachable && !self.has_full_disk(id) && self.condition_of(id) == Condition::Serving
+            let can_store = !self.has_full_disk(id) && !self.statistics.borrow().stalled_disks.contains(&id);
+            is_reachable && can_store && self.condition_of(id) == Condition::Serving
         };
         // How many healthy voters there are beyond a majority. During a membership change, writes need a
         // majority of the new voters (`Joining`) and one of the old voters (`Leaving`).

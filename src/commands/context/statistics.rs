@@ -48,6 +48,8 @@ pub struct FileHealth {
 pub struct Statistics {
     /// Damage in the files.
     pub files: FileHealth,
+    /// The nodes at which a write to the log does not end.
+    pub stalled_disks: Vec<NodeId>,
     /// Accepted client connections.
     pub connections: u64,
     /// Bytes received from clients.

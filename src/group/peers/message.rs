@@ -112,4 +112,6 @@ pub enum PeerMessage {
     /// The digest of the ids of all shards after this log entry. Follows `Executed` if there are several
     /// shards. Needs cluster version 7.
     Shards(Index, u64),
+    /// A write to the sender's log does not end (R8). Repeated during that time. Needs cluster version 8.
+    DiskStalled,
 }

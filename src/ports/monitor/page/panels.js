@@ -32,7 +32,7 @@ function showState({ reports, leader, members, memory, shards }) {
     : since ? `Node ${leader.node} has been the leader for ${duration((leader.time - since) / 1000)}`
     : `Node ${leader.node} is the leader`)
   const tolerated = spare == null
-    ? "Writes are impossible: too many voters are down, far behind, in repair or have full disks."
+    ? "Writes are impossible: too many voters are down, far behind, in repair or have full or hanging disks."
     : spare > 0 ? `The cluster survives ${spare} more ${spare == 1 ? "failure" : "failures"}.`
     : voters < 3 ? "The failure of a voter stops the cluster." : "The next failure stops the cluster."
   fill(element("details"), [tolerated, ...warnings].join(" "))

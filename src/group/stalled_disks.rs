@@ -1,0 +1,56 @@
+//! Which nodes have a log write that does not end (R8), for monitoring.
+//!
+//! Such a node can still reply to heartbeats, and lags by few entries if little is written or nothing can be
+//! committed. So it reports the stall itself. It repeats the report, and the others forget it after a while.
+
+use std::collections::BTreeMap;
+
+use quorate_base::time::{Instant, Span};
+use quorate_raft::NodeId;
+use quorate_store::Rule;
+
+use crate::group::{Group, send_if_supported};
+use crate::peers::{PeerMessage, Peers};
+
+/// How often a report is repeated before the others would forget it.
+const REPORTS_PER_TIMEOUT: u64 = 4;
+
+/// The recent reports.
+#[derive(Debug)]
+pub(crate) struct StalledDisks {
+    /// How long a report is valid.
+    timeout: Span,
+    /// The time of the last report of each node, including this one.
+    reported_at: BTreeMap<NodeId, Instant>,
+}
+
+impl StalledDisks {
+    pub(crate) fn new(timeout: Span) -> StalledDisks {
+        StalledDisks { timeout, reported_at: BTreeMap::new() }
+    }
+
+    pub(crate) fn record_report(&mut self, now: Instant, node: NodeId) {
+        self.reported_at.insert(node, now);
+    }
+
+    fn is_report_due(&self, now: Instant, node: NodeId) -> bool {
+        let interval = self.timeout.divided(REPORTS_PER_TIMEOUT);
+        self.reported_at.get(&node).is_none_or(|at| now - *at >= interval)
+    }
+}
+
+impl Group {
+    /// Tells the other nodes if the disk of this one is stalled. Returns all nodes with stalled disks.
+    pub fn report_stalled_disks(&mut self, now: Instant, peers: &mut Peers) -> Vec<NodeId> {
+        let (id, disks) = (self.id(), &mut self.stalled_disks);
+        // A full disk has its own report.
+        if self.replica.is_disk_stalled(now) && !self.is_disk_full && disks.is_report_due(now, id) {
+            disks.record_report(now, id);
+            for peer in self.replica.peers() {
+                send_if_supported(peer, Rule::StalledDiskReports, &PeerMessage::DiskStalled, peers);
+            }
+        }
+        disks.reported_at.retain(|_, at| now - *at < disks.timeout);
+        disks.reported_at.keys().copied().collect()
+    }
+}

@@ -73,6 +73,7 @@ mod shards;
 mod sharing;
 mod spec;
 mod subcommands;
+pub mod subscriber_counts;
 mod syntax;
 mod table;
 mod tips;

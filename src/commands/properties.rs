@@ -78,6 +78,8 @@ properties! {
     loads: Code,
     /// Its reply in a script, for `Run::Local`. Without this property, scripts cannot call such a command.
     in_script: fn(&Store, &[&[u8]]) -> Value,
+    /// Replaces `in_script` for PUBSUB, which needs a permission, steps, and `Rule::SubscriberCounts`.
+    from_subscribers: fn(&Store, &[&[u8]]) -> Outcome,
 }
 
 /// How `execute::scripts::work` counts the steps of a command.

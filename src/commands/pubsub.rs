@@ -14,8 +14,8 @@
 //! Differences from Redis:
 //!
 //! * PUBLISH and PUBSUB count the subscribers of all nodes only at a listener with the role `single`, and
-//!   otherwise those of one node, as in Redis Cluster.
-//! * In a script and in a request with a token (`ONCE`), PUBLISH returns 0.
+//!   otherwise those of one node, as in Redis Cluster. Scripts count those of all nodes; see
+//!   [`subscriber_counts`](crate::subscriber_counts).
 //! * Subscriptions cannot be changed in a transaction.
 
 use quorate_base::limits::KEYS_PER_COMMAND_MAX;
@@ -32,6 +32,7 @@ use super::execute::{common_slot, redirection};
 use super::spec::{Command, Flags, Keys, Run, commands};
 use super::subcommands::{container, help};
 use crate::properties::{Channels, ScriptWork};
+use crate::subscriber_counts as logged;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "publish" 3 [PUBSUB LOADING STALE FAST VERSION_4 SHORT_REPLY] [] Keys::None,
@@ -90,7 +91,8 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "pubsub" "2.8.0" "O(N) with N channels"
         "Returns the channels with subscribers."
         syntax "[pattern]"
-        => Run::Local(|call| channels_with_subscribers(call, Kind::Channel));
+        => Run::Local(|call| channels_with_subscribers(call, Kind::Channel)),
+        from_subscribers: |store, args| logged::channels(store, args, Kind::Channel);
     "pubsub|help" 2 [LOADING STALE] [] Keys::None,
         "pubsub" "6.2.0" "O(1)"
         "Lists the subcommands."
@@ -98,22 +100,34 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "pubsub|numpat" 2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "2.8.0" "O(1)"
         "Returns the number of patterns with subscribers."
-        => Run::Local(number_of_patterns);
+        => Run::Local(number_of_patterns),
+        from_subscribers: |store, _| Ok(logged::of_patterns(store));
     "pubsub|numsub" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "2.8.0" "O(N) with N channels"
         "Returns the number of subscribers of channels."
         syntax "[channel ...]"
-        => Run::Local(|call| subscriber_counts(call, Kind::Channel));
+        => Run::Local(|call| subscriber_counts(call, Kind::Channel)),
+        from_subscribers: |store, args| logged::of_channels(store, args, Kind::Channel);
     "pubsub|shardchannels" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
         "Returns the shard channels with subscribers."
         syntax "[pattern]"
-        => Run::Local(|call| channels_with_subscribers(call, Kind::ShardChannel));
+        => Run::Local(|call| channels_with_subscribers(call, Kind::ShardChannel)),
+        from_subscribers: |store, args| logged::channels(store, args, Kind::ShardChannel);
     "pubsub|shardnumsub" -2 [PUBSUB LOADING STALE] [] Keys::None,
         "pubsub" "7.0.0" "O(N) with N shard channels"
         "Returns the number of subscribers of shard channels."
         syntax "[channel ...]"
-        => Run::Local(|call| subscriber_counts(call, Kind::ShardChannel));
+        => Run::Local(|call| subscriber_counts(call, Kind::ShardChannel)),
+        from_subscribers: |store, args| logged::of_channels(store, args, Kind::ShardChannel);
+    "_subscribers" 2 [WRITE INTERNAL ROUTINE VERSION_8] [] Keys::None,
+        "pubsub" "1.0.0" "O(N) with N channels"
+        "Stores the numbers of a node's subscribers."
+        => Run::WriteStore(logged::report);
+    "_forget_subscribers" 2 [WRITE INTERNAL ROUTINE VERSION_8] [] Keys::None,
+        "pubsub" "1.0.0" "O(N) with N channels"
+        "Removes the numbers of a lost node's subscribers."
+        => Run::WriteStore(logged::forget);
 };
 
 /// The channels or patterns in the arguments of a command for which the user needs a permission, and whether

@@ -15,6 +15,7 @@
 //! * [`Users`] are the users and their permissions.
 //! * [`BlockedClients`] wait for elements of lists and sorted sets.
 //! * A [`Message`] was published in a channel, for the subscribers of this node.
+//! * [`subscribers`] has the numbers of subscribers of all nodes, for scripts.
 //! * A [`Change`] says how a log entry has changed a key. [`EventClasses`] select the changes that are
 //!   published as keyspace notifications.
 //! * An [`Excerpt`] has copies of a few keys, with which another thread executes a large command.
@@ -69,6 +70,7 @@ mod sizes;
 mod slots;
 mod snapshot;
 mod state_machine;
+pub mod subscribers;
 mod table;
 mod tokens;
 mod types;

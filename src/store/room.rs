@@ -13,6 +13,7 @@ use quorate_base::budget::{Budget, Consumer};
 use quorate_base::limits::{
     BLOCKED_BYTES_MAX, COMPILER_BYTES, ETCD_RECENT_HISTORY_BYTES_MAX, FUNCTIONS_BYTES_MAX,
     LOADED_LIBRARIES_BYTES_MAX, ONCE_BYTES_MAX, REPLY_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPTS_BYTES_MAX,
+    SUBSCRIPTIONS_BYTES_MAX,
 };
 
 use crate::{Database, Rule, Store};
@@ -149,6 +150,12 @@ impl Room {
     /// The limit for the queue of blocked clients, in bytes.
     pub fn blocked_bytes_max(self) -> usize {
         self.sessions.limit(4, BLOCKED_BYTES_MAX)
+    }
+
+    /// The limit for the channels and patterns of one node's subscribers, in bytes. The smallest voter accepts
+    /// fewer from its own clients: its share for them is as large as that for sessions.
+    pub fn subscribers_bytes_max(self) -> usize {
+        self.sessions.limit(2, SUBSCRIPTIONS_BYTES_MAX)
     }
 
     /// The limit for the texts of the stored scripts, in bytes. Their compiled code is larger.

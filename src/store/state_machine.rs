@@ -20,6 +20,7 @@ use super::session::ClientSessions;
 use super::settings::Settings;
 use super::shards::{Relay, Shard, ShardError, Versions};
 use super::snapshot::{Block, Header};
+use super::subscribers::{Subscribers, SubscribersSnapshot};
 use super::tokens::{Chunk, Tokens};
 use super::types::{ClusterTime, Database, Origin, RequestId, WallOffset};
 use super::users::Users;
@@ -39,6 +40,7 @@ pub struct Store {
     unique_id: Option<UniqueId>,
     archive: Option<ArchiveState>,
     blocked: BlockedClients,
+    subscribers: Subscribers,
     scripts: Scripts,
     /// `None` unless this cluster is one of several shards. Shared like the users.
     shard: Option<Arc<Shard>>,
@@ -71,6 +73,7 @@ struct SnapshotInProgress {
     users: Arc<Users>,
     /// The blocked clients, encoded.
     blocked: Option<Vec<u8>>,
+    subscribers: SubscribersSnapshot,
     /// The scripts and functions, encoded.
     scripts: Option<Vec<u8>>,
     shard: Option<Arc<Shard>>,
@@ -93,6 +96,7 @@ enum NextPart {
     Archive,
     Users,
     Blocked,
+    Subscribers,
     Scripts,
     /// The block of the shard with this number.
     Shard(usize),
@@ -164,6 +168,16 @@ impl Store {
     /// The clients that wait, for commands that add, serve or remove them.
     pub fn blocked_mut(&mut self) -> &mut BlockedClients {
         &mut self.blocked
+    }
+
+    /// The numbers of subscribers that the nodes have reported.
+    pub fn subscribers(&self) -> &Subscribers {
+        &self.subscribers
+    }
+
+    /// The numbers of subscribers, for commands that change them.
+    pub fn subscribers_mut(&mut self) -> &mut Subscribers {
+        &mut self.subscribers
     }
 
     /// The scripts and functions that clients have loaded.
@@ -378,7 +392,7 @@ impl Store {
     /// [`Databases::undo`]).
     pub fn attempt<R, E>(&mut self, change: impl FnOnce(&mut Store) -> Result<R, E>) -> (Result<R, E>, bool) {
         let (messages, ready) = (self.messages.len(), self.blocked.ready_count());
-        let relayed = self.relay.positions.published;
+        let (relayed, counted_at) = (self.relay.positions.published, self.subscribers.counted_at);
         // A flush restarts the moves of slots.
         let shard = self.shard.clone().map(|shard| (shard, self.shard_digest));
         self.databases.record_old_entries();
@@ -397,6 +411,7 @@ impl Store {
             self.take_changes(None);
             self.messages.truncate(messages);
             self.relay.truncate(relayed);
+            self.subscribers.counted_at = counted_at;
             self.blocked.truncate_ready(ready);
             if let Some((shard, _)) = shard.filter(|(_, digest)| *digest != self.shard_digest) {
                 self.set_shard(Some(Arc::unwrap_or_clone(shard)));
@@ -490,7 +505,9 @@ impl Store {
         // it is used. So until then, the digest is equal to that of an earlier build.
         let version = self.version.0 - ClusterVersion::default().0;
         let others =
-            self.users.digest().wrapping_add(self.blocked.digest()).wrapping_add(self.scripts.digest());
+            [self.users.digest(), self.blocked.digest(), self.scripts.digest(), self.subscribers.digest()]
+                .into_iter()
+                .fold(0, u64::wrapping_add);
         let shard = self.shard_digest.wrapping_add(self.sharing_digest()).wrapping_add(self.relay.digest());
         let archive = self.archive.map_or(0, |it| it.complete_until.0 ^ it.damaged_at.0.rotate_left(32));
         digest.wrapping_add(others).wrapping_add(version.into()).wrapping_add(shard).wrapping_add(archive)
@@ -523,6 +540,7 @@ impl Store {
             archive: self.archive,
             users,
             blocked,
+            subscribers: self.subscribers.snapshot(),
             scripts,
             shard,
             sharing,
@@ -546,6 +564,7 @@ impl Store {
                 NextPart::Archive => snapshot.archive.map(Block::of_archive),
                 NextPart::Users => Block::of_users(&snapshot.users),
                 NextPart::Blocked => snapshot.blocked.take(),
+                NextPart::Subscribers => Block::of_subscribers(&mut snapshot.subscribers, snapshot.bytes),
                 NextPart::Scripts => snapshot.scripts.take(),
                 NextPart::Shard(number) => snapshot.shard.as_ref().and_then(|it| Block::of_shard(it, number)),
                 NextPart::Sharing => snapshot.sharing.take(),
@@ -563,7 +582,10 @@ impl Store {
                 (NextPart::Settings, _) => snapshot.next = NextPart::Archive,
                 (NextPart::Archive, _) => snapshot.next = NextPart::Users,
                 (NextPart::Users, _) => snapshot.next = NextPart::Blocked,
-                (NextPart::Blocked, _) => snapshot.next = NextPart::Scripts,
+                (NextPart::Blocked, _) | (NextPart::Subscribers, Some(_)) => {
+                    snapshot.next = NextPart::Subscribers
+                }
+                (NextPart::Subscribers, None) => snapshot.next = NextPart::Scripts,
                 (NextPart::Scripts, _) => snapshot.next = NextPart::Shard(0),
                 (NextPart::Shard(number), Some(_)) => snapshot.next = NextPart::Shard(number + 1),
                 (NextPart::Shard(_), None) => snapshot.next = NextPart::Sharing,
@@ -640,7 +662,7 @@ impl PartialEq for Store {
             == (&other.databases, &other.sessions, &other.users, &other.version)
             && (self.unique_id, self.archive) == (other.unique_id, other.archive)
             && (blocked, scripts, shard) == (&other.blocked, &other.scripts, &other.shard)
-            && self.tokens == other.tokens
+            && (&self.tokens, &self.subscribers) == (&other.tokens, &other.subscribers)
             && (&self.versions, &self.relay.positions) == (&other.versions, &other.relay.positions)
     }
 }

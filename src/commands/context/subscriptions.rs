@@ -1,15 +1,16 @@
 //! Which clients of a node have subscribed to which channels.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::rc::Rc;
 
 use quorate_base::limits::SUBSCRIPTIONS_BYTES_MAX;
 use quorate_raft::NodeId;
 use quorate_store::Message;
+use quorate_store::subscribers::Count;
+pub use quorate_store::subscribers::Kind;
 use quorate_wire::resp::number::matches;
-use serde::{Deserialize, Serialize};
 
 use super::other_subscriptions::OtherSubscriptions;
 
@@ -35,6 +36,11 @@ pub struct Subscriptions {
     lacks_others: bool,
     /// The names whose number of subscribers has changed; `None` unless other nodes want to know that.
     changes: Option<BTreeSet<(Kind, Rc<[u8]>)>>,
+    /// The names whose number of subscribers differs from that in the reports for the log, with the reported
+    /// number.
+    unreported: BTreeMap<(Kind, Rc<[u8]>), usize>,
+    /// The clients that have added a subscription since [`Subscriptions::take_new_subscribers`].
+    new_subscribers: BTreeSet<u64>,
 }
 
 /// Whose subscribers a reply counts.
@@ -44,22 +50,6 @@ pub enum Scope {
     Node,
     /// Those of all nodes that respond.
     Cluster,
-}
-
-/// What a client can subscribe to.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Kind {
-    /// The channel with a name.
-    Channel,
-    /// All channels whose names match a glob pattern, except shard channels.
-    Pattern,
-    /// The shard channel with a name.
-    ShardChannel,
-}
-
-impl Kind {
-    /// All kinds, in their order.
-    pub const ALL: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::ShardChannel];
 }
 
 /// The number of subscriptions of a client, by [`Kind`].
@@ -103,13 +93,13 @@ impl Subscriptions {
         let name: Rc<[u8]> = name.into();
         if self.names.entry(client).or_default()[kind as usize].insert(Rc::clone(&name)) {
             self.bytes += name.len() + SUBSCRIPTION_BYTES;
-            if let Some(changes) = &mut self.changes {
-                changes.insert((kind, Rc::clone(&name)));
-            }
             let is_common = self.others.contains(kind, &name);
-            let subscribers = self.clients[kind as usize].entry(name).or_default();
+            let subscribers = self.clients[kind as usize].entry(Rc::clone(&name)).or_default();
             self.common[kind as usize] += usize::from(is_common && subscribers.is_empty());
             subscribers.insert(client);
+            let count = subscribers.len();
+            self.note_change(kind, name, count - 1, count);
+            self.new_subscribers.insert(client);
         }
     }
 
@@ -123,9 +113,8 @@ impl Subscriptions {
             self.names.remove(&client);
         }
         self.bytes -= name.len() + SUBSCRIPTION_BYTES;
-        if let Some(changes) = &mut self.changes {
-            changes.insert((kind, name.into()));
-        }
+        let count = self.count(kind, name);
+        self.note_change(kind, name.into(), count, count - 1);
         let clients = &mut self.clients[kind as usize];
         if let Some(subscribers) = clients.get_mut(name) {
             subscribers.remove(&client);
@@ -133,6 +122,17 @@ impl Subscriptions {
                 clients.remove(name);
                 self.common[kind as usize] -= usize::from(self.others.contains(kind, name));
             }
+        }
+    }
+
+    /// Records that the number of subscribers of a name has changed.
+    fn note_change(&mut self, kind: Kind, name: Rc<[u8]>, before: usize, after: usize) {
+        let key = (kind, name);
+        if let Some(changes) = &mut self.changes {
+            changes.insert(key.clone());
+        }
+        if *self.unreported.entry(key.clone()).or_insert(before) == after {
+            self.unreported.remove(&key);
         }
     }
 
@@ -199,6 +199,47 @@ impl Subscriptions {
     /// reply to PUBLISH.
     pub fn count_receivers(&self, is_sharded: bool, channel: &[u8]) -> usize {
         self.receivers(is_sharded, channel).map(|(_, clients)| clients.len()).sum()
+    }
+}
+
+/// The reports for the log.
+impl Subscriptions {
+    /// The size of this node's subscriptions in bytes. A report of all names is smaller.
+    pub fn size(&self) -> usize {
+        self.bytes
+    }
+
+    /// The clients that have added a subscription since the last call.
+    pub fn take_new_subscribers(&mut self) -> BTreeSet<u64> {
+        std::mem::take(&mut self.new_subscribers)
+    }
+
+    /// Whether [`Subscriptions::take_new_subscribers`] would return this client.
+    pub fn is_new_subscriber(&self, client: u64) -> bool {
+        self.new_subscribers.contains(&client)
+    }
+
+    /// Whether [`Subscriptions::take_unreported`] would return something.
+    pub fn has_unreported(&self) -> bool {
+        !self.unreported.is_empty()
+    }
+
+    /// The numbers of subscribers that have changed since the last call. Those that are 0 come first, because
+    /// they make room for the others.
+    pub fn take_unreported(&mut self) -> VecDeque<Count<Rc<[u8]>>> {
+        let mut counts = VecDeque::with_capacity(self.unreported.len());
+        for (kind, name) in std::mem::take(&mut self.unreported).into_keys() {
+            match u32::try_from(self.count(kind, &name)).unwrap_or(u32::MAX) {
+                0 => counts.push_front(Count { kind, name, subscribers: 0 }),
+                subscribers => counts.push_back(Count { kind, name, subscribers }),
+            }
+        }
+        counts
+    }
+
+    /// Declares all earlier reports void.
+    pub fn mark_all_unreported(&mut self) {
+        self.unreported = self.names_after(None).map(|name| (name, 0)).collect();
     }
 }
 
@@ -323,6 +364,7 @@ mod tests {
         subscriptions.remove_client(1);
         assert!(subscriptions.is_empty() && subscriptions.clients.iter().all(BTreeMap::is_empty));
         assert_eq!(subscriptions.bytes, 0);
+        assert!(!subscriptions.has_unreported());
     }
 
     #[test]

@@ -420,8 +420,7 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
             if !is_sharded {
                 store.relay(args[0], args[1]);
             }
-            // The node that the client is connected to replaces this with the number of its subscribers.
-            Ok(Value::Integer(0))
+            Ok(crate::subscriber_counts::receivers(store, invocation, is_sharded))
         }
         Run::Local(_) | Run::Subscription(_) | Run::Special(_) => {
             unreachable!("a batch holds commands about the store")

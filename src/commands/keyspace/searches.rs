@@ -30,7 +30,8 @@ const REFERENCE: u64 = 40;
 /// The steps to deliver a pending entry again, or to sort it by its time of delivery.
 const DELIVERY: u64 = 100;
 
-fn count(steps: u64) {
+/// A command has taken this many steps.
+pub(crate) fn count(steps: u64) {
     STEPS.set(STEPS.get().wrapping_add(steps));
 }
 

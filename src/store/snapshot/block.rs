@@ -18,6 +18,7 @@ use crate::scripts::Scripts;
 use crate::session::Placement;
 use crate::settings::Settings;
 use crate::shards::{Recovery, RelayPositions, Shard, Versions};
+use crate::subscribers::SubscribersSnapshot;
 use crate::types::{ClientId, ClusterTime, Database, Token, WallOffset};
 use crate::unique_id::UniqueId;
 use crate::users::Users;
@@ -46,6 +47,7 @@ const KIND_RECENT_DELETIONS: u8 = 21;
 const KIND_ARCHIVE: u8 = 22;
 const KIND_SHARD_ADDITIONS: u8 = 23;
 pub(crate) const KIND_ANNEX: u8 = 24;
+const KIND_SUBSCRIBERS: u8 = 25;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -174,6 +176,11 @@ impl Block {
     /// Encodes the blocked clients as one block. `None` if there are none.
     pub(crate) fn of_blocked(blocked: &BlockedClients) -> Option<Vec<u8>> {
         (!blocked.is_empty()).then(|| [&[KIND_BLOCKED][..], &blocked.encode()].concat())
+    }
+
+    /// Encodes the next numbers of subscribers. `None` after the last ones.
+    pub(crate) fn of_subscribers(subscribers: &mut SubscribersSnapshot, bytes: usize) -> Option<Vec<u8>> {
+        Some([vec![KIND_SUBSCRIBERS], subscribers.next_part(bytes)?].concat())
     }
 
     /// Encodes scripts and functions as one block. `None` if none was ever loaded.
@@ -388,6 +395,7 @@ pub(super) enum Content<'a> {
     Tokens(ClusterTime, &'a [u8]),
     Users(Users),
     Blocked(BlockedClients),
+    Subscribers(&'a [u8]),
     Version(ClusterVersion),
     UniqueId(UniqueId),
     Archive(ArchiveState),
@@ -444,6 +452,7 @@ impl<'a> Content<'a> {
             KIND_TOKENS => Ok(Content::Tokens(ClusterTime(reader.number()?), reader.rest())),
             KIND_USERS => Users::decode(rest).map(Content::Users),
             KIND_BLOCKED => BlockedClients::decode(rest).map(Content::Blocked),
+            KIND_SUBSCRIBERS => Ok(Content::Subscribers(rest)),
             KIND_SCRIPTS => Scripts::decode(rest).map(Content::Scripts),
             KIND_SHARD => codec::decode(rest).map(Content::Shard),
             KIND_SHARD_ADDITIONS => codec::decode(rest).map(Content::ShardAdditions),

@@ -56,6 +56,7 @@
 //! * 23, after type 14: the [`Recovery`](crate::shards::Recovery) of the shard and the time of its last
 //!   FLUSHALL, in the encoding of `util::codec`; omitted without both.
 //! * 24, only in the parts of a move: see `store::shards::part`.
+//! * 25, after type 9: numbers of subscribers, in the encoding of `util::codec`; see `store::subscribers`.
 //!
 //! Keys are in any order, each once. Replies are sorted by sequence number. A [`Restorer`] checks all lengths
 //! and counts, and compares the digest of the result.

@@ -18,6 +18,7 @@ use crate::session::ClientSessions;
 use crate::settings::Settings;
 use crate::shards::{Arrival, Relay, RelayPositions, Shard, Versions};
 use crate::state_machine::Store;
+use crate::subscribers::Subscribers;
 use crate::tokens::Tokens;
 use crate::types::{ClusterTime, Database};
 use crate::unique_id::UniqueId;
@@ -36,6 +37,7 @@ pub struct Restorer {
     unique_id: Option<UniqueId>,
     archive: Option<ArchiveState>,
     blocked: BlockedClients,
+    subscribers: Subscribers,
     scripts: Option<Scripts>,
     shard: Option<Box<Shard>>,
     sharing: Option<(Versions, RelayPositions)>,
@@ -119,6 +121,7 @@ impl Restorer {
                 self.blocked = blocked;
                 Ok(())
             }
+            (Content::Subscribers(part), Some(_)) => self.subscribers.restore(part),
             (Content::Scripts(scripts), Some(_)) if self.scripts.is_none() => {
                 self.scripts = Some(scripts);
                 Ok(())
@@ -203,6 +206,7 @@ impl Restorer {
         store.set_unique_id(self.unique_id);
         store.set_archive(self.archive);
         *store.tokens_mut() = self.tokens;
+        *store.subscribers_mut() = self.subscribers;
         store.set_shard(self.shard.map(|shard| *shard));
         let (versions, positions) = self.sharing.unwrap_or_default();
         (store.versions, store.relay) = (versions, Relay::of(positions));

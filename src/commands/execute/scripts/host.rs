@@ -228,7 +228,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         }
         // Commands such as BLPOP do not wait in a script. Cluster version 5 rejects most of them.
         let was_forbidden = !has_all_commands && command.flags.has(Flags::NOSCRIPT_IN_REDIS_7);
-        if command.flags.has(Flags::NOSCRIPT) || was_forbidden || !command.uses_store() {
+        if command.flags.has(Flags::NOSCRIPT) || was_forbidden || !uses_store(command, version) {
             return Err(not_allowed());
         }
         if !has_all_commands && has_block_option(command, arguments, version) {
@@ -263,8 +263,10 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         }
         // Forget the searches of earlier commands.
         searches::take_steps();
-        let outcome = match &mut self.access {
-            Access::Write(store) => {
+        let outcome = match (&mut self.access, invocation.command.properties.from_subscribers) {
+            (access, Some(reply)) => check_permission(access.store(), invocation)
+                .and_then(|()| reply(access.store(), &invocation.words)),
+            (Access::Write(store), None) => {
                 let before = store.databases().counted_bytes();
                 store.change_room_usage(|usage| usage.ignores_maxmemory = self.allows_oom);
                 let outcome = execute::execute(store, invocation);
@@ -273,7 +275,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
                 self.work = self.work.saturating_add(steps);
                 outcome
             }
-            Access::Read(store) => match execute::read(store, invocation) {
+            (Access::Read(store), None) => match execute::read(store, invocation) {
                 Value::Error(text) => Err(CommandError(text)),
                 value => Ok(value),
             },
@@ -338,13 +340,19 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         let command = command.map_err(|_| Error::new("Invalid command passed to redis.acl_check_cmd()"))?;
         let is_checked =
             command.is(Special::Select) && self.access.store().version().has(Rule::DatabasePermissions);
-        if !command.uses_store() && !is_checked {
+        if !uses_store(command, self.access.store().version()) && !is_checked {
             return Ok(true);
         }
         let invocation =
             Invocation::in_script(self.script, command, self.database, command.arguments(&words));
         Ok(check_permission(self.access.store(), &invocation).is_ok())
     }
+}
+
+/// Whether a command gets its reply from the store if a script calls it.
+fn uses_store(command: &Command, version: ClusterVersion) -> bool {
+    command.uses_store()
+        || command.properties.from_subscribers.is_some() && version.has(Rule::SubscriberCounts)
 }
 
 /// Finds a command of the active cluster version. The version is checked before the number of arguments, so

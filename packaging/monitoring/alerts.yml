@@ -122,6 +122,16 @@ groups:
           summary: "The data fills {{ $value | humanizePercentage }} of what the smallest voter can hold."
           action: "Delete keys, add memory, or set maxmemory with an eviction policy."
 
+      - alert: QuorateDiskCapacityLow
+        expr: >
+          quorate_memory_used_bytes / (quorate_disk_capacity_bytes > 0) > 0.8
+          and quorate_is_leader == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The data fills {{ $value | humanizePercentage }} of what the disks can hold."
+          action: "Delete keys, use larger disks, or give a cache a lower maxmemory."
+
       - alert: QuorateDiskFull
         expr: quorate_disk_full == 1
         labels: { severity: critical }

@@ -26,6 +26,7 @@ tests:
       - { series: 'quorate_file_damages_total{job="quorate", instance="a"}', values: "0x300" }
       - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "50x300" }
       - { series: 'quorate_memory_capacity_bytes{job="quorate", instance="a"}', values: "100x300" }
+      - { series: 'quorate_disk_capacity_bytes{job="quorate", instance="a"}', values: "100x300" }
       - { series: 'quorate_disk_full{job="quorate", instance="a"}', values: "0x300" }
       - { series: 'quorate_disk_free_bytes{job="quorate", instance="a"}', values: "50x300" }
       - { series: 'quorate_disk_size_bytes{job="quorate", instance="a"}', values: "100x300" }
@@ -46,6 +47,7 @@ tests:
       - { eval_time: 1h, alertname: QuorateFilesDamaged }
       - { eval_time: 1h, alertname: QuorateBugFound }
       - { eval_time: 1h, alertname: QuorateMemoryLow }
+      - { eval_time: 1h, alertname: QuorateDiskCapacityLow }
       - { eval_time: 1h, alertname: QuorateDiskFull }
       - { eval_time: 1h, alertname: QuorateDiskSpaceLow }
       - { eval_time: 1h, alertname: QuorateClientLimitNear }
@@ -229,6 +231,21 @@ tests:
             exp_annotations:
               summary: "The data fills 90% of what the smallest voter can hold."
               action: "Delete keys, add memory, or set maxmemory with an eviction policy."
+
+  - name: QuorateDiskCapacityLow
+    interval: 15s
+    input_series:
+      - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "90x300" }
+      - { series: 'quorate_disk_capacity_bytes{job="quorate", instance="a"}', values: "100x300" }
+      - { series: 'quorate_is_leader{job="quorate", instance="a"}', values: "1x300" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateDiskCapacityLow
+        exp_alerts:
+          - exp_labels: { job: quorate, instance: a, severity: warning }
+            exp_annotations:
+              summary: "The data fills 90% of what the disks can hold."
+              action: "Delete keys, use larger disks, or give a cache a lower maxmemory."
 
   - name: QuorateDiskFull
     interval: 15s

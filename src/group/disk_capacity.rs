@@ -1,4 +1,4 @@
-//! How much data the disks of a majority can hold. Above it, the leader refuses writes or evicts keys.
+//! How much data the disks of a majority can hold. Above it, the leader refuses writes that add data.
 //!
 //! A minority of smaller disks does not count: they can become full without stopping the cluster.
 

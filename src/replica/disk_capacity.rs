@@ -1,4 +1,5 @@
-//! The limit for the data that follows from the disks. It works like a lower `maxmemory`.
+//! The limit for the data that follows from the disks. It stops growth, and evicts nothing: it is an
+//! estimate, which falls below the stored data when another program fills a disk, or after a restore.
 
 use quorate_base::limits::UNCOMMITTED_BYTES_MAX;
 use quorate_commands::{Batch, Invocation, padding_of};
@@ -34,11 +35,10 @@ impl Replica {
             .filter(is_near)
     }
 
-    /// This limit, or the capacity if that is lower. Without a limit, its policy evicts nothing.
+    /// This limit, or the capacity without an eviction policy if that is lower.
     pub(super) fn within_disk(&self, limit: MemoryLimit) -> MemoryLimit {
         let lower = self.near_disk_capacity().filter(|bytes| limit.bytes == 0 || *bytes < limit.bytes);
-        let usual = if limit.bytes > 0 { limit } else { MemoryLimit::default() };
-        lower.map_or(limit, |bytes| MemoryLimit { bytes, ..usual })
+        lower.map_or(limit, |bytes| MemoryLimit { bytes, ..MemoryLimit::default() })
     }
 
     /// Whether the data exceeds the capacity and no key can be evicted, or one of these commands would take

@@ -70,8 +70,8 @@ impl Replica {
         self.memory_capacity
     }
 
-    /// The limit that a leader enforces. Without `maxmemory`, it is the capacity, and nothing is evicted. A
-    /// limit costs time for each write, so the capacity is ignored while it is far away.
+    /// The limit at which a leader stops growth. Without `maxmemory`, it is the capacity. A limit costs time
+    /// for each write, so the capacity is ignored while it is far away.
     fn enforced_limit(&self) -> MemoryLimit {
         let (limit, bytes) = (self.memory_limit(), self.memory_capacity);
         if limit.bytes > 0 || (self.store.databases().memory() as u64) < bytes / 8 {
@@ -87,17 +87,17 @@ impl Replica {
         if self.version().has(Rule::Eviction) { limit } else { 0 }
     }
 
-    /// By how many bytes the keys and values exceed the memory limit.
+    /// By how many bytes the keys and values exceed `maxmemory`. No other limit evicts keys.
     fn excess_memory(&self) -> usize {
-        match self.limit_bytes() {
-            0 => 0,
-            limit => self.store.databases().memory().saturating_sub(limit),
-        }
+        let limit = usize::try_from(self.memory_limit().bytes).unwrap_or(usize::MAX);
+        let has_limit = limit > 0 && self.version().has(Rule::Eviction);
+        if has_limit { self.store.databases().memory().saturating_sub(limit) } else { 0 }
     }
 
-    /// Whether the memory limit is exceeded, and no key can be evicted.
+    /// Whether the enforced limit is exceeded, and no key can be evicted for it.
     pub(super) fn is_out_of_memory(&self) -> bool {
-        self.excess_memory() > 0 && !self.store.databases().can_evict(self.enforced_limit().policy)
+        let (limit, databases) = (self.limit_bytes(), self.store.databases());
+        limit > 0 && databases.memory() > limit && !databases.can_evict(self.enforced_limit().policy)
     }
 
     /// Whether more than half of the limit is used, and no key can be evicted.
@@ -225,7 +225,7 @@ impl Replica {
             && self.is_serving()
             && self.has_applied_term()
             && self.clock.allows_writes()
-            && self.store.databases().can_evict(self.enforced_limit().policy)
+            && self.store.databases().can_evict(self.memory_limit().policy)
     }
 
     /// Whether the leader has to know when keys are accessed. Only the policies LRU and LFU need that.
@@ -246,8 +246,7 @@ impl Replica {
         if !self.must_evict() {
             return;
         }
-        let victims =
-            self.store.databases().choose_victims(self.enforced_limit().policy, self.excess_memory());
+        let victims = self.store.databases().choose_victims(self.memory_limit().policy, self.excess_memory());
         if victims.is_empty() {
             return;
         }

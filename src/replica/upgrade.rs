@@ -6,7 +6,7 @@
 //! nodes, and through restarts.
 //!
 //! Version 7 also lowers what small disks and very small nodes may hold. It waits while the data is close to
-//! that size, because it would evict keys or refuse writes, too.
+//! that size, because it would refuse writes.
 
 use quorate_base::budget::Budget;
 use quorate_base::time::Now;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
+use super::backup::{program, succeed};
 use super::client::{Client, Reply, command};
 use super::load::Load;
 use super::nodes::{Nodes, is_root, wait_until};
@@ -176,16 +177,56 @@ fn data_that_a_small_disk_cannot_hold_is_refused_until_some_is_deleted() {
     drop(nodes);
 }
 
+const CACHE: [&str; 4] = ["--maxmemory", "1g", "--maxmemory-policy", "allkeys-lru"];
+
+/// Checks that a node whose disk is too small has kept these keys, refuses more, and says so.
+fn assert_only_growth_stops(nodes: &Nodes, id: u16, keys: usize) {
+    let mut client = nodes.client(id);
+    let errors = write(&mut client, keys..keys + 1);
+    // An eviction would be in the log before this write.
+    assert_eq!(client.run(&["DEL", "0"]), Reply::Integer(1), "the oldest key was evicted");
+    assert_eq!(client.run(&["DBSIZE"]), Reply::Integer(i64::try_from(keys - 1).unwrap()));
+    assert!(matches!(&errors[..], [error] if error.is_error(TOO_LARGE)), "{errors:?}");
+    let (code, text) = program(nodes, &["status", "--connect", &format!("unix:c{id}")]);
+    assert!(code == Some(1) && text.contains("too large for the disks"), "{text}");
+}
+
 #[test]
-fn a_cache_evicts_what_a_small_disk_cannot_hold() {
-    let Some((mut nodes, _mounts)) = on_disks("small-cache", &[64]) else { return };
-    nodes = nodes.with_election_timeout(20_000);
-    nodes = nodes.with(&["--maxmemory", "1g", "--maxmemory-policy", "allkeys-lru"]).started();
+fn a_cache_keeps_its_keys_when_another_program_or_a_restore_leaves_little_space() {
+    let Some((mut nodes, _mounts)) = on_disks("shrunk-disk", &[160]) else { return };
+    let Some(_small) = Mount::new(&nodes.data(2), 48) else { return };
+    nodes = nodes.with(&CACHE).started();
     let mut client = nodes.client(1);
-    (0..500).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    (0..200).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    succeed(&nodes, &["backup", "--connect", "unix:c1", "copy"]);
+    nodes.kill(1);
+    let ballast = nodes.data(1).join("ballast");
+    fs::write(&ballast, vec![1; 90 << 20]).unwrap();
+    nodes.restart(1);
+    assert_only_growth_stops(&nodes, 1, 200);
+    fs::remove_file(ballast).unwrap();
+    wait_until("the data can grow again", || write(&mut nodes.client(1), 0..1).is_empty());
+
+    succeed(&nodes, &["restore", "copy", "--data", "d2", "--id", "2"]);
+    nodes.start_with_options(2, &[]);
+    nodes.await_ready(2);
+    assert_only_growth_stops(&nodes, 2, 200);
+    drop(nodes);
+}
+
+#[test]
+fn a_cache_on_a_small_disk_evicts_only_for_maxmemory() {
+    let Some((mut nodes, _mounts)) = on_disks("small-cache", &[64]) else { return };
+    nodes = nodes.with_election_timeout(20_000).with(&CACHE).started();
+    let mut client = nodes.client(1);
+    let errors: Vec<_> = (0..200).flat_map(|key| write(&mut client, key..key + 1)).collect();
     let number = |field| nodes.info(1, field).parse::<u64>().unwrap();
-    wait_until("the data fits", || number("used_memory") <= number("disk_capacity"));
-    assert!((300..400).contains(&number("evicted_keys")), "{}", number("evicted_keys"));
+    assert_eq!(number("evicted_keys"), 0);
+    assert!(!errors.is_empty() && errors.iter().all(|it| it.is_error(TOO_LARGE)), "{errors:?}");
+    assert_eq!(client.run(&["CONFIG", "SET", "maxmemory", "12mb"]), Reply::ok());
+    (200..500).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    wait_until("the data fits", || number("used_memory") <= number("maxmemory"));
+    succeed(&nodes, &["status", "--connect", "unix:c1"]);
     drop(nodes);
 }
 

@@ -185,6 +185,8 @@ impl Metrics {
         self.gauge("quorate_memory_limit_bytes", node.keyspace.memory_limit.bytes, help);
         let help = "How much memory of keys the smallest voter can hold. It is the limit without maxmemory.";
         self.gauge("quorate_memory_capacity_bytes", node.keyspace.capacity, help);
+        let help = "How much memory of keys the disks of a majority can hold. Writes are refused above it.";
+        self.gauge("quorate_disk_capacity_bytes", node.keyspace.disk_capacity, help);
         self.budget(node.memory);
         let help = "Keys that were evicted because the memory limit was exceeded.";
         self.counter("quorate_evicted_keys_total", node.keyspace.key_counts.evicted, help);

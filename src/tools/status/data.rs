@@ -1,15 +1,16 @@
-//! Warnings about the data of a node: it differs from the others, the memory is nearly full, or the
-//! archive is old.
+//! Warnings about the data of a node: it differs from the others, the memory or the disks are nearly full,
+//! or the archive is old.
 
 use std::time::Duration;
 
 use quorate_client::parse_database;
 use quorate_net::Address;
+use quorate_store::{ClusterVersion, Rule};
 
 use super::{PLAIN, RED, Report, megabytes};
 
 /// The share of the capacity above which there is a warning, in percent.
-const MEMORY_WARNING_PERCENT: u64 = 80;
+const WARNING_PERCENT: u64 = 80;
 
 /// The age of the archive above which there is a warning, and how long damage of it is shown. The alerts in
 /// packaging/monitoring have the same limits.
@@ -42,8 +43,33 @@ pub(super) fn condition_warning(address: &Address, report: &Report) -> Option<St
     Some(format!("WARNING: the node at {address} {problem}; see docs/repair.md."))
 }
 
+/// Why writes that add data get `OOM`, if they do.
+pub(super) fn refusal(report: &Report) -> Option<&'static str> {
+    if disk_limit(report).is_some_and(|limit| report.number("used_memory") > Some(limit)) {
+        return Some("the data is too large for the disks: writes that add more get OOM");
+    }
+    is_out_of_memory(report).then_some("the memory is full: writes that need more get OOM")
+}
+
+/// The capacity of the disks, if it stops the growth of the data before `maxmemory` does.
+fn disk_limit(report: &Report) -> Option<u64> {
+    let version = ClusterVersion(u16::try_from(report.number("cluster_version")?).ok()?);
+    let (capacity, maxmemory) = (report.number("disk_capacity")?, report.number("maxmemory")?);
+    let is_enforced = capacity > 0 && version.has(Rule::DiskCapacities);
+    (is_enforced && !(1..=capacity).contains(&maxmemory)).then_some(capacity)
+}
+
+/// A warning if writes will soon be refused because of the disks.
+pub(super) fn disk_warning(report: &Report) -> Option<String> {
+    let (used, limit) = (report.number("used_memory")?, disk_limit(report)?);
+    (used > limit / 100 * WARNING_PERCENT).then(|| {
+        let (used, limit) = (megabytes(used), megabytes(limit));
+        format!("WARNING: the data needs {used}, and the disks can hold {limit}; see docs/operations.md.")
+    })
+}
+
 /// Whether writes that need more memory get `OOM`: the data exceeds its limit, and no key can be evicted.
-pub(super) fn is_out_of_memory(report: &Report) -> bool {
+fn is_out_of_memory(report: &Report) -> bool {
     let is_above = |name| {
         report.number(name).is_some_and(|limit| limit > 0 && report.number("used_memory") > Some(limit))
     };
@@ -63,7 +89,7 @@ pub(super) fn is_out_of_memory(report: &Report) -> bool {
 /// A warning if writes will soon be refused, although no `maxmemory` is set.
 pub(super) fn memory_warning(report: &Report) -> Option<String> {
     let (used, capacity) = (report.number("used_memory")?, report.number("memory_capacity")?);
-    let is_low = capacity > 0 && used > capacity / 100 * MEMORY_WARNING_PERCENT;
+    let is_low = capacity > 0 && used > capacity / 100 * WARNING_PERCENT;
     (is_low && report.number("maxmemory") == Some(0)).then(|| {
         let (used, capacity) = (megabytes(used), megabytes(capacity));
         format!("WARNING: the data needs {used}. Writes are refused at {capacity}; see docs/operations.md.")

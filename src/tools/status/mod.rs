@@ -248,8 +248,8 @@ struct Health {
     tolerated: Option<u64>,
     /// How many voters could fail if all of them worked now.
     possible: u64,
-    /// Whether writes get `OOM`.
-    is_out_of_memory: bool,
+    /// Why writes get `OOM`, if they do.
+    refusal: Option<&'static str>,
     /// If a shard does not serve slots because of a recovery: the exit code for that, and the reason.
     recovery: Option<(u8, &'static str)>,
 }
@@ -285,14 +285,14 @@ impl Health {
         };
         let voters = report.voters().len() as u64;
         let (tolerated, possible) = (report.number("tolerated_failures"), voters.saturating_sub(1) / 2);
-        let (is_out_of_memory, recovery) = (data::is_out_of_memory(report), shards::recovery(report));
-        Health { has_leader: true, tolerated, possible, is_out_of_memory, recovery }
+        let (refusal, recovery) = (data::refusal(report), shards::recovery(report));
+        Health { has_leader: true, tolerated, possible, refusal, recovery }
     }
 
     fn exit_code(self) -> u8 {
         match self.tolerated {
             None => EXIT_FAILED,
-            Some(_) if self.is_out_of_memory => EXIT_FAILED,
+            Some(_) if self.refusal.is_some() => EXIT_FAILED,
             Some(_) if let Some((code, _)) = self.recovery => code,
             Some(count) if count < self.possible => EXIT_DEGRADED,
             Some(_) => 0,
@@ -308,9 +308,7 @@ impl Health {
             }
             None => "the nodes do not form one working cluster".to_owned(),
             Some(_) if let Some((_, reason)) = self.recovery => reason.to_owned(),
-            Some(_) if self.is_out_of_memory => {
-                "the memory is full: writes that need more get OOM".to_owned()
-            }
+            Some(_) if let Some(reason) = self.refusal => reason.to_owned(),
             Some(0) if self.possible > 0 => "the next failure of a voter stops the cluster".to_owned(),
             Some(count) => {
                 let failures = if count == 1 { "failure" } else { "failures" };
@@ -491,6 +489,7 @@ fn warnings(rows: &[Row]) -> Vec<String> {
     let reports = rows.iter().filter_map(|(address, report)| Some((address, report.as_ref().ok()?)));
     warnings.extend(reports.filter_map(|(address, report)| data::condition_warning(address, report)));
     warnings.extend(best_report(rows).and_then(data::memory_warning));
+    warnings.extend(best_report(rows).and_then(data::disk_warning));
     warnings
 }
 

@@ -17,7 +17,7 @@ use quorate_runtime::Clock;
 use quorate_server::data_directory::new_cluster;
 use quorate_server::data_directory::restoring::{self, Restoring};
 use quorate_server::settings::{self, Action, Settings};
-use quorate_store::{ClusterTime, Store};
+use quorate_store::{ClusterTime, Rule, Store};
 
 const DESCRIPTION: &str = "\
 DIR must be empty or not exist. It becomes the data directory of the first node; other nodes can be added \
@@ -51,6 +51,7 @@ pub(crate) fn command() -> Command {
         .arg(switch("if-empty", "do nothing if this node or its cluster has data"))
         .args(archive::point_options())
         .arg(number("revision-above", 0..=1_u64 << 60, "make new revisions higher than this one, too"))
+        .arg(switch("short-revisions", "release 0.4.0 has never restored this data: use 14 digits"))
         .arg(option("rejoin", "ADDRESS", rejoin).value_parser(|text: &str| text.parse::<Address>()))
         .args(AccessOptions::arguments().map(|option| option.requires("rejoin")))
         .arg(settings.num_args(1..).requires("if-empty"))
@@ -64,6 +65,16 @@ struct Loaded {
     /// A text for the user about the content.
     summary: Option<String>,
     is_complete: bool,
+    /// Whether the data has revisions, and release 0.4.0 may have restored it.
+    needs_long_revisions: bool,
+}
+
+impl Loaded {
+    /// The content of a backup or an archive.
+    fn of_cluster(last: Position, store: Store, summary: Option<String>) -> Loaded {
+        let needs_long_revisions = !store.version().has(Rule::ShortRevisions);
+        Loaded { store, last, summary, is_complete: true, needs_long_revisions }
+    }
 }
 
 pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
@@ -141,11 +152,21 @@ fn create_node(
     let access = live.as_ref().map(|address| AccessOptions::of(matches).read([address])).transpose()?;
     let loaded = load(&source, &restoring.download_path(), matches);
     show_progress("");
-    let Loaded { mut store, last, summary, is_complete } = loaded?;
+    let Loaded { mut store, last, summary, is_complete, needs_long_revisions } = loaded?;
     let shard = shards::restore(&mut store, live.as_ref().zip(access.as_ref()))?;
     let is_complete = is_complete && shard.as_ref().is_none_or(|shard| shard.is_complete);
+    if needs_long_revisions && !matches.get_flag("short-revisions") {
+        store.use_long_revisions();
+    }
     store.skip_revisions(value(matches, "revision-above").unwrap_or(0));
+    let is_short = !store.has_long_revisions();
     new_cluster::create(data, id, last, store)?;
+    if is_short {
+        eprintln!(
+            "New revisions and fencing tokens have 14 digits. If clients have seen longer ones after another \
+             restore, repeat this one with --revision-above; see 'Revisions' in docs/backups.md."
+        );
+    }
     let lines = |text: Option<String>| text.map_or(String::new(), |text| text + "\n");
     Ok(Created { source, before: lines(summary), after: lines(shard.map(|it| it.text)), is_complete })
 }
@@ -162,7 +183,7 @@ fn finish(restoring: Restoring, data: &Path, created: Created, advice: &str) -> 
 fn load(source: &Place, copy: &Path, matches: &ArgMatches) -> Result<Loaded, Failure> {
     if let Some(state) = archive::load(source, matches, "restore")? {
         let summary = Some(state.describe());
-        return Ok(Loaded { store: state.store, last: state.last, summary, is_complete: true });
+        return Ok(Loaded::of_cluster(state.last, state.store, summary));
     }
     if let Some(path) = foreign_path(source, copy)? {
         let with_name = |Failure { code, message }| Failure {
@@ -174,20 +195,21 @@ fn load(source: &Place, copy: &Path, matches: &ArgMatches) -> Result<Loaded, Fai
         }
     }
     let backup = Backup::open_or_stdin(source)?;
-    Ok(Loaded { last: backup.last(), store: backup.load()?, summary: None, is_complete: true })
+    Ok(Loaded::of_cluster(backup.last(), backup.load()?, None))
 }
 
 /// Loads the files of Redis or etcd. `None` for a backup.
 fn load_foreign(path: &Path) -> Result<Option<Loaded>, Failure> {
     let now = ClusterTime(Clock::start().present().wall.0);
-    let foreign = match etcd_file::load(path, now)? {
-        None => import::load(path, now)?,
-        found => found,
+    let (foreign, needs_long_revisions) = match etcd_file::load(path, now)? {
+        None => (import::load(path, now)?, false),
+        found => (found, true),
     };
     Ok(foreign.map(|(store, report)| Loaded {
         store,
         last: Position { index: Index(1), term: Term(1) },
         summary: Some(report.to_string()),
         is_complete: report.is_complete(),
+        needs_long_revisions,
     }))
 }

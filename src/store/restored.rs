@@ -4,6 +4,9 @@
 //! restored from the same data before. So revisions continue at a number that is derived from the wall clock.
 //! It grows as fast as 14 digits allow, because Lua rounds longer numbers when it writes them.
 //!
+//! Release 0.4.0 derived numbers with 15 digits. A backup does not show whether that release has restored it,
+//! so all data that it could read continues with its numbers.
+//!
 //! Known limitation: a restored cluster that changes keys faster than that, on average, gets ahead of the
 //! number. Only a backup from then on shows this.
 
@@ -33,8 +36,9 @@ struct Scale {
 const SHORT: Scale =
     Scale { epoch: WallClock(1_767_225_600_000), at_epoch: RESTORED_MIN, per_millisecond: 100 };
 
-/// That of release 0.4.0, for data that it has restored. Begins with 2025, and is below 2^53 until 2053.
-const LONG: Scale = Scale { epoch: WallClock(1_735_689_600_000), at_epoch: 0, per_millisecond: 10_000 };
+/// That of release 0.4.0, which was 0 at the beginning of 2025. It is below 2^53 until 2053.
+const LONG: Scale =
+    Scale { epoch: WallClock(1_745_689_600_001), at_epoch: LONG_MIN + 10_000, per_millisecond: 10_000 };
 
 /// A later time is that of a wrong clock: the beginning of 2200.
 const TIME_MAX: WallClock = WallClock(7_258_118_400_000);
@@ -73,6 +77,11 @@ impl Store {
     pub fn skip_revisions(&mut self, last: u64) {
         let revision = self.databases().revision().max(Revision(last));
         self.databases_mut().change(Database::default(), |space| space.set_revision(revision));
+    }
+
+    /// Makes [`Store::raise_revisions`] continue above every restore by release 0.4.0.
+    pub fn use_long_revisions(&mut self) {
+        self.skip_revisions(LONG_MIN);
     }
 
     /// Whether new revisions have more than 14 digits.
@@ -132,6 +141,13 @@ mod tests {
             revision = raised(revision + 10, after(2 * restore), after(2 * restore + 1));
         }
         assert_eq!(revision, SHORT.at(after(1_999).0) + LEAP);
+    }
+
+    #[test]
+    fn long_revisions_do_not_depend_on_the_age_of_the_backup() {
+        for written in [0, NOW.0 - 86_400_000, NOW.0] {
+            assert_eq!(raised(LONG_MIN, WallClock(written), NOW), 643_104_000_000_000);
+        }
     }
 
     #[test]

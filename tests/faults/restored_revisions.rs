@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
+use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 
@@ -67,6 +68,34 @@ fn long_revisions_like_those_of_release_0_4_do_not_go_back() {
     }
 }
 
+/// The revision at which a restore by release 0.4.0 would continue now.
+fn restored_by_release_0_4() -> i64 {
+    (i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap() - 1_735_689_600_000) * 10_000
+}
+
+#[test]
+fn data_that_release_0_4_may_have_restored_continues_above_its_revisions() {
+    let mut nodes = etcd::nodes("old-revisions", 1);
+    nodes.set_release(1, 6);
+    nodes.start_all();
+    write(&nodes, 1);
+    succeed(&nodes, &["backup", "--connect", "unix:c1", "copy"]);
+    nodes.kill(1);
+    let mut highest = restored_by_release_0_4();
+    for (id, words) in [(2, ["restore", "copy"]), (1, ["recover", "--yes"]), (3, ["restore", "copy"])] {
+        let text =
+            succeed(&nodes, &[&words[..], &["--data", &format!("d{id}"), "--id", &id.to_string()]].concat());
+        start(&mut nodes, id);
+        let first = write(&nodes, id);
+        assert!(first.0.min(first.1) > highest, "{words:?}: {first:?} after {highest}");
+        assert!(text.contains("more than 14 digits"), "{text}");
+        highest = first.0.max(first.1);
+    }
+    let text = succeed(&nodes, &["restore", "copy", "--data", "d4", "--id", "4", "--short-revisions"]);
+    start(&mut nodes, 4);
+    assert!(write(&nodes, 4).0 < 10_i64.pow(14) && text.contains("--revision-above"), "{text}");
+}
+
 #[test]
 fn an_empty_database_has_a_size() {
     let nodes = etcd::nodes("empty-size", 1).started();
@@ -118,6 +147,7 @@ fn snapshots_of_etcd_and_of_quorate_are_restored() {
     };
     let (mut endpoint, (keys, mut revision)) = (REAL.to_owned(), content(&nodes, REAL));
     assert_eq!(keys.as_array().map(Vec::len), Some(6));
+    revision = revision.max(restored_by_release_0_4());
     for id in [1, 2] {
         ctl(&nodes, &endpoint, "snapshot save file");
         succeed(&nodes, &["restore", "file", "--data", &format!("d{id}"), "--id", &id.to_string()]);

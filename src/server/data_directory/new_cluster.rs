@@ -40,7 +40,8 @@ pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Resu
     if store.has_long_revisions() {
         eprintln!(
             "WARNING: revisions must not go back, so they have more than 14 digits, which the cjson of Lua \
-             rounds; see 'Revisions' in docs/backups.md."
+             rounds. To restore other data for the same clients later, you may need --revision-above; see \
+             'Revisions' in docs/backups.md."
         );
     }
     store.set_unique_id(None);

@@ -23,7 +23,7 @@ use quorate_node::recovery::{FailedEntry, Storage};
 use quorate_raft::{Index, Membership, NodeId, Payload};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{IDENTITY, NodeFiles, NodeIdentity, PEERS};
-use quorate_store::{Store, SupportedVersions};
+use quorate_store::{Rule, Store, SupportedVersions};
 
 use super::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, new_cluster, open_storage};
 
@@ -105,6 +105,9 @@ fn prepare(
     let description = describe(data, node, &storage, uncommitted) + &recover_shard(&mut storage.store)?;
     if !confirm(&(left_out + &description))? {
         return Ok(false);
+    }
+    if !storage.store.version().has(Rule::ShortRevisions) {
+        storage.store.use_long_revisions();
     }
     let recovery = data.join(RECOVERY);
     let created = clean(data).and_then(|_| {

@@ -22,4 +22,4 @@ pub use input::{
 pub use output::{
     announce, show, show_bytes, show_progress, start_log, stdout_has_colors, stdout_is_terminal,
 };
-pub use shell::shell_word;
+pub use shell::{shell_path, shell_word};

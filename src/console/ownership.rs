@@ -7,6 +7,8 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, lchown};
 use std::path::Path;
 use std::{fs, io};
 
+use quorate_storage::disk::permissions::{directory_mode, granted_to_group};
+
 use super::Failure;
 
 /// Creates a directory that only its owner can read, unless it exists. Missing directories above it are
@@ -16,12 +18,20 @@ pub fn create_private_directory(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// Takes the permissions of all but the owner from a file, or from a directory and its contents. Symbolic
-/// links in the directory are not followed.
+/// Creates a directory inside a data directory, unless it exists. The group keeps the access that it has.
+pub fn create_subdirectory(path: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(path.parent().map_or(0o700, directory_mode)).create(path)
+}
+
+/// Takes the permissions of other users from a file, or from a directory and its contents. The group keeps
+/// those that were granted to it there, or in the directory above. Symbolic links in the directory are not
+/// followed.
 pub fn make_private(path: &Path) -> io::Result<()> {
     let metadata = path.metadata()?;
-    if metadata.mode() & 0o077 != 0 {
-        fs::set_permissions(path, fs::Permissions::from_mode(metadata.mode() & !0o077))?;
+    let granted = granted_to_group(metadata.mode()) | path.parent().map_or(0, directory_mode);
+    let removed = metadata.mode() & 0o077 & !granted;
+    if removed != 0 {
+        fs::set_permissions(path, fs::Permissions::from_mode(metadata.mode() & !removed))?;
     }
     if metadata.is_dir() {
         for entry in fs::read_dir(path)? {

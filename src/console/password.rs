@@ -9,7 +9,7 @@ use std::path::Path;
 
 use log::warn;
 
-use super::Failure;
+use super::{Failure, shell_path};
 
 /// The first character of a text file that some Windows programs save.
 pub const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -80,7 +80,8 @@ fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
     let failure = |error| cannot_read(path, &error);
     let file = File::open(path).map_err(failure)?;
     if file.metadata().map_err(failure)?.permissions().mode() & 0o007 != 0 {
-        warn!("{0} is accessible to other users of this machine; run: chmod 600 {0}", path.display());
+        let word = shell_path(path);
+        warn!("{} is accessible to other users of this machine; run: chmod 600 {word}", path.display());
     }
     read_secret(file, path)
 }

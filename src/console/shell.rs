@@ -1,5 +1,7 @@
 //! Commands that are printed for the user to paste into a shell.
 
+use std::path::Path;
+
 use quorate_base::escape::is_printable;
 
 /// A word as a POSIX shell reads it, in printable characters. The shell drops line ends at its end.
@@ -10,6 +12,12 @@ pub fn shell_word(word: &[u8]) -> String {
     }
     let octal: String = word.iter().map(|byte| format!("\\{byte:03o}")).collect();
     format!("\"$(printf '{octal}')\"")
+}
+
+/// A path as one word for a shell. A program cannot mistake it for an option.
+pub fn shell_path(path: &Path) -> String {
+    let bytes = path.as_os_str().as_encoded_bytes();
+    if bytes.starts_with(b"-") { shell_word(&[b"./", bytes].concat()) } else { shell_word(bytes) }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use log::{info, warn};
 use quorate_base::time::Span;
+use quorate_console::shell_path;
 use quorate_net::{ClientCertificates, Tls, TlsFiles};
 use quorate_runtime::{Clock, Gone, Mailbox, MailboxSender};
 
@@ -72,8 +73,8 @@ impl Certificates {
         let versions = versions(&files);
         let loaded = files.load(client_certificates)?;
         if files.is_key_exposed() {
-            let key = files.key.display();
-            warn!("every user of this machine can read the private key {key}; use chmod 600 {key}");
+            let (key, word) = (files.key.display(), shell_path(&files.key));
+            warn!("every user of this machine can read the private key {key}; use chmod 600 {word}");
         }
         let (loaded_versions, last_versions) = (versions, versions);
         let mut certificates = Certificates {

@@ -3,6 +3,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -73,6 +74,59 @@ fn the_files_in_an_open_directory_are_private() {
     nodes.restart(1);
     nodes.kill(1);
     assert_private(&nodes.data(1));
+}
+
+/// Runs a command line in the folder of these nodes, and returns its output.
+fn shell(nodes: &Nodes, line: &str) -> String {
+    let output = Command::new("sh").args(["-c", line]).current_dir(&nodes.folder).output().expect("a shell");
+    assert!(output.status.success(), "{line}: {output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+#[test]
+fn the_group_keeps_its_access_and_gets_it_for_new_files() {
+    let mut nodes = Nodes::new("group-modes", 1);
+    nodes.set_prelude("umask 022");
+    nodes.start_all();
+    nodes.kill(1);
+    let recover = format!("umask 022 && '{}' recover --data d1 --yes", super::nodes::program());
+    // The second one has the files of release 0.4.0.
+    for change in ["chmod -R g+rX d1", "chmod -R o+rX d1/*", &recover] {
+        shell(&nodes, change);
+        nodes.restart(1);
+        assert_eq!(nodes.client(1).run(&["SET", "key", "1"]), Reply::ok());
+        assert_eq!(nodes.client(1).run(&["SAVE"]), Reply::ok());
+        nodes.kill(1);
+        for path in contents(&nodes.data(1)) {
+            let mode = path.metadata().expect("it exists").permissions().mode() & 0o777;
+            assert_eq!(mode, if path.is_dir() { 0o750 } else { 0o640 }, "{change}: {path:?}");
+        }
+    }
+}
+
+#[test]
+fn a_shell_reads_each_path_in_a_printed_command_as_one_word() {
+    const NAME: &str = "-a  b's $x";
+    let mut nodes = Nodes::new("quoted", 1);
+    succeed(&nodes, &["setup", "setup", "127.0.0.1"]);
+    let directory = nodes.folder.join(NAME);
+    fs::rename(nodes.folder.join("setup/node1"), &directory).unwrap();
+    fs::write(directory.join("dump.rdb"), "").unwrap();
+    shell(&nodes, "chmod 644 ./-a*/*");
+    // These replace the usual arguments, which have another directory.
+    nodes.set_prelude(
+        r#"set -- -a* && set -- serve --bootstrap --client unix:c1 --data="$1" --tls-ca="$1/ca.crt" \
+           --tls-cert="$1/node.crt" --tls-key="$1/node.key" --peer-secret-file="$1/secret""#,
+    );
+    nodes.start(1, &[]);
+    nodes.await_ready(1);
+    let log = nodes.log(1);
+    for (command, file) in
+        [("run: chmod 600", "secret"), ("use chmod 600", "node.key"), ("quorate import", "dump.rdb")]
+    {
+        let (_, words) = log.lines().find_map(|line| line.split_once(command)).expect(&log);
+        assert_eq!(shell(&nodes, &format!("printf '<%s>' {words}")), format!("<./{NAME}/{file}>"));
+    }
 }
 
 #[test]

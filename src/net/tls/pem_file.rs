@@ -41,7 +41,7 @@ pub(super) fn read_key(path: &Path, setting: &str) -> Result<PrivateKeyDer<'stat
         if text.contains("ENCRYPTED") {
             return format!(
                 "the private key in {path} ({setting}) is encrypted; decrypt it with 'openssl pkey -in \
-                 {path} -out FILE', and use FILE"
+                 KEY -out FILE', and use FILE"
             );
         }
         match error {

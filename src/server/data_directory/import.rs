@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use log::warn;
-use quorate_console::{Failure, ownership};
+use quorate_console::{Failure, ownership, shell_path};
 use quorate_raft::{Index, NodeId, Position, Term};
 use quorate_storage::disk::sync_directories_above;
 use quorate_storage::node_files::IDENTITY;
@@ -42,9 +42,10 @@ pub(super) fn check(data: &Path) -> Result<(), Failure> {
     }
     for path in REDIS_FILES.map(|name| data.join(name)).iter().filter(|path| path.exists()) {
         warn!(
-            "{0} is not loaded, and SAVE does not update it. To copy its keys, run 'quorate import {0}'; \
-             then move it away, so that no backup copies it",
-            path.display()
+            "{} is not loaded, and SAVE does not update it. Move it away, so that no backup copies it. To \
+             copy its keys first, run: quorate import {}",
+            path.display(),
+            shell_path(path)
         );
     }
     let inner = data.join(SUBDIRECTORY);

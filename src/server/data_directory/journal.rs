@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use log::warn;
 use quorate_node::recovery::journal::{CacheId, Executor, Journal, JournalFile};
+use quorate_storage::disk::permissions::file_mode;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(super) const NAME: &str = "journal";
@@ -29,7 +30,8 @@ struct Stored {
 /// Opens the journal of a locked data directory. A node also runs without the file, such as on a full disk.
 pub(super) fn open(data: &Path, executor: Executor) -> Journal {
     let (path, mut content) = (data.join(NAME), Vec::new());
-    let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(&path);
+    let mode = file_mode(data);
+    let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(mode).open(&path);
     let file = file.and_then(|file| (&file).take(READ_BYTES_MAX).read_to_end(&mut content).map(|_| file));
     let cache = file.as_ref().ok().and_then(cache_id);
     Journal::open(

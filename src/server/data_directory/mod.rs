@@ -253,7 +253,7 @@ pub(super) fn format(
     let cannot_create =
         |error| Failure::io(format!("cannot create a directory in {}: {error}", data.display()));
     for name in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY] {
-        ownership::create_private_directory(&data.join(name)).map_err(cannot_create)?;
+        ownership::create_subdirectory(&data.join(name)).map_err(cannot_create)?;
     }
     // The data directory may be new. If it were missing after a power failure, the node could vote again.
     sync_directories_above(data).map_err(cannot_create)?;
@@ -305,7 +305,7 @@ pub(super) fn open_storage(
         let created = if path.exists() {
             Ok(())
         } else {
-            ownership::create_private_directory(&path).and_then(|()| sync_directories_above(&path))
+            ownership::create_subdirectory(&path).and_then(|()| sync_directories_above(&path))
         };
         created.map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
         Directory::open(&path).map_err(|error| lock_failure(&error))

@@ -9,7 +9,7 @@ use std::path::Path;
 use quorate_base::codec;
 use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
-use quorate_console::{Failure, lock_failure, ownership, shell_word};
+use quorate_console::{Failure, lock_failure, ownership, shell_path};
 use quorate_raft::{Index, Membership, NodeId, Position};
 use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::disk::Directory;
@@ -53,7 +53,7 @@ pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Resu
     };
     let path = data.join(SNAPSHOT_DIRECTORY);
     ownership::create_private_directory(data)
-        .and_then(|()| ownership::create_private_directory(&path))
+        .and_then(|()| ownership::create_subdirectory(&path))
         .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
     let lock = |path: &Path| Directory::open(path).map_err(|error| lock_failure(&error));
     let (mut files, disk) = (NodeFiles::new(lock(data)?), lock(&path)?);
@@ -83,6 +83,6 @@ pub fn next_steps(data: &Path, id: NodeId) -> String {
          quorate serve --id {second_id} --data DIR --join ...\n  \
          quorate member add {second_id} tcp:HOST:PORT\n",
         id = id.0,
-        data = shell_word(data.as_os_str().as_encoded_bytes())
+        data = shell_path(data)
     )
 }

@@ -111,6 +111,10 @@ fn prepare(
     }
     let recovery = data.join(RECOVERY);
     let created = clean(data).and_then(|_| {
+        for path in [recovery.clone(), recovery.join(NEW)] {
+            ownership::create_subdirectory(&path)
+                .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
+        }
         new_cluster::create(&recovery.join(NEW), node.identity.node, storage.recovered.start, storage.store)
     });
     if let Err(Failure { code, message }) = created {

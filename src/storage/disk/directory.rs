@@ -12,6 +12,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::direct::AppendBuffer;
+use super::permissions::file_mode;
 use super::removal::{Removal, remove_file, remove_files};
 use super::{Disk, DiskFailure, During, write_pieces};
 
@@ -41,9 +42,6 @@ pub enum LockError {
 /// The lock file. It is never deleted, because a lock on a deleted file would not exclude other processes.
 const LOCK_NAME: &str = "lock";
 
-/// Only the owner can open a new file, whatever the directory permits.
-const FILE_MODE: u32 = 0o600;
-
 /// Files are deleted in the background only if the free disk space is at least this multiple of their total
 /// size. Otherwise a write could find the disk full before they are gone.
 const FREE_FACTOR_MIN: u64 = 4;
@@ -61,7 +59,7 @@ impl Directory {
             .create(true)
             .truncate(false)
             .write(true)
-            .mode(FILE_MODE)
+            .mode(file_mode(path))
             .open(path.join(LOCK_NAME));
         let lock = lock.during("open the lock in", &shown)?;
         match lock.try_lock() {
@@ -132,7 +130,7 @@ impl Disk for Directory {
             .truncate(true)
             .read(true)
             .write(true)
-            .mode(FILE_MODE)
+            .mode(file_mode(&self.path))
             .open(path)
             .map(OpenFile::from)
     }

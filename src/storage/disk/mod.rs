@@ -11,6 +11,7 @@ mod check;
 mod direct;
 mod directory;
 mod failure;
+pub mod permissions;
 mod removal;
 mod sim_disk;
 

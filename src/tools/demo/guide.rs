@@ -1,16 +1,13 @@
 //! The instructions that a demo prints when its nodes are ready.
 
-use std::path::Path;
-
-use quorate_console::shell_word;
+use quorate_console::shell_path;
 
 use super::layout::{Layout, NodeLayout};
 use super::process::NodeProcess;
 
 /// Instructions with commands to copy and paste.
 pub(super) fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
-    let quoted = |path: &Path| shell_word(path.as_os_str().as_encoded_bytes());
-    let (first, program) = (&layout.nodes[0], quoted(&layout.program));
+    let (first, program) = (&layout.nodes[0], shell_path(&layout.program));
     let row = |node: &NodeProcess| {
         let NodeLayout { id, client_port, .. } = node.layout();
         let (process, socket) = (node.process_id(), node.layout().client_socket());
@@ -26,7 +23,7 @@ pub(super) fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
         Some(ca) => {
             // A text in JSON is valid Python.
             let python_tls = format!(", ssl=True, ssl_ca_certs={}", serde_json::json!(ca.to_string_lossy()));
-            let ca = quoted(ca);
+            let ca = shell_path(ca);
             (format!(" --tls --cacert {ca}"), format!(" --tls-ca {ca}"), python_tls, "rediss")
         }
     };
@@ -54,7 +51,7 @@ pub(super) fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
          Ctrl-C stops the nodes; the next start uses the same data.\n\n",
         nodes.len(),
         layout.directory.display(),
-        quoted(&socket),
+        shell_path(&socket),
         addresses[0],
         addresses[..layout.shard_size].join(","),
         single_guide(layout, scheme),
@@ -80,7 +77,7 @@ fn single_guide(layout: &Layout, scheme: &str) -> String {
 fn etcd_guide(layout: &Layout) -> String {
     let (scheme, tls) = match &layout.ca {
         None => ("http", String::new()),
-        Some(ca) => ("https", format!(" --cacert {}", shell_word(ca.as_os_str().as_encoded_bytes()))),
+        Some(ca) => ("https", format!(" --cacert {}", shell_path(ca))),
     };
     let ports = layout.nodes.iter().filter_map(|node| node.etcd_port);
     let endpoints: Vec<String> = ports.map(|port| format!("{scheme}://127.0.0.1:{port}")).collect();

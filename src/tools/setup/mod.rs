@@ -13,7 +13,7 @@ use directory::{Directory, PRIVATE, PUBLIC, SCRIPT};
 use plan::{PORT_MAX, Plan, parse_host};
 use quorate_base::{hexadecimal, text};
 use quorate_console::arguments::{self, number, operand, option, required, switch, value, values};
-use quorate_console::{Failure, check_is_local, path, shell_word, show};
+use quorate_console::{Failure, check_is_local, path, shell_path, show};
 use quorate_net::TlsFiles;
 use quorate_store::DEFAULT_USER;
 use ring::rand::{SecureRandom, SystemRandom};
@@ -214,7 +214,7 @@ fn write_node(top: &Directory, issuer: &Issuer, plan: &Plan, id: usize, host: &s
 
 /// What was written, and what to do next.
 fn summary(top: &Directory, old: Option<&Plan>, plan: &Plan, clients: &[String], is_renewed: bool) -> String {
-    let file = |name: &str| shell_word(top.0.join(name).as_os_str().as_encoded_bytes());
+    let file = |name: &str| shell_path(&top.0.join(name));
     let mut lines = Vec::new();
     for (id, host) in plan.nodes() {
         let is_added = old.is_some_and(|old| old.nodes().all(|(other, _)| other != id));

@@ -12,7 +12,7 @@ use quorate_replica::{
     AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
 };
 use quorate_store::{BlockedId, Rule, Value};
-use quorate_wire::resp::errors::{NO_LEADER, REMOVED};
+use quorate_wire::resp::errors::REMOVED;
 use smallvec::SmallVec;
 
 use super::archive::Archives;
@@ -412,14 +412,10 @@ impl Group {
             batch.admin.is_some() || batch.changes_users || batch.is_complete && batch.blocks_until.is_none();
         self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
         self.note_unshared_change(number, &batch.request.batch);
-        if (reads_own_node || changes_node) && batch.is_write() {
+        if reads_own_node || changes_node && batch.is_write() {
             self.pending.update(number, |pending| pending.reads_own_node = true);
         }
-        // Without `catch_up`, the batch is empty, and so asks for the read index.
-        match batch.catch_up.take() {
-            Some(catch_up) if !self.can_catch_up(catch_up, peers) => self.pending.fail(number, NO_LEADER),
-            _ => self.submit(now, number, batch, peers),
-        }
+        self.submit(now, number, batch, peers);
         number
     }
 
@@ -439,8 +435,18 @@ impl Group {
 
     /// Sends a request to the leader, or queues it until there is one. Only requests to copy a snapshot (see
     /// [`backup`]) or to repair the cluster are handled by this node itself.
-    pub(super) fn submit(&mut self, now: Now, number: RequestNumber, batch: ClientBatch, peers: &mut Peers) {
+    pub(super) fn submit(
+        &mut self,
+        now: Now,
+        number: RequestNumber,
+        mut batch: ClientBatch,
+        peers: &mut Peers,
+    ) {
         self.has_new_requests = true;
+        // Without `catch_up`, the batch is empty, and so asks for the read index.
+        if let Some(Err(error)) = batch.catch_up.take().map(|it| self.check_catch_up(it, peers)) {
+            return self.pending.fail(number, error);
+        }
         if self.replica.is_removed() {
             return self.pending.fail(number, REMOVED);
         }

@@ -7,6 +7,7 @@
 mod archive;
 pub mod auto_membership;
 mod backup;
+mod barrier;
 mod buffers;
 mod capacity;
 mod client_budget;
@@ -40,6 +41,7 @@ mod view;
 pub mod workers;
 
 pub use backup::{BackupRequest, CompletedBackup};
+pub use barrier::{Barrier, Freshness};
 pub use buffers::{Buffers, ConnectionId, ConnectionIds, ConnectionKind, Received};
 pub use clock_check::ClockCheck;
 pub use disk_plan::{DiskSpace, MeasureDisk};

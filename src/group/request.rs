@@ -80,6 +80,12 @@ impl From<Request> for ClientBatch {
     }
 }
 
+impl From<CatchUp> for ClientBatch {
+    fn from(catch_up: CatchUp) -> ClientBatch {
+        ClientBatch { catch_up: Some(catch_up), ..ClientBatch::default() }
+    }
+}
+
 impl ClientBatch {
     /// A request that only has these commands.
     pub fn new(commands: quorate_commands::Batch) -> ClientBatch {

@@ -139,8 +139,8 @@ impl ClusterView<'_> {
     }
 
     /// Like [`ClusterView::submit`], for a client whose command may block, or that may read what it has
-    /// written from the state of this node. `reads_own_node`: whether the reply to a write must wait until
-    /// this node has executed it.
+    /// written from the state of this node. `reads_own_node`: whether the reply must wait until this node
+    /// has executed the log entries that it takes into account.
     pub fn submit_for_session(
         &mut self,
         now: Now,
@@ -222,7 +222,8 @@ impl ClusterView<'_> {
         (self.group.leads() && self.group.replica.has_applied_term()).then(|| self.status().term)
     }
 
-    /// The keys and users as this node knows them. It may lack the latest writes.
+    /// The keys and users as this node knows them. It may lack the latest writes, so a request must pass the
+    /// [`Barrier`](crate::Barrier) before its answer depends on them.
     pub fn store(&self) -> &Store {
         self.group.replica.store()
     }
@@ -305,8 +306,14 @@ impl ClusterView<'_> {
     }
 
     /// Whether the users in the store may lack changes of any age, and so must not grant access: this node
-    /// has yet to execute the entries that it has lost, or those from before it joined.
+    /// lacks old entries, or executes none until the leader has repaired it.
     pub fn lacks_users(&self) -> bool {
+        self.lacks_old_entries()
+            || self.group.replica.condition().is_halted() && self.group.has_working_leader(self.peers)
+    }
+
+    /// Whether this node has yet to execute the entries that it has lost, or those from before it joined.
+    pub fn lacks_old_entries(&self) -> bool {
         let applied = self.group.replica.applied_position();
         applied < self.group.log_repair.former_end || self.peers.identities.is_newer_than(applied.index)
     }

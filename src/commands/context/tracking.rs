@@ -295,15 +295,20 @@ impl Tracking {
         }
     }
 
+    /// The number that identifies a client in log entries.
+    pub fn origin_of(&self, client: u64) -> Origin {
+        Origin(self.seed.wrapping_add(client))
+    }
+
     /// The number that identifies a client in log entries. `None` unless the client has the option `NOLOOP`.
     pub fn origin(&self, client: u64) -> Option<Origin> {
         let tracked = self.clients.get(&client).filter(|tracked| tracked.options.no_loop);
-        tracked.map(|_| Origin(self.seed.wrapping_add(client)))
+        tracked.map(|_| self.origin_of(client))
     }
 
     /// The number that identifies a client in log entries, if it may cache the result of its present command.
     pub fn caching_origin(&self, client: u64) -> Option<Origin> {
-        self.clients.get(&client)?.may_cache().then(|| Origin(self.seed.wrapping_add(client)))
+        self.clients.get(&client)?.may_cache().then(|| self.origin_of(client))
     }
 
     /// Tracks the keys that a client reads with a command. Must be called before the command is sent to the

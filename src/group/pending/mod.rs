@@ -22,7 +22,7 @@ mod timeouts;
 
 pub use clock::additional_timeout;
 pub use follower_reads::FollowerReads;
-pub(crate) use outcome::DISK_FULL;
+pub(crate) use outcome::{BEHIND, DISK_FULL};
 pub use outcome::{BUSY, OVERWRITTEN, Outcome, UNCERTAIN};
 pub use state::{End, Pending, RequestState};
 pub use table::PendingRequests;

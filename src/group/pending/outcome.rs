@@ -15,6 +15,8 @@ pub const BUSY: &str = "TRYAGAIN nothing was done: too many requests are waiting
 /// The reply to a read that the leader, or a majority, does not answer in time.
 pub(super) const NO_ANSWER: &str =
     "CLUSTERDOWN nothing was done: the leader is slow, or cannot reach a majority; send the request again";
+/// The end of a wait at the barrier if the leader works, but this node does not catch up.
+pub(crate) const BEHIND: &str = "TRYAGAIN nothing was done: this node is behind the leader";
 pub(crate) const DISK_FULL: &str =
     "MISCONF nothing was done: the disk of the leader, or of too many other nodes, is full; free some space";
 /// The reply to a write whose outcome is unknown.

@@ -3,6 +3,7 @@
 //! The leader replies to a write before the other nodes have executed it. But a client may then use what its
 //! own node knows: cached values, until the node tells the client that they are outdated, and the users and
 //! settings. So the reply to such a write is held back until this node has executed the same log entries.
+//! For a client that caches values, so is the reply to a read that the leader has executed.
 
 use quorate_base::time::{Instant, Span};
 use quorate_raft::{Index, NodeId, Position};
@@ -159,18 +160,17 @@ impl PendingRequests {
             self.update(number, |pending| pending.state = RequestState::Held(index, Box::new(outcome)));
             return;
         }
+        let is_held = pending.reads_own_node && pending.attempt().is_some();
+        self.read_at.extend(executed.filter(|_| !pending.is_write).map(|index| (pending.client, index)));
         match executed {
-            Some(index) if !pending.is_write => self.read_at.push((pending.client, index)),
-            Some(index) if pending.reads_own_node && pending.attempt().is_some() => {
+            Some(index) if is_held => {
                 self.update(number, |pending| {
                     pending.state = RequestState::Held(index, Box::new(outcome));
                     (pending.deadline, pending.timer) = (None, Some(now + HOLD_MAX));
                 });
-                return;
             }
-            _ => {}
+            _ => self.end(number, outcome),
         }
-        self.end(number, outcome);
     }
 
     /// Ends the held requests that wait for the log entries up to `executed`.

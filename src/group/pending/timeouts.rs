@@ -20,7 +20,7 @@ use quorate_replica::{ReplyTo, RequestNumber};
 use quorate_store::Rule;
 use quorate_wire::resp::errors::NO_LEADER;
 
-use super::outcome::{NO_ANSWER, UNCERTAIN};
+use super::outcome::{BEHIND, NO_ANSWER, UNCERTAIN};
 use super::state::{End, Pending, RequestState};
 use super::table::PendingRequests;
 use crate::group::{Group, send_if_supported};
@@ -70,6 +70,7 @@ impl Pending {
             _ if self.may_take_effect() => UNCERTAIN,
             RequestState::Unsent | RequestState::Queued(_) => NO_LEADER,
             RequestState::Sealed(_) => STILL_MOVING,
+            RequestState::Held(..) => BEHIND,
             _ => NO_ANSWER,
         }
     }
@@ -128,7 +129,7 @@ impl PendingRequests {
                     }
                 });
             } else if pending.catch_up.is_some() {
-                self.fail(number, NO_ANSWER);
+                self.fail(number, pending.timeout_error());
             } else {
                 due.has_stale_caches = true;
                 self.end_held(number);
@@ -199,6 +200,11 @@ impl Group {
         let has_backlog = self.has_flushed && self.replica.has_backlog();
         self.pending.has_waited |= has_backlog && self.leads();
         self.report_delays(now, peers);
+        if self.is_disk_full && !self.pending.indexes.held.is_empty() {
+            // The entries for which they wait at the barrier cannot be stored.
+            let is_stuck = |it: &Pending| it.catch_up.is_some() && matches!(it.state, RequestState::Held(..));
+            self.pending.find(is_stuck).into_iter().for_each(|number| self.pending.fail(number, BEHIND));
+        }
         if has_backlog {
             self.pending.backlog_at = Some(now);
         } else {
@@ -206,10 +212,19 @@ impl Group {
         }
     }
 
-    /// Whether it is worth waiting until this node has executed the confirmed writes.
-    pub(crate) fn can_catch_up(&self, catch_up: CatchUp, peers: &Peers) -> bool {
-        self.log_state() != LogState::Stuck
-            && (catch_up == CatchUp::Complete || self.reachable_leader(peers).is_some())
+    /// Checks whether it is worth waiting until this node has executed the confirmed writes.
+    pub(crate) fn check_catch_up(&self, catch_up: CatchUp, peers: &Peers) -> Result<(), &'static str> {
+        match self.has_working_leader(peers) {
+            true if self.is_serving(self.id()) => Ok(()),
+            true => Err(BEHIND),
+            false if catch_up == CatchUp::Complete && self.log_state() != LogState::Stuck => Ok(()),
+            false => Err(NO_LEADER),
+        }
+    }
+
+    /// Whether this node can send requests to a leader that answers them.
+    pub(crate) fn has_working_leader(&self, peers: &Peers) -> bool {
+        self.reachable_leader(peers).is_some_and(|leader| self.is_serving(leader))
     }
 
     fn log_state(&self) -> LogState {

@@ -212,7 +212,7 @@ impl Client {
         if self.awaits_long_argument() {
             self.buffers.reserve_input(self.missing_bytes());
         }
-        self.session.freshness.reset();
+        self.session.barrier.reset();
         self.buffers.receive(bytes);
         self.needs_input = false;
     }
@@ -505,21 +505,39 @@ impl Client {
     }
 
     /// What is sent next: replies together with short messages, then longer messages. A longer message that
-    /// was passed to the socket comes first.
+    /// was passed to the socket, or is older than the replies, comes first.
     pub(super) fn output(&mut self) -> &[u8] {
         if self.is_held {
             return &[];
         }
-        if !self.pushes.is_begun() {
-            if let Some(queue) = &self.large_replies {
-                return queue.next();
-            }
+        let room = self.pushes.room_for_replies();
+        if self.large_replies.is_none() {
             self.pushes.move_short(self.buffers.output());
-            if !self.buffers.unsent().is_empty() {
-                return self.buffers.unsent();
-            }
         }
-        self.pushes.next()
+        let replies = self.large_replies.as_ref().map_or(self.buffers.unsent(), |queue| queue.next());
+        match &replies[..replies.len().min(room)] {
+            [] => self.pushes.next(),
+            replies => replies,
+        }
+    }
+
+    /// Keeps the messages that wait ahead of the replies that are written next.
+    pub(super) fn put_pushes_first(&mut self) {
+        if !self.pushes.is_empty() {
+            self.pushes.move_short(self.buffers.output());
+            self.pushes.precede_replies(self.unsent_bytes());
+        }
+    }
+
+    /// Whether its replies have to wait for the invalidations and messages of their turn.
+    pub(super) fn gets_pushes_first(&self) -> bool {
+        let gets_pushes = self.state().is_tracking || self.state().is_subscriber();
+        gets_pushes && (self.began.is_some() || self.is_blocked) && self.session.migration.is_none()
+    }
+
+    /// Whether the batch in progress writes, and has not blocked.
+    pub(super) fn is_writing(&self) -> bool {
+        self.began.is_some_and(|(_, is_write)| is_write)
     }
 
     /// The first `count` bytes of [`Client::output`] were sent.
@@ -528,8 +546,10 @@ impl Client {
             self.stall.since = None;
         }
         if self.pushes.is_begun() || self.unsent_bytes() == 0 {
-            self.pushes.mark_sent(count);
-        } else if let Some(queue) = &mut self.large_replies {
+            return self.pushes.mark_sent(count);
+        }
+        self.pushes.mark_replies_sent(count);
+        if let Some(queue) = &mut self.large_replies {
             queue.mark_sent(count);
             self.large_replies.take_if(|queue| queue.is_empty());
         } else {
@@ -540,7 +560,7 @@ impl Client {
     /// Called before a batch is submitted. Sets the limit for its reply, reserves memory for the batch and
     /// for the reply to a read, and starts to measure the latency.
     pub(super) fn begin(&mut self, now: Instant, batch: &mut ClientBatch) {
-        self.session.freshness.reset();
+        self.session.barrier.reset();
         self.began.get_or_insert((now, batch.is_write()));
         self.replica_wait = self.session.next_wait.take();
         (self.may_block, self.early_end) = (batch.blocks_until.is_some(), None);

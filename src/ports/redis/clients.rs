@@ -367,7 +367,8 @@ impl Clients {
     /// are any.
     pub(super) fn reply(&mut self, now: Now, connection: ConnectionId, mut outcome: Outcome) {
         let Some(client) = self.connections.get_mut(&connection) else { return };
-        if std::mem::take(&mut client.session.freshness.is_waiting) {
+        if client.session.barrier.is_waiting() {
+            client.session.barrier.end(&outcome);
             client.in_progress = None;
             return enqueue(&mut self.busy, connection, client);
         }
@@ -404,6 +405,7 @@ impl Clients {
             }
         }
         let is_complete = !matches!(outcome, Outcome::Partial(..) | Outcome::Blocked);
+        client.put_pushes_first();
         let (began, output_before) = (client.began_at(), client.unsent_bytes());
         if is_complete {
             let mut statistics = self.statistics.borrow_mut();

@@ -1,17 +1,20 @@
 //! Tells clients with CLIENT TRACKING which of their cached keys have changed.
 //!
-//! This happens at the end of a turn, after its replies: a client must first get a value, and then the
-//! message that it is outdated. `commands::context::tracking` decides which client is told of which keys.
+//! Replies and invalidations have the order of the log. A client that learns of a write from a reply must not
+//! use a value that an earlier write has changed, so those invalidations come first. Two kinds follow the
+//! reply: those for the client's own write, as in Redis, and those for a value in the reply itself.
+//! `commands::context::tracking` decides which client is told of which keys.
 //!
 //! If this node has installed a snapshot instead of executing all log entries, or does not catch up in time
 //! (see `up_to_date`), it tells its clients to empty their caches. A client must do that by itself when its
 //! connection ends: after a restart, a node does not know what its former clients have cached.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use quorate_base::time::{Instant, Now};
 use quorate_commands::Invalidation;
-use quorate_group::{Changes, ClientBatch, ClusterView, ConnectionId, Requester, SubscriberLoss};
+use quorate_group::{CatchUp, Changes, ClusterView, ConnectionId, Requester, SubscriberLoss};
 use quorate_raft::Index;
 use quorate_store::Key;
 use quorate_wire::resp::{Protocol, ReplyWriter};
@@ -31,12 +34,9 @@ impl RedisPort {
     /// `UpToDateCheck`.
     pub fn check_up_to_date(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let is_needed = self.clients.tracking.borrow().has_readers();
-        match self.up_to_date.turn(now.monotonic, cluster.status().applied, is_needed) {
+        match self.up_to_date.turn(now.monotonic, is_needed) {
             Step::Wait => {}
-            Step::Ask => {
-                // The leader answers a request without commands with the index of its last executed entry.
-                cluster.submit(now, Requester::CacheCheck, ClientBatch::default());
-            }
+            Step::Ask => _ = cluster.submit(now, Requester::CacheCheck, CatchUp::Complete.into()),
             Step::EmptyCaches => self.clients.tracking.borrow_mut().invalidate_all(),
         }
     }
@@ -48,24 +48,54 @@ impl RedisPort {
 
     /// Tells clients which of their cached keys were changed in this turn. If this node may have missed some
     /// changes, or is too far behind, the clients must empty their caches.
-    pub(super) fn deliver_invalidations(&mut self, changes: &Changes, cluster: &mut ClusterView<'_>) {
-        let invalidations = {
-            let mut tracking = self.clients.tracking.borrow_mut();
-            for (index, keys) in cluster.store().interpreter().reads.take() {
-                tracking.record_script_reads(Index(index), keys);
-            }
-            if changes.has_gap || changes.has_stale_caches {
-                tracking.invalidate_all();
-            }
-            tracking.report_changes(&changes.outdated);
-            tracking.take_invalidations()
-        };
-        if !invalidations.is_empty() {
-            // Clients that do not read their messages must not use more and more memory.
-            let slow = self.clients.slow_subscribers();
-            self.disconnect_subscribers(&slow, SubscriberLoss::Slow, cluster);
-            invalidations.iter().for_each(|invalidation| self.clients.invalidate(invalidation));
+    /// Writes the postponed replies to writes in between.
+    pub(super) fn deliver_invalidations(
+        &mut self,
+        now: Now,
+        changes: &Changes,
+        cluster: &mut ClusterView<'_>,
+    ) {
+        let tracking = Rc::clone(&self.clients.tracking);
+        for (index, keys) in cluster.store().interpreter().reads.take() {
+            tracking.borrow_mut().record_script_reads(Index(index), keys);
         }
+        if changes.has_gap || changes.has_stale_caches {
+            tracking.borrow_mut().invalidate_all();
+        }
+        // Clients that have not read the messages of earlier turns must not use more and more memory.
+        let slow = if tracking.borrow().is_empty() { Vec::new() } else { self.clients.slow_subscribers() };
+        let waiting_bytes = self.clients.waiting.get();
+        let is_writer =
+            |(id, _): &mut (ConnectionId, _)| self.clients.get(*id).is_some_and(Client::is_writing);
+        let writers = self.postponed.extract_if(.., is_writer);
+        let mut writers: BTreeMap<_, _> = writers
+            .map(|(id, outcome)| (tracking.borrow().origin_of(id.0 as u64).0, (id, outcome)))
+            .collect();
+        let mut reported = 0;
+        for (place, (_, keys)) in changes.outdated.iter().enumerate() {
+            if let Some((client, outcome)) = keys.iter().find_map(|key| writers.remove(&key.origin?.0)) {
+                tracking.borrow_mut().report_changes(&changes.outdated[reported..place]);
+                reported = place;
+                self.clients.push_invalidations();
+                self.reply_to_client(now, client, outcome, cluster);
+            }
+        }
+        tracking.borrow_mut().report_changes(&changes.outdated[reported..]);
+        self.clients.push_invalidations();
+        if self.clients.waiting.get() > waiting_bytes {
+            self.disconnect_subscribers(&slow, SubscriberLoss::Slow, cluster);
+        }
+        for (client, outcome) in writers.into_values() {
+            self.reply_to_client(now, client, outcome, cluster);
+        }
+    }
+
+    /// Writes the other postponed replies, after the invalidations and messages of this turn.
+    pub(super) fn deliver_postponed(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        for (client, outcome) in std::mem::take(&mut self.postponed) {
+            self.reply_to_client(now, client, outcome, cluster);
+        }
+        self.clients.push_invalidations();
     }
 }
 
@@ -79,6 +109,12 @@ enum Form {
 }
 
 impl Clients {
+    /// Queues the invalidation messages that are due.
+    fn push_invalidations(&mut self) {
+        let invalidations = self.tracking.borrow_mut().take_invalidations();
+        invalidations.iter().for_each(|invalidation| self.invalidate(invalidation));
+    }
+
     /// Tells clients which of their cached keys are outdated. The message is encoded once for each form.
     fn invalidate(&mut self, invalidation: &Invalidation) {
         let (mut frames, keys) = ([None, None], invalidation.keys.as_deref());
@@ -199,12 +235,7 @@ mod tests {
     fn change(clients: &mut Clients, key: Option<&str>) {
         let outdated = OutdatedKey { key: key.map(Key::from), origin: None };
         clients.tracking.borrow_mut().report_changes(&[(Index(1), vec![outdated])]);
-        deliver(clients);
-    }
-
-    fn deliver(clients: &mut Clients) {
-        let invalidations = clients.tracking.borrow_mut().take_invalidations();
-        invalidations.iter().for_each(|invalidation| clients.invalidate(invalidation));
+        clients.push_invalidations();
     }
 
     /// What a client is sent.
@@ -233,12 +264,26 @@ mod tests {
         change(&mut clients, Some("a"));
         assert_eq!(sent(&mut clients, 1), "");
         clients.reply(NOW, ConnectionId(1), Outcome::Done(vec![Value::Integer(8)]));
-        deliver(&mut clients);
+        clients.push_invalidations();
         assert_eq!(sent(&mut clients, 1), ":8 >2 $10 invalidate *1 $1 a ");
         change(&mut clients, None);
         assert_eq!(sent(&mut clients, 1), ">2 $10 invalidate _ ");
         assert_eq!(ask(&mut clients, 1, "CLIENT TRACKING OFF"), "+OK ");
         assert!(clients.tracking.borrow().is_empty());
+    }
+
+    #[test]
+    fn a_reply_keeps_its_place_between_messages_that_are_too_long_to_be_copied() {
+        let mut clients = clients(1);
+        ask(&mut clients, 1, "HELLO 3");
+        ask(&mut clients, 1, "CLIENT TRACKING ON BCAST");
+        let long = "k".repeat(20_000);
+        begin(&mut clients, 1, "PING\r\nGET a");
+        [&long, "b"].into_iter().for_each(|key| change(&mut clients, Some(key)));
+        clients.reply(NOW, ConnectionId(1), Outcome::Done(vec![Value::Integer(8)]));
+        change(&mut clients, Some("c"));
+        let text = sent(&mut clients, 1).replace(&long, "k").replace(">2 $10 invalidate *1 ", "");
+        assert_eq!(text, "+PONG $20000 k $1 b :8 $1 c ");
     }
 
     #[test]
@@ -278,7 +323,7 @@ mod tests {
         assert_eq!(ask(&mut clients, 2, "CONFIG SET tracking-table-max-keys 1"), "+OK ");
         // Now there are two keys, so the node stops tracking the first one.
         ask(&mut clients, 2, "GET b");
-        deliver(&mut clients);
+        clients.push_invalidations();
         assert_eq!(sent(&mut clients, 1), "");
     }
 

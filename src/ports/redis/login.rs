@@ -5,7 +5,7 @@
 
 use quorate_commands::{
     Access, AuthenticatedUser, Categories, ClientState, Command, CommandError, Credentials, Flags, Handshake,
-    Hello, ListenerRole, NodeInfo,
+    Hello, ListenerRole, NodeInfo, Special,
 };
 use quorate_store::{DEFAULT_USER, PasswordHash, Rule, Value};
 use quorate_wire::resp::ReplyWriter;
@@ -115,7 +115,8 @@ pub(super) fn needs_users(command: &Command) -> bool {
     let is_private = (categories.has(Categories::CONNECTION) || categories.has(Categories::TRANSACTION))
         && !command.flags.has(Flags::ADMIN)
         && command.name != "client|tracking";
-    !(command.uses_store() || is_private || STATE_COMMANDS.contains(&command.name))
+    let is_for_store = command.uses_store() || command.is(Special::Once);
+    !(is_for_store || is_private || STATE_COMMANDS.contains(&command.name))
 }
 
 /// The error for HELLO without AUTH when a password is needed.

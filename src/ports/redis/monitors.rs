@@ -20,6 +20,10 @@ use crate::port::RedisPort;
 impl RedisPort {
     /// Passes the lines about the commands of this turn to the clients that have sent MONITOR.
     pub(super) fn deliver_monitored(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        if !self.clients.modes.monitors.borrow().is_empty() && cluster.lacks_users() {
+            // This node would not notice that they have lost their permission.
+            self.disconnect_subscribers(&self.clients.monitors(), SubscriberLoss::Gap, cluster);
+        }
         let mut lines = std::mem::take(&mut *self.clients.modes.lines.borrow_mut());
         if !lines.is_empty() {
             self.send_monitored(&lines, cluster);

@@ -53,6 +53,8 @@ pub struct RedisPort {
     pub(crate) long_replies: LongReplies,
     /// Whether this node can tell clients in time which of their cached values are outdated.
     pub up_to_date: UpToDateCheck,
+    /// The outcomes of this turn for clients that may have to get invalidations or messages first.
+    pub(crate) postponed: Vec<(ConnectionId, Outcome)>,
     /// The latest denied requests.
     denials: Arc<DenialLog>,
     pub(crate) known_shard: KnownShard,
@@ -70,6 +72,7 @@ impl RedisPort {
             clients: Clients::new(clients_max, value_bytes_max, subscriber_bytes_max, seed),
             long_replies: LongReplies::default(),
             up_to_date: UpToDateCheck::default(),
+            postponed: Vec::new(),
             denials: Arc::default(),
             known_shard: KnownShard::default(),
             shard_logins: ShardLogins::default(),
@@ -179,8 +182,8 @@ impl RedisPort {
         let info = cluster.info(now);
         self.clients.handle_requests(now, &info, &mut |client, batch| {
             // MONITOR shows the commands of a script when this node executes it, and later ones must follow.
-            let reads_own_node =
-                info.tracking.borrow().contains(client.0 as u64) || !info.modes.monitors.borrow().is_empty();
+            let reads_own_node = info.tracking.borrow().contains(client.0 as u64)
+                || batch.is_write() && !info.modes.monitors.borrow().is_empty();
             cluster.submit_for_session(now, client, batch, reads_own_node)
         });
         self.deliver_monitored(now, cluster);
@@ -323,7 +326,13 @@ impl ClientPort for RedisPort {
         {
             client.note_denials(replies, &self.denials, cluster.wall_clocks(now).time());
         }
-        self.reply_to_client(now, client, outcome, cluster);
+        if self.clients.get(client).is_some_and(Client::gets_pushes_first)
+            && !matches!(outcome, Outcome::Blocked)
+        {
+            self.postponed.push((client, outcome));
+        } else {
+            self.reply_to_client(now, client, outcome, cluster);
+        }
     }
 
     fn end_answers(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
@@ -335,9 +344,10 @@ impl ClientPort for RedisPort {
         self.check_shard_logins(now.monotonic, cluster);
         self.deliver_monitored(now, cluster);
         self.count_script_calls(cluster);
-        self.deliver_invalidations(changes, cluster);
+        self.deliver_invalidations(now, changes, cluster);
         self.check_other_shards(now.monotonic, cluster);
         self.deliver_messages(changes, cluster);
+        self.deliver_postponed(now, cluster);
         self.end_moved_subscriptions(now.monotonic, changes);
         self.clients
             .exceed_output_limits(now.monotonic)

@@ -43,6 +43,10 @@ pub(super) struct PushQueue {
     is_begun: bool,
     /// The size of all messages, in bytes.
     bytes: usize,
+    /// How many of the messages precede the latest replies.
+    early_count: usize,
+    /// How many bytes of older replies precede those messages.
+    older_reply_bytes: usize,
 }
 
 /// Short messages are copied into one buffer, up to this size in bytes, so that many of them need only one
@@ -82,9 +86,30 @@ impl PushQueue {
         self.is_begun
     }
 
+    /// Keeps the present messages ahead of the replies that are written next. `unsent`: the size of the older
+    /// replies, in bytes. A client gets no further replies until its queue is empty.
+    pub(super) fn precede_replies(&mut self, unsent: usize) {
+        (self.early_count, self.older_reply_bytes) = (self.frames.len(), unsent);
+    }
+
+    /// How many bytes of replies may be sent before the next message.
+    pub(super) fn room_for_replies(&self) -> usize {
+        match self.early_count {
+            _ if self.is_begun => 0,
+            0 => usize::MAX,
+            _ => self.older_reply_bytes,
+        }
+    }
+
+    /// This many bytes of replies were sent.
+    pub(super) fn mark_replies_sent(&mut self, count: usize) {
+        self.older_reply_bytes = self.older_reply_bytes.saturating_sub(count);
+    }
+
     /// Moves short messages to the end of `output`, as long as they fit.
     pub(super) fn move_short(&mut self, output: &mut Vec<u8>) {
         while !self.is_begun
+            && self.early_count == 0
             && let Some(first) =
                 self.frames.pop_front_if(|first| output.len() + first.bytes.len() <= COMBINED_BYTES_MAX)
         {
@@ -106,6 +131,7 @@ impl PushQueue {
         if let Some(first) = self.frames.pop_front_if(|first| first.bytes.len() == sent) {
             self.bytes -= first.bytes.len();
             (self.sent, self.is_begun) = (0, false);
+            self.early_count = self.early_count.saturating_sub(1);
         }
     }
 }

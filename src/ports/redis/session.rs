@@ -19,7 +19,7 @@ use quorate_commands::{
     Flags, ListenerRole, Mark, NodeInfo, Rejection, Run, Special, Subscriptions, WatchedKey, Words,
 };
 use quorate_group::peers::ClientsQuestion;
-use quorate_group::{AdminRequest, Administration, ClientBatch};
+use quorate_group::{AdminRequest, Administration, Barrier, ClientBatch};
 use quorate_raft::NodeId;
 use quorate_store::shards::SlotSet;
 use quorate_store::{Bytes, DEFAULT_USER, Key, RequestId, Rule, Token, Users, Value};
@@ -32,7 +32,6 @@ use crate::login::Login;
 use crate::migration::{Migration, Next};
 use crate::rdb_transfer::RdbTransfer;
 use crate::replica_wait::ReplicaWait;
-use crate::session::catch_up::Freshness;
 use crate::session::errors::Errors;
 use crate::session::local_login::LocalLogin;
 use crate::session::replies::{QueuedReply, write_selected};
@@ -50,7 +49,7 @@ pub(super) struct Session {
     /// How often each command was sent since the last batch ended, for the statistics.
     pub(super) counts: CommandCounts,
     pub(super) errors: Errors,
-    pub(super) freshness: Freshness,
+    pub(super) barrier: Barrier,
     /// A command about all client connections, to be answered before anything else is handled.
     pub(super) clients_request: Option<Box<ClientsRequest>>,
     /// What the other nodes have to answer before the replies of this turn are sent.
@@ -106,7 +105,7 @@ impl Session {
             last_command: None,
             counts: CommandCounts::default(),
             errors: Errors::default(),
-            freshness: Freshness::default(),
+            barrier: Barrier::default(),
             clients_request: None,
             questions: Vec::new(),
             next_wait: None,
@@ -236,7 +235,9 @@ impl Session {
                 return Handled::Done;
             }
         };
-        if !command.uses_store() && self.must_catch_up(command, &words, node, batch) {
+        if (!command.uses_store() || !self.is_authenticated(node))
+            && self.must_catch_up(command, &words, node, batch)
+        {
             return Handled::Deferred;
         }
         let previous = self.last_command.replace(command);
@@ -363,7 +364,7 @@ impl Session {
     }
 
     /// Called before each command of a client with CLIENT TRACKING. Ends the effect of an earlier CLIENT
-    /// CACHING, and adds the client to the batch if it must not be told of its own changes.
+    /// CACHING, and adds the client to the batch.
     fn prepare_tracking(&self, previous: Option<&Command>, node: &NodeInfo, batch: &mut ClientBatch) {
         let mut tracking = node.tracking.borrow_mut();
         // CLIENT CACHING applies only to the next command or transaction. After `CLIENT CACHING YES` and
@@ -371,13 +372,10 @@ impl Session {
         if self.transaction.is_none() && previous.is_none_or(|it| !it.flags.has(Flags::KEEPS_CACHING)) {
             tracking.end_caching(self.state.id);
         }
-        // With the option NOLOOP, a client is not told of its own changes. So the log entry has to identify
-        // the client that has made them. Entries before version 4 cannot, so the client is told then.
-        if batch.request.batch.is_empty()
-            && node.version.has(Rule::EntryOrigins)
-            && let Some(origin) = tracking.origin(self.state.id)
-        {
-            batch.request.batch.set_origin(origin);
+        // A client is told of its own changes after the reply, or with the option NOLOOP not at all. So the
+        // log entry has to identify the client that has made them. Entries before version 4 cannot.
+        if batch.request.batch.is_empty() && node.version.has(Rule::EntryOrigins) {
+            batch.request.batch.set_origin(tracking.origin_of(self.state.id));
         }
     }
 

@@ -119,6 +119,9 @@ impl Node {
                 Requester::Client(id) if id.kind() == ConnectionKind::Peer => {
                     self.ports.shards.answer(id, outcome);
                 }
+                Requester::Client(id) if id.kind() == ConnectionKind::Http => {
+                    self.ports.monitor.end_wait(id, &outcome);
+                }
                 Requester::Client(client) => {
                     let (ports, mut cluster) = self.parts();
                     if let Some(outcome) = ports.shards.intercept(client, outcome)

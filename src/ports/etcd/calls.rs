@@ -106,7 +106,19 @@ pub(super) struct Reply<'a> {
     pub(super) wire: Wire<'a>,
 }
 
+impl Kind {
+    /// Whether the command is a step towards a lock, or towards winning an election.
+    pub(super) fn wants_lock(&self) -> bool {
+        matches!(self, Kind::Lock(Step::Grant(_) | Step::Create(_), _))
+    }
+}
+
 impl Call {
+    /// Whether its client wants a lock, or to win an election.
+    pub(super) fn wants_lock(&self) -> bool {
+        matches!(self, Call::Acquiring(..)) || matches!(self, Call::InProgress(_, kind) if kind.wants_lock())
+    }
+
     /// The number of watches of this call.
     pub(super) fn watch_count(&self) -> usize {
         if let Call::Watching(watches, _) = self { watches.count() } else { 0 }

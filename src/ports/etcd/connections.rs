@@ -11,7 +11,8 @@ use quorate_group::{Action, Buffers, ConnectionId, Read, Received, RequestNumber
 use quorate_wire::http::{PartialBody, Status, last_response};
 use quorate_wire::http2::{PREFACE, StreamId};
 
-use super::calls::{Call, Exchange, Reply, Wire};
+use super::admission::Admission;
+use super::calls::{Call, Exchange, Kind, Reply, Wire};
 use super::outbox::SharedEvents;
 use super::session::Session;
 use super::watch_index::WatchIndex;
@@ -41,6 +42,8 @@ pub(crate) struct EtcdConnections {
     pub(super) calls: BTreeMap<ConnectionId, (ConnectionId, StreamId)>,
     /// The calls of clients that have disconnected while they waited for a lock.
     pub(super) abandoned: Vec<Call>,
+    /// The commands in progress of clients that wanted a lock, and have disconnected.
+    pub(super) orphans: BTreeMap<ConnectionId, Kind>,
     /// Connections with a response that was written since the last `Handler::end_answers`.
     pub(super) answered: BTreeSet<ConnectionId>,
     /// When to tell clients the latest revision although there are no changes for them.
@@ -94,6 +97,8 @@ pub(super) struct Connection {
     pub(super) was_told_to_continue: bool,
     /// The part of the present request's body that was decoded, if the body arrives in chunks.
     pub(super) partial_body: PartialBody,
+    /// With HTTP/1.1: the checks of the first request in the input.
+    pub(super) admission: Admission,
     pub(super) state: ConnectionState,
     /// The part of `EtcdConnections::held` that belongs to this connection, in bytes.
     accounted: usize,
@@ -147,6 +152,7 @@ impl EtcdConnections {
             needs_input: true,
             was_told_to_continue: false,
             partial_body: PartialBody::default(),
+            admission: Admission::default(),
             state: ConnectionState::Open,
             accounted: 0,
         };
@@ -183,31 +189,34 @@ impl EtcdConnections {
         self.busy.remove(&id);
         self.watching.remove(&id);
         self.active.remove(&id);
-        Some(self.end_calls(connection.state))
+        let mut numbers = self.end_calls(id, connection.state);
+        numbers.extend(connection.admission.in_progress);
+        Some(numbers)
     }
 
-    /// Ends the calls of a connection with this state. Returns the requests that the cluster still executes.
-    /// Calls that wait for a lock go to `abandoned`, so that their keys are deleted.
-    pub(super) fn end_calls(&mut self, state: ConnectionState) -> Vec<RequestNumber> {
-        let mut numbers = Vec::new();
+    /// Ends the calls of a connection with this state. Returns the requests whose outcomes are not needed any
+    /// more. Calls for a lock go to `abandoned` or `orphans`, so that their keys are deleted.
+    pub(super) fn end_calls(&mut self, id: ConnectionId, state: ConnectionState) -> Vec<RequestNumber> {
+        let (mut numbers, mut calls) = (Vec::new(), Vec::new());
         match state {
-            ConnectionState::Calling(_, Call::InProgress(number, _)) => numbers.push(number),
-            ConnectionState::Calling(_, call) => self.abandoned.push(call),
+            ConnectionState::Calling(_, call) => calls.push((id, call)),
             ConnectionState::Http2(session) => {
                 for stream in session.calls.into_values() {
-                    match stream.call {
-                        Some(Call::InProgress(number, _)) => {
-                            self.calls.remove(&stream.client);
-                            numbers.push(number);
-                        }
-                        call => self.abandoned.extend(call),
-                    }
+                    self.calls.remove(&stream.client);
+                    numbers.extend(stream.admission.in_progress);
+                    calls.extend(stream.call.map(|call| (stream.client, call)));
                 }
             }
             ConnectionState::Open | ConnectionState::Closing | ConnectionState::Discarding => {}
         }
-        // Only clients that wait for a lock have left something behind.
-        self.abandoned.retain(|call| matches!(call, Call::Acquiring(..)));
+        for (client, call) in calls {
+            match call {
+                Call::InProgress(_, kind) if kind.wants_lock() => _ = self.orphans.insert(client, kind),
+                Call::InProgress(number, _) => numbers.push(number),
+                Call::Acquiring(..) => self.abandoned.push(call),
+                _ => {}
+            }
+        }
         numbers
     }
 
@@ -222,6 +231,7 @@ impl EtcdConnections {
     pub(crate) fn mark_closed(&mut self, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.is_closed = true;
+            self.busy.insert(id);
         }
     }
 
@@ -429,7 +439,10 @@ impl Connection {
 
     /// Whether the input may contain a complete request that can be answered now.
     pub(super) fn has_request(&self) -> bool {
-        matches!(self.state, ConnectionState::Open) && !self.needs_input && self.buffers.unsent().is_empty()
+        matches!(self.state, ConnectionState::Open)
+            && self.admission.in_progress.is_none()
+            && !self.needs_input
+            && self.buffers.unsent().is_empty()
     }
 
     /// Its calls, except for parked streams of HTTP/2.
@@ -531,6 +544,7 @@ impl Connection {
         let is_sent = self.buffers.unsent().is_empty();
         match &self.state {
             ConnectionState::Open => self.has_ended && self.needs_input && is_sent,
+            ConnectionState::Calling(_, call) if call.wants_lock() => self.has_ended || self.is_closed,
             ConnectionState::Calling(_, call) => self.has_ended && !call.ends_by_itself(),
             ConnectionState::Closing => false,
             ConnectionState::Http2(_) | ConnectionState::Discarding => self.has_ended,

@@ -17,6 +17,7 @@ use quorate_wire::http2::{
 };
 use quorate_wire::resp::errors::NO_LEADER;
 
+use crate::admission::Admission;
 use crate::calls::{Call, Exchange, Kind, Reply, Wire};
 use crate::connections::{Connection, ConnectionState, EtcdConnections, Origin};
 use crate::failure::Failure;
@@ -72,7 +73,7 @@ impl Handler<'_> {
                     if let ConnectionState::Http2(session) = &state {
                         session.http2.fail(invalid, connection.buffers.output());
                     }
-                    let in_progress = etcd.end_calls(state);
+                    let in_progress = etcd.end_calls(id, state);
                     in_progress.into_iter().for_each(|number| self.cluster.forget(number));
                     continue;
                 }
@@ -85,9 +86,9 @@ impl Handler<'_> {
     }
 
     /// Handles the next requests of a connection with HTTP/1.1.
-    fn serve_http1(&mut self, now: Now, id: ConnectionId, connection: &mut Connection) {
+    pub(crate) fn serve_http1(&mut self, now: Now, id: ConnectionId, connection: &mut Connection) {
         while connection.has_request()
-            && let Some((answer, mut exchange)) = self.next_answer(now, connection)
+            && let Some((answer, mut exchange)) = self.next_answer(now, id, connection)
         {
             let wire = Wire::Http1(connection.buffers.output());
             let call = self.perform(now, id, answer, &mut Reply { exchange: &mut exchange, wire });
@@ -99,10 +100,11 @@ impl Handler<'_> {
     }
 
     /// Parses the next request of a connection with HTTP/1.1, and decides how to answer it. `None` if the
-    /// request is not complete.
+    /// request is not complete, or waits for a check. It then stays in the input.
     fn next_answer(
-        &self,
+        &mut self,
         now: Now,
+        id: ConnectionId,
         connection: &mut Connection,
     ) -> Option<(Result<Answer, Failure>, Exchange)> {
         let input = connection.buffers.input();
@@ -116,7 +118,10 @@ impl Handler<'_> {
             Ok(Some((request, head, Some((body, length))))) => {
                 let mut exchange = Exchange::new(false, api_path(request.path).is_some_and(is_stream));
                 (exchange.is_head, exchange.keeps_alive) = (request.method == "HEAD", request.keeps_alive);
-                (self.answer_request(now, &request, &body, &connection.origin), head + length, exchange)
+                let answer = self.run_checks(now, id, &mut connection.admission, |handler, admission| {
+                    handler.answer_request(now, &request, &body, &connection.origin, admission)
+                })?;
+                (answer, head + length, exchange)
             }
             Ok(incomplete) => {
                 let waits_for_continue = incomplete.is_some_and(|(request, ..)| request.expects_continue);
@@ -134,6 +139,7 @@ impl Handler<'_> {
         connection.buffers.consume(length);
         connection.buffers.free_parsed();
         connection.was_told_to_continue = false;
+        connection.admission = Admission::default();
         Some((answer, exchange))
     }
 
@@ -148,6 +154,7 @@ impl Handler<'_> {
     ) -> Result<(), http2::Invalid> {
         let ConnectionState::Http2(session) = &mut connection.state else { return Ok(()) };
         let ((input, output), mut events) = (connection.buffers.both(), Vec::new());
+        events.extend(session.interrupted.drain(..).map(Event::Data));
         let length = session.http2.receive(input, output, &mut events)?;
         connection.buffers.consume(length);
         connection.buffers.free_parsed();
@@ -163,6 +170,12 @@ impl Handler<'_> {
                     stream
                 }
                 Event::Reset(stream) => {
+                    if let Some(call) = session.calls.get(&stream)
+                        && let Some(number) = call.admission.in_progress
+                    {
+                        self.cluster.forget(number);
+                        clients.remove(&call.client);
+                    }
                     session.reset(stream).into_iter().for_each(|call| self.abandon(now, call));
                     continue;
                 }
@@ -207,8 +220,28 @@ impl Handler<'_> {
         while let Some(message) = session.next_message(stream, output) {
             let client = self.cluster.new_call_id(ConnectionKind::Etcd);
             let Some(call) = session.calls.get_mut(&stream) else { return };
+            let mut admission = std::mem::take(&mut call.admission);
+            let answer = self.run_checks(now, client, &mut admission, |handler, admission| {
+                handler.answer_message(now, call, &message, &connection.origin, admission)
+            });
+            call.admission = admission;
+            let Some(answer) = answer else {
+                call.defer(client, message);
+                clients.insert(client, (id, stream));
+                return;
+            };
             let wire = Wire::Http2(&mut session.http2, stream, output);
-            self.answer_message(now, client, call, &message, &connection.origin, wire);
+            let mut reply = Reply { exchange: &mut call.exchange, wire };
+            match (&mut call.call, answer) {
+                (Some(Call::Watching(watches, user)), Ok(_)) => {
+                    self.change_watches(watches, &message, user.as_ref(), &mut reply);
+                }
+                (Some(Call::Watching(watches, _)), Err(failure)) => {
+                    reply.write_all(&mut watches.outbox);
+                    reply.fail(&failure);
+                }
+                (_, answer) => call.call = self.perform(now, client, answer, &mut reply),
+            }
             match call.call {
                 Some(Call::InProgress(..)) => {
                     call.client = client;
@@ -220,33 +253,30 @@ impl Handler<'_> {
         }
     }
 
-    /// Handles a message of a stream: a request, or a change of its watches.
+    /// Decides how to answer a message of a stream: a request, or a change of its watches.
     fn answer_message(
-        &mut self,
+        &self,
         now: Now,
-        client: ConnectionId,
-        stream: &mut StreamCall,
+        stream: &StreamCall,
         message: &[u8],
         origin: &Origin,
-        wire: Wire<'_>,
-    ) {
-        if let Some(Call::Watching(watches, user)) = &mut stream.call {
-            let mut reply = Reply { exchange: &mut stream.exchange, wire };
-            return self.change_watches(watches, message, user.as_ref(), &mut reply);
-        }
+        admission: &Admission,
+    ) -> Result<Answer, Failure> {
         let request = stream.request();
         let has_leader = self.cluster.status().leader.is_some();
         let Exchange { is_grpc, is_stream, requires_leader, .. } = stream.exchange;
-        let answer = if is_grpc && is_stream && requires_leader && !has_leader {
+        if let Some(Call::Watching(_, user)) = &stream.call {
+            let check = admission.check_watch(requires_leader)?;
+            Ok(check.map_or_else(|| Answer::Watch(message.to_vec(), user.clone()), Answer::Check))
+        } else if is_grpc && is_stream && requires_leader && !has_leader {
             // The client continues with another node.
             Err(Failure::of_reply(NO_LEADER))
         } else if is_grpc {
-            let path = grpc::json_path(request.path);
-            path.and_then(|path| self.answer_call(&request, path, Encoding::Protobuf, message, origin))
+            let path = grpc::json_path(request.path)?;
+            self.admit_call((&request, path), (Encoding::Protobuf, message), origin, admission)
         } else {
-            self.answer_request(now, &request, message, origin)
-        };
-        stream.call = self.perform(now, client, answer, &mut Reply { exchange: &mut stream.exchange, wire });
+            self.answer_request(now, &request, message, origin, admission)
+        }
     }
 
     /// Writes the answer to a request, or begins to execute it. Returns the call if it is not complete.
@@ -260,6 +290,7 @@ impl Handler<'_> {
     ) -> Option<Call> {
         match answer {
             Err(failure) => reply.fail(&failure),
+            Ok(Answer::Check(_)) => unreachable!("`run_checks` does not return it"),
             Ok(Answer::Respond(response)) => reply.respond(&response),
             Ok(Answer::Done(message)) => reply.answer(Ok(message)),
             Ok(Answer::Watch(body, user)) => {

@@ -2,8 +2,8 @@
 //!
 //! A request is translated to a command of [`commands::etcd`](quorate_commands::etcd), which is executed like
 //! the command of a Redis client: by the leader, or through the log. So every node accepts every request. A
-//! node answers only two kinds of requests from its own state: reads that are `serializable`, and requests
-//! about the node and the members.
+//! node answers the others from its own state: watches, snapshots, reads that are `serializable`, and
+//! requests about the node, the members and the users.
 //!
 //! gRPC and JSON differ only in the encoding of the messages and in the form of errors and streams. Both can
 //! arrive over HTTP/2, with many requests at a time on one connection.
@@ -14,6 +14,7 @@
 //! | `connections` | buffers and states of the connections |
 //! | `session` | the calls of a connection with HTTP/2 |
 //! | `calls` | requests in progress, and the form of their responses |
+//! | `admission` | what a request waits for, so that it overtakes no confirmed change |
 //! | `routes` | how each request is answered |
 //! | `outcomes` | the responses to requests that the cluster has executed |
 //! | `lists` | reads with large responses, of which few are executed at a time |
@@ -39,6 +40,7 @@
 //! * The time limit that a client sends with gRPC is not used: every request ends after the node's own
 //!   timeout.
 
+mod admission;
 mod bolt;
 mod calls;
 mod connections;

@@ -49,6 +49,8 @@ pub(super) struct Acquisition {
     /// The client's key, and the revision of its creation.
     key: Bytes,
     revision: u64,
+    /// The revision at which this call has written the key.
+    written: u64,
     /// An older key, and the revision of its creation.
     older: Option<(Bytes, u64)>,
 }
@@ -185,6 +187,7 @@ impl Step {
                 Ok(Next::Execute(EtcdRequest::Keys(operation), step))
             }
             (Step::Create(mut wanted), EtcdResponse::Txn(_, responses)) => {
+                wanted.written = reply.revision;
                 wanted.revision = match responses.last() {
                     Some(EtcdResponse::Put(revision, _)) => *revision,
                     Some(EtcdResponse::Range { keys, .. }) => {
@@ -207,7 +210,8 @@ impl Step {
 }
 
 impl Acquisition {
-    /// Creates the client's key, unless it exists from an earlier attempt.
+    /// Creates the client's key, unless it exists from an earlier attempt. Then it is written again, so that
+    /// a late [`Acquisition::give_up`] of that attempt cannot take the lock from this one.
     fn create(mut self, lease: LeaseId) -> (Operation, Step) {
         self.lease = Some(lease);
         // Go writes negative hexadecimal numbers with a sign, and its clients must find the same key.
@@ -217,12 +221,14 @@ impl Acquisition {
             let (key, value) = (self.key.clone(), Some(self.value.clone()));
             Operation::Put(PutRequest { key, value, lease, keeps_lease, prev_kv: false })
         };
-        let mut failure = vec![read(KeyRange::single(self.key.clone()), 0)];
-        if self.is_election {
-            failure.insert(0, put(None, true));
-        }
+        let failure = vec![put(None, true), read(KeyRange::single(self.key.clone()), 0)];
         let (compare, success) = (vec![was_created(&self.key, 0)], vec![put(self.lease, false)]);
         (Operation::Txn(Txn { compare, success, failure }), Step::Create(self))
+    }
+
+    /// Whether the key did not exist before this call.
+    pub(super) fn has_created_key(&self) -> bool {
+        self.written == self.revision
     }
 
     /// The size of its data, in bytes.
@@ -270,8 +276,10 @@ impl Acquisition {
     /// clients until its lease expires.
     pub(super) fn give_up(&self) -> EtcdRequest {
         let range = KeyRange::single(self.key.clone());
+        let written = self.written.cast_signed();
+        let compare =
+            vec![Comparison::with_number(range.clone(), [false, true, false], Operand::Mod, written)];
         let success = vec![Operation::Delete(DeleteRequest { range, prev_kv: false })];
-        let compare = vec![was_created(&self.key, self.revision.cast_signed())];
         EtcdRequest::Keys(Operation::Txn(Txn { compare, success, failure: Vec::new() }))
     }
 }

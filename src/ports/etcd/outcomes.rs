@@ -32,6 +32,9 @@ impl Handler<'_> {
         if self.postpone_list(now.monotonic, etcd, client, outcome) {
             return;
         }
+        if let Some(kind) = etcd.orphans.remove(&client) {
+            return self.finish_orphan(now, kind, outcome);
+        }
         let stream = etcd.calls.remove(&client);
         let id = stream.map_or(client, |(id, _)| id);
         if let Some(connection) = etcd.connections.get_mut(&id) {
@@ -40,7 +43,20 @@ impl Handler<'_> {
                     if self.finish_stream(now, client, connection, stream, outcome) {
                         etcd.calls.insert(client, (id, stream));
                     }
-                    self.serve_stream(now, (id, stream), connection, &mut etcd.calls);
+                    match &mut connection.state {
+                        // The client may have left during the pause.
+                        ConnectionState::Http2(session) if self.cluster.is_resuming() => {
+                            session.interrupted.push(stream);
+                            etcd.busy.insert(id);
+                        }
+                        _ => self.serve_stream(now, (id, stream), connection, &mut etcd.calls),
+                    }
+                }
+                None if connection.admission.in_progress.is_some() => {
+                    connection.admission.finish(outcome);
+                    if !self.cluster.is_resuming() {
+                        self.serve_http1(now, id, connection);
+                    }
                 }
                 None => self.finish_request(now, id, connection, outcome),
             }
@@ -65,6 +81,17 @@ impl Handler<'_> {
             }
         }
         etcd.end_turn(answered, self.cluster.sockets());
+    }
+
+    /// Deletes the key that a command has created for a client that no longer wants its lock. If the key
+    /// existed before, an earlier call may have the lock, so it stays.
+    fn finish_orphan(&mut self, now: Now, kind: Kind, outcome: &Outcome) {
+        if let (Kind::Lock(step, user), Outcome::Done(values)) = (kind, outcome)
+            && let Ok(Next::Wait(acquisition)) = self.next_step(step, values, Encoding::Protobuf)
+            && acquisition.has_created_key()
+        {
+            self.abandon(now, Call::Acquiring(acquisition, user));
+        }
     }
 
     /// Answers the request in progress on a connection with HTTP/1.1.
@@ -92,10 +119,16 @@ impl Handler<'_> {
     ) -> bool {
         let ConnectionState::Http2(session) = &mut connection.state else { return false };
         let Some(stream) = session.calls.get_mut(&id) else { return false };
-        if let Some(Call::InProgress(_, kind)) = stream.call.take() {
-            let wire = Wire::Http2(&mut session.http2, id, connection.buffers.output());
-            let mut reply = Reply { exchange: &mut stream.exchange, wire };
-            stream.call = self.finish_call(now, client, kind, outcome, &mut reply);
+        if stream.admission.in_progress.is_some() {
+            stream.admission.finish(outcome);
+        } else if let Some(Call::InProgress(_, kind)) = stream.call.take() {
+            if kind.wants_lock() && session.http2.is_reset(id) {
+                self.finish_orphan(now, kind, outcome);
+            } else {
+                let wire = Wire::Http2(&mut session.http2, id, connection.buffers.output());
+                let mut reply = Reply { exchange: &mut stream.exchange, wire };
+                stream.call = self.finish_call(now, client, kind, outcome, &mut reply);
+            }
         }
         let is_in_progress = matches!(stream.call, Some(Call::InProgress(..)));
         if session.http2.is_reset(id) {

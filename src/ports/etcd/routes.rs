@@ -8,7 +8,7 @@ use quorate_commands::etcd::{
     EtcdError, EtcdRequest, Operation, RangeRequest, check_duration, command, estimate_old_values,
     estimate_response,
 };
-use quorate_group::AdminRequest;
+use quorate_group::{AdminRequest, CatchUp};
 use quorate_store::Database;
 use quorate_store::etcd::{KeyRange, LeaseId};
 use quorate_wire::http::{Request, Response, Status};
@@ -25,11 +25,14 @@ use super::locks::{
 use super::message::{Encoding, Fields, Object, Requests};
 use super::outcomes::decode;
 use super::{requests, status};
+use crate::admission::{Admission, Check};
 use crate::connections::Origin;
 use crate::handler::Handler;
 
 /// How a request is answered.
 pub(super) enum Answer {
+    /// That is decided again after this check.
+    Check(Check),
     /// Immediately, with this response, which is not a message.
     Respond(Response),
     /// Immediately, with this message.
@@ -58,6 +61,7 @@ impl Handler<'_> {
         request: &Request<'_>,
         body: &[u8],
         origin: &Origin,
+        admission: &Admission,
     ) -> Result<Answer, Failure> {
         match (request.method, request.path, api_path(request.path)) {
             // As in etcd, which answers every OPTIONS request like this.
@@ -73,6 +77,9 @@ impl Handler<'_> {
                 Ok(Answer::Respond(Response::text(Status::Unavailable, "etcdserver: no leader")))
             }
             ("GET", "/livez" | "/readyz", _) => Ok(Answer::Respond(Response::text(Status::Ok, "ok"))),
+            ("GET", "/metrics", _) if admission.barrier.passed(CatchUp::Brief).is_none() => {
+                Ok(Answer::Check(Check::Barrier(CatchUp::Brief)))
+            }
             ("GET", "/metrics", _) => {
                 Ok(Answer::Respond((self.metrics)(now, request, origin.is_local, &self.cluster)))
             }
@@ -80,7 +87,7 @@ impl Handler<'_> {
                 Ok(method_not_allowed("Allow: GET\r\n"))
             }
             (method, _, Some(_)) if method != "POST" => Ok(method_not_allowed("")),
-            (_, _, Some(path)) => self.answer_call(request, path, Encoding::Json, body, origin),
+            (_, _, Some(path)) => self.admit_call((request, path), (Encoding::Json, body), origin, admission),
             (_, _, None) => Ok(Answer::Respond(Response::text(Status::NotFound, "404 page not found"))),
         }
     }
@@ -90,7 +97,7 @@ impl Handler<'_> {
     }
 
     /// Returns a token for a name and a password.
-    fn authenticate(&self, form: Encoding, body: &[u8]) -> Result<Answer, Failure> {
+    pub(super) fn log_in(&self, form: Encoding, body: &[u8]) -> Result<String, Failure> {
         // Parsing needs much more memory than the text, so clients without a token can only send short ones.
         if body.len() > RESP_UNAUTHENTICATED_REQUEST_BYTES_MAX {
             return Err(Failure::new(INVALID_ARGUMENT, "etcdserver: request is too large"));
@@ -98,13 +105,11 @@ impl Handler<'_> {
         let requests = Requests::parse(form, body)?;
         let fields = requests.fields()?.first().copied();
         let text = |field| fields.map_or(Ok(""), |fields| fields.text(field));
-        let token = self.new_token(text(("name", 1))?, text(("password", 2))?)?;
-        let header = self.header(form, self.etcd_revision());
-        Ok(Answer::Done(form.object().message(("header", 1), header).text(("token", 2), &token)))
+        self.new_token(text(("name", 1))?, text(("password", 2))?)
     }
 
     /// Refuses calls in a shard, with a code for which clients do not try again, and without the users.
-    fn check_serving(&self) -> Result<(), Failure> {
+    pub(super) fn check_serving(&self) -> Result<(), Failure> {
         let text = "etcdserver: this cluster is a shard; the etcd API needs a cluster without shards";
         match self.cluster.store().shard() {
             Some(_) => Err(Failure::new(FAILED_PRECONDITION, text)),
@@ -112,18 +117,19 @@ impl Handler<'_> {
         }
     }
 
-    /// Decides how to answer a call of the API. `path` is the part of the URL after `/v3`.
+    /// Decides how to answer a call by the present state of this node, for [`Handler::admit_call`].
+    /// `is_behind`: whether that state is known to be outdated.
     pub(super) fn answer_call(
         &self,
         request: &Request<'_>,
         path: &str,
-        form: Encoding,
-        body: &[u8],
+        (form, body): (Encoding, &[u8]),
         origin: &Origin,
+        is_behind: bool,
     ) -> Result<Answer, Failure> {
-        self.check_serving()?;
         if path == "/auth/authenticate" {
-            return self.authenticate(form, body);
+            let response = form.object().message(("header", 1), self.header(form, self.etcd_revision()));
+            return Ok(Answer::Done(response.text(("token", 2), &self.log_in(form, body)?)));
         }
         self.check_protected_mode(request, origin.is_local)?;
         if path == "/cluster/member/list" {
@@ -172,7 +178,7 @@ impl Handler<'_> {
         }
         match translated? {
             EtcdRequest::Keys(Operation::Range(range)) => {
-                self.answer_range(range, requests::is_serializable(first)?, form, user.as_ref())
+                self.answer_range(range, requests::is_serializable(first)? && !is_behind, form, user.as_ref())
             }
             request => {
                 // A transaction that visits very many keys would delay all other clients.

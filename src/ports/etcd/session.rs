@@ -6,6 +6,7 @@ use quorate_group::ConnectionId;
 use quorate_wire::http::{Body, Request};
 use quorate_wire::http2::{Fields, Http2, StreamId};
 
+use super::admission::Admission;
 use super::calls::{Call, Exchange, Reply, Wire};
 use super::failure::{Failure, INVALID_ARGUMENT};
 use super::grpc;
@@ -22,6 +23,8 @@ pub(super) struct Session {
     parked: BTreeMap<StreamId, StreamCall>,
     /// The memory that their calls hold, in bytes.
     parked_bytes: usize,
+    /// The streams that have got an outcome while the node was resuming after a pause.
+    pub(super) interrupted: Vec<StreamId>,
 }
 
 /// A stream of the connection.
@@ -31,8 +34,13 @@ pub(super) struct StreamCall {
     pub(super) exchange: Exchange,
     /// `None`: the next message of the client is awaited.
     pub(super) call: Option<Call>,
-    /// The id in `EtcdConnections::calls`, while the cluster executes a command.
+    /// The id in `EtcdConnections::calls`, while the cluster executes a command or a check.
     pub(super) client: ConnectionId,
+    pub(super) admission: Admission,
+    /// The message that waits for a check.
+    deferred: Option<Vec<u8>>,
+    /// How many bytes of further messages had arrived before the first check, which counts for them, too.
+    admitted_bytes: usize,
 }
 
 impl Session {
@@ -42,18 +50,20 @@ impl Session {
             calls: BTreeMap::new(),
             parked: BTreeMap::new(),
             parked_bytes: 0,
+            interrupted: Vec::new(),
         }
     }
 
     /// The size of its buffers, in bytes.
     pub(super) fn size(&self) -> usize {
-        self.http2.size() + self.parked_bytes + self.active_calls().map(Call::size).sum::<usize>()
+        let deferred: usize = self.calls.values().flat_map(|stream| &stream.deferred).map(Vec::len).sum();
+        self.http2.size() + deferred + self.parked_bytes + self.active_calls().map(Call::size).sum::<usize>()
     }
 
     /// Parks the streams that have nothing to do until a change concerns them. `id`: that of the connection.
     pub(super) fn park(&mut self, id: ConnectionId) {
         let parks = |stream: &StreamId, it: &mut StreamCall| {
-            it.call.as_ref().is_some_and(|call| call.park((id, Some(*stream))))
+            it.deferred.is_none() && it.call.as_ref().is_some_and(|call| call.park((id, Some(*stream))))
         };
         for (stream, call) in self.calls.extract_if(.., parks) {
             self.parked_bytes += call.call.as_ref().map_or(0, Call::size);
@@ -99,6 +109,9 @@ impl Session {
             if !stream.awaits_message() {
                 return None;
             }
+            if stream.deferred.is_some() {
+                return stream.deferred.take();
+            }
             let (body, is_complete) = self.http2.body(id);
             let next = if stream.exchange.is_grpc {
                 grpc::read_message(body)
@@ -109,6 +122,10 @@ impl Session {
             };
             match next {
                 Ok(Some((message, length))) => {
+                    if length > stream.admitted_bytes {
+                        (stream.admission, stream.admitted_bytes) = (Admission::default(), body.len());
+                    }
+                    stream.admitted_bytes -= length;
                     let message = message.to_vec();
                     self.http2.consume(id, length, output);
                     return Some(message);
@@ -171,12 +188,26 @@ impl StreamCall {
         let mut exchange = Exchange::new(is_grpc, path.is_some_and(is_stream));
         exchange.requires_leader |= head.get("hasleader") == Some("true");
         exchange.is_head = head.get(":method") == Some("HEAD");
-        StreamCall { head, exchange, call: None, client: ConnectionId(0) }
+        StreamCall {
+            head,
+            exchange,
+            call: None,
+            client: ConnectionId(0),
+            admission: Admission::default(),
+            deferred: None,
+            admitted_bytes: 0,
+        }
+    }
+
+    /// Keeps a message until `client` gets the outcome of its check.
+    pub(super) fn defer(&mut self, client: ConnectionId, message: Vec<u8>) {
+        (self.client, self.deferred) = (client, Some(message));
     }
 
     /// Whether the next message of the client can be handled.
     pub(super) fn awaits_message(&self) -> bool {
         match self.call {
+            _ if self.admission.in_progress.is_some() => false,
             None => true,
             // With JSON, all requests of a stream are in its first body.
             Some(Call::Watching(..)) => self.exchange.is_grpc,

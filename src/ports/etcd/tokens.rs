@@ -7,7 +7,8 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use quorate_commands::{AuthenticatedUser, Rejection};
+use quorate_base::hexadecimal;
+use quorate_commands::{AuthenticatedUser, Batch, Rejection};
 use quorate_group::peers::Mac;
 use quorate_store::{DEFAULT_USER, PasswordHash, User};
 use quorate_wire::http::Request;
@@ -27,7 +28,7 @@ impl Handler<'_> {
     pub(super) fn check_users_known(&self) -> Result<(), Failure> {
         let text = if self.cluster.awaits_password() {
             "etcdserver: not ready, the first password is not replicated yet"
-        } else if self.cluster.lacks_users() {
+        } else if self.cluster.lacks_old_entries() {
             "etcdserver: not ready, this node has to get the users from the other nodes first"
         } else {
             return Ok(());
@@ -59,10 +60,7 @@ impl Handler<'_> {
         let named = origin.certificate_name.as_deref().filter(|_| !request.is_from_website);
         match request.authorization {
             None if let Some(user) = named.and_then(|name| self.user_of_certificate(name)) => Ok(Some(user)),
-            Some(token) => match self.user_of_token(token) {
-                Some(user) => Ok(Some(user)),
-                None => Err(Failure::new(UNAUTHENTICATED, "etcdserver: invalid auth token")),
-            },
+            Some(token) => self.user_of_token(token).map(|(user, _)| Some(user)).ok_or_else(invalid_token),
             None if self.cluster.store().users().needs_no_password() => Ok(None),
             None => Err(Failure::new(INVALID_ARGUMENT, "etcdserver: user name is empty")),
         }
@@ -77,8 +75,7 @@ impl Handler<'_> {
         let hash = quorate_commands::hash_password(password.as_bytes());
         let Some(user) = users.get(name).filter(|user| user.is_enabled && user.accepts(&hash)) else {
             self.cluster.count_rejection(Rejection::WrongPassword);
-            let text = "etcdserver: authentication failed, invalid user ID or password";
-            return Err(Failure::new(INVALID_ARGUMENT, text));
+            return Err(wrong_password());
         };
         // Such a user can log in with any password, so the token must not depend on it.
         let hash = if user.needs_no_password { NO_PASSWORD } else { hash };
@@ -93,17 +90,36 @@ impl Handler<'_> {
         (!is_open).then(|| AuthenticatedUser { name: name.into(), created: user.created })
     }
 
-    /// The user of a token; `None` if the token is invalid.
-    fn user_of_token(&self, token: &str) -> Option<AuthenticatedUser> {
+    /// Whether a request has only a certificate, whose user this node does not know, or not yet.
+    pub(super) fn has_unknown_name(&self, request: &Request<'_>, origin: &Origin) -> bool {
+        let name = origin.certificate_name.as_deref().filter(|_| request.authorization.is_none());
+        name.is_some_and(|name| self.user_of_certificate(name).is_none())
+    }
+
+    /// The read that checks whether the password of a token is still valid.
+    pub(super) fn password_check(&self, token: &str) -> Option<Batch> {
+        let (user, hash) = self.user_of_token(token)?;
+        Some(Batch::one(&["_auth", &hexadecimal::encode(&hash.0), &user.name]))
+    }
+
+    /// The user and the password of a token; `None` if the token is invalid.
+    fn user_of_token(&self, token: &str) -> Option<(AuthenticatedUser, PasswordHash)> {
         let (name, mac) = token.split_once('.')?;
         let name = String::from_utf8(BASE64_STANDARD.decode(name).ok()?).ok()?;
         let mac = Mac::of_bytes(BASE64_STANDARD.decode(mac).ok()?.try_into().ok()?);
         let user = self.cluster.store().users().get(&name).filter(|user| user.is_enabled)?;
         let mut hashes = user.passwords.iter().chain(user.needs_no_password.then_some(&NO_PASSWORD));
-        let is_valid = hashes.any(|hash| self.cluster.verify(&statement(&name, user, hash), mac));
-        let created = user.created;
-        is_valid.then(|| AuthenticatedUser { name: name.into(), created })
+        let hash = hashes.find(|hash| self.cluster.verify(&statement(&name, user, hash), mac))?;
+        Some((AuthenticatedUser { name: name.into(), created: user.created }, *hash))
     }
+}
+
+pub(super) fn invalid_token() -> Failure {
+    Failure::new(UNAUTHENTICATED, "etcdserver: invalid auth token")
+}
+
+pub(super) fn wrong_password() -> Failure {
+    Failure::new(INVALID_ARGUMENT, "etcdserver: authentication failed, invalid user ID or password")
 }
 
 /// Stands for the password of a user that needs none.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use quorate_base::limits::HTTP_CONNECTIONS_MAX;
 use quorate_base::time::{Instant, Span};
-use quorate_group::{Action, Buffers, ConnectionId, DISCARD_TIMEOUT, Read, Received};
+use quorate_group::{Action, Barrier, Buffers, ConnectionId, DISCARD_TIMEOUT, Outcome, Read, Received};
 use quorate_wire::http::{
     Body, HEAD_BYTES_MAX, Invalid, Request, Response, Status, last_response, {self},
 };
@@ -38,6 +38,8 @@ struct HttpConnection {
     needs_input: bool,
     /// Whether a request was answered.
     was_used: bool,
+    /// The wait of the first request in the input.
+    barrier: Barrier,
     state: ExchangeState,
     /// When the connection is closed, unless a request is answered before.
     deadline: Instant,
@@ -53,8 +55,14 @@ enum ExchangeState {
     Discarding,
 }
 
-/// A request and whether it comes from this machine.
-pub(super) type Caller<'a> = (Request<'a>, bool);
+/// A request and its connection.
+pub(super) struct Caller<'a> {
+    pub(super) request: Request<'a>,
+    pub(super) id: ConnectionId,
+    /// Whether the client is on this machine.
+    pub(super) is_local: bool,
+    pub(super) barrier: &'a mut Barrier,
+}
 
 impl HttpConnections {
     /// Adds a connection. If there are too many, closes the one whose last request is the oldest.
@@ -81,6 +89,7 @@ impl HttpConnections {
             has_ended: false,
             needs_input: true,
             was_used: false,
+            barrier: Barrier::default(),
             state: ExchangeState::Open,
             deadline: now + TIMEOUT,
         };
@@ -143,11 +152,18 @@ impl HttpConnections {
         connection.has_ended |= received == Received::End;
     }
 
-    /// Answers requests and closes connections.
+    /// The wait of a request at the barrier has ended.
+    pub(super) fn end_wait(&mut self, id: ConnectionId, outcome: &Outcome) {
+        if let Some(connection) = self.0.get_mut(&id) {
+            connection.barrier.end(outcome);
+        }
+    }
+
+    /// Answers requests and closes connections. `respond` returns `None` if the request waits at the barrier.
     pub(super) fn turn(
         &mut self,
         now: Instant,
-        respond: &mut impl FnMut(Caller<'_>) -> Response,
+        respond: &mut impl FnMut(Caller<'_>) -> Option<Response>,
         actions: &mut Vec<Action>,
         unsent: &mut Vec<ConnectionId>,
     ) {
@@ -161,7 +177,7 @@ impl HttpConnections {
             if answers_left > 0
                 && let Some(connection) = self.0.get_mut(&id)
             {
-                answers_left -= usize::from(connection.answer(now, respond));
+                answers_left -= usize::from(connection.answer(now, id, respond));
             }
         }
         self.0.retain(|id, connection| {
@@ -207,7 +223,10 @@ impl HttpConnection {
 
     /// Whether the input may contain a complete request that can be answered now.
     fn has_request(&self) -> bool {
-        self.state == ExchangeState::Open && !self.needs_input && self.buffers.unsent().is_empty()
+        self.state == ExchangeState::Open
+            && !self.barrier.is_waiting()
+            && !self.needs_input
+            && self.buffers.unsent().is_empty()
     }
 
     /// Whether the next turn has to answer a request, to read, or to close the connection.
@@ -230,7 +249,12 @@ impl HttpConnection {
     }
 
     /// Answers the next request, if it is complete. Returns whether it was.
-    fn answer(&mut self, now: Instant, respond: &mut impl FnMut(Caller<'_>) -> Response) -> bool {
+    fn answer(
+        &mut self,
+        now: Instant,
+        id: ConnectionId,
+        respond: &mut impl FnMut(Caller<'_>) -> Option<Response>,
+    ) -> bool {
         let (input, output) = self.buffers.both();
         let (used, keeps_alive) = match http::parse(input) {
             Ok(None) => {
@@ -244,7 +268,9 @@ impl HttpConnection {
                 } else if self.is_for_probes && !["/livez", "/readyz"].contains(&request.path) {
                     Response::text(Status::Forbidden, "use the address with TLS (setting http-tls-only)")
                 } else {
-                    respond((request, self.is_local))
+                    let caller = Caller { request, id, is_local: self.is_local, barrier: &mut self.barrier };
+                    let Some(response) = respond(caller) else { return false };
+                    response
                 };
                 let keeps_alive = request.keeps_alive && !has_body;
                 response.write(output, request.method != "HEAD", keeps_alive);
@@ -256,6 +282,7 @@ impl HttpConnection {
             }
         };
         self.buffers.consume(used);
+        self.barrier.reset();
         self.was_used = true;
         self.deadline = now + TIMEOUT;
         if !keeps_alive {
@@ -297,7 +324,7 @@ mod tests {
         let (mut sent, mut actions) = (String::new(), Vec::new());
         for _ in 0..100 {
             let mut unsent = Vec::new();
-            let mut respond = |(request, _): Caller<'_>| Response::text(Status::Ok, request.path);
+            let mut respond = |caller: Caller<'_>| Some(Response::text(Status::Ok, caller.request.path));
             http.turn(now, &mut respond, &mut actions, &mut unsent);
             for id in unsent {
                 let buffers = http.buffers(id).expect("it is open");
@@ -343,9 +370,9 @@ mod tests {
         add(9, at(1), "GET /late HTTP/1.1\r\n\r\n");
         let mut answered = Vec::new();
         for turn in 1..=3 {
-            let mut respond = |(request, _): Caller<'_>| {
-                answered.push(request.path.to_owned());
-                Response::text(Status::Ok, "")
+            let mut respond = |caller: Caller<'_>| {
+                answered.push(caller.request.path.to_owned());
+                Some(Response::text(Status::Ok, ""))
             };
             http.turn(at(turn), &mut respond, &mut Vec::new(), &mut Vec::new());
         }

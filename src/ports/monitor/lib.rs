@@ -11,7 +11,7 @@ mod shards;
 mod streams;
 
 use quorate_base::time::{Instant, Now};
-use quorate_group::{Action, Caller, ClusterView, ConnectionId, Port, Read, Received};
+use quorate_group::{Action, Caller, ClusterView, ConnectionId, Outcome, Port, Read, Received};
 use quorate_raft::NodeId;
 
 use crate::connections::HttpConnections;
@@ -52,6 +52,11 @@ impl Monitor {
         );
         cluster.sockets().0.append(&mut actions);
         cluster.sockets().1.append(&mut unsent);
+    }
+
+    /// The wait of a request at the barrier has ended.
+    pub fn end_wait(&mut self, id: ConnectionId, outcome: &Outcome) {
+        self.connections.end_wait(id, outcome);
     }
 
     /// Sets where browsers find the dashboard of this node.

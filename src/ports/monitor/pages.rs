@@ -6,7 +6,8 @@
 //! a stream to see that stream.
 //!
 //! Unlike the client port, this node checks the password by itself, because monitoring matters most when
-//! there is no leader. So a node that is cut off accepts a removed password until it is connected again.
+//! there is no leader. Like INFO, a request waits at the barrier only for a moment. So a node that is cut off
+//! accepts a removed password until it is connected again.
 
 use std::convert::identity;
 
@@ -14,7 +15,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use quorate_base::time::Now;
 use quorate_commands::{Access, NodeInfo, Rejection};
-use quorate_group::ClusterView;
+use quorate_group::{CatchUp, ClusterView};
 use quorate_store::{DEFAULT_USER, UserId};
 use quorate_wire::http::{Request, Response, Status};
 
@@ -24,10 +25,23 @@ use crate::dashboard::{Dashboard, PAGE, check};
 /// Header with which a browser asks for a user and a password.
 const AUTHENTICATE: &str = "WWW-Authenticate: Basic realm=\"quorate\", charset=\"UTF-8\"\r\n";
 
-/// The response to a request to the HTTP port.
+/// The response to a request to the HTTP port. `None`: the request waits at the barrier.
 pub(crate) fn respond(
     now: Now,
-    (request, is_local): Caller<'_>,
+    Caller { request, id, is_local, barrier }: Caller<'_>,
+    dashboard: &mut Dashboard,
+    cluster: &mut ClusterView<'_>,
+) -> Option<Response> {
+    if !["/livez", "/readyz"].contains(&request.path) && barrier.passed(CatchUp::Brief).is_none() {
+        cluster.wait_at(now, id, barrier, CatchUp::Brief);
+    }
+    (!barrier.is_waiting()).then(|| page(now, request, is_local, dashboard, cluster))
+}
+
+fn page(
+    now: Now,
+    request: Request<'_>,
+    is_local: bool,
     dashboard: &mut Dashboard,
     cluster: &mut ClusterView<'_>,
 ) -> Response {

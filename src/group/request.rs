@@ -43,6 +43,8 @@ pub struct ClientBatch {
     pub admin: Option<Box<Administration>>,
     /// If this is a command that may block: until when its client waits.
     pub blocks_until: Option<Instant>,
+    /// Whether the client of that command has closed its side of the connection, so that it must not wait.
+    pub is_cancelled: bool,
     /// A request to copy a snapshot of this node.
     pub backup: Option<BackupRequest>,
     /// A request that ends when this node has executed all confirmed writes, instead of commands.

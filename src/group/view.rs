@@ -151,7 +151,14 @@ impl ClusterView<'_> {
         if let Some(scope) = self.shared_scope(&batch) {
             return self.divert(SharedChange { client, batch, scope, arrived_at: now.monotonic });
         }
-        self.group.request_of_client(now, client, batch, reads_own_node, self.peers)
+        let is_cancelled = batch.is_cancelled;
+        let number = self.group.request_of_client(now, client, batch, reads_own_node, self.peers);
+        if is_cancelled {
+            // The removal must precede the commands of the next client.
+            self.unblock(number, End::Shutdown);
+            self.group.unblock(now, self.peers);
+        }
+        number
     }
 
     /// Whether a request has no outcome yet.

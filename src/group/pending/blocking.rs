@@ -12,6 +12,9 @@
 //! * the client has disconnected, or has been told that the outcome is unknown, or belonged to an earlier
 //!   process of this node.
 //!
+//! The removal does not wait until the command is committed. It takes the same way to the log, so it precedes
+//! all elements that are added later. An element that the command has taken is never put back.
+//!
 //! When the leader loses the connection to a node, or the node is silent for an election timeout or not a
 //! member any more, the leader removes all clients of that node, because they have probably lost their
 //! connections too. If they have not, the node adds them again, at the end of the queue.
@@ -36,13 +39,21 @@ const AT_ONCE: Option<Instant> = Some(Instant(0));
 
 impl PendingRequests {
     /// Ends the wait of a command. Its client gets the reply when the command has been removed from the
-    /// queue. If the wait is ending already, `end` is ignored.
+    /// queue. If the wait is ending already, `end` is ignored. A command that is on its way to the queue
+    /// still takes an element that is there before it.
     pub(crate) fn unblock(&mut self, number: RequestNumber, end: End) {
-        self.update(number, |pending| {
-            if let RequestState::Blocked = pending.state {
-                (pending.state, pending.timer) = (RequestState::Unblocking(end), AT_ONCE);
+        self.update(number, |pending| match pending.state {
+            RequestState::Blocked => {
+                (pending.state, pending.timer) = (RequestState::Unblocking(end), AT_ONCE)
             }
+            RequestState::Unblocking(_) | RequestState::Held(..) => {}
+            _ if pending.blocks_until.is_none() || pending.early_end.is_some() => {}
+            _ => (pending.early_end, pending.timer) = (Some(end), AT_ONCE.filter(|_| pending.is_sent())),
         });
+        // No replica has the command, so it is dropped. The port closes a blocked client that has left.
+        if end == End::Shutdown && self.take_batch(number).is_some() {
+            self.end(number, Outcome::Blocked);
+        }
     }
 
     /// Ends the waits of all commands.
@@ -50,8 +61,18 @@ impl PendingRequests {
         self.indexes.blocked.clone().into_iter().for_each(|number| self.unblock(number, end));
     }
 
-    /// The client of a request needs no outcome. A blocked command remains until it has left the queue.
+    /// The client of a request has disconnected.
     pub(crate) fn forget(&mut self, number: RequestNumber) {
+        if self.requests().get(&number).is_some_and(|it| it.blocks_until.is_some() && it.is_sent()) {
+            self.unblock(number, End::Shutdown);
+            self.update(number, |it| (it.client, it.early_end) = (Requester::Nobody, Some(End::Shutdown)));
+        } else {
+            self.give_up(number);
+        }
+    }
+
+    /// The client of a request needs no outcome. A blocked command remains until it has left the queue.
+    pub(super) fn give_up(&mut self, number: RequestNumber) {
         if self.indexes.blocked.contains(&number) {
             self.unblock(number, End::Timeout);
             self.update(number, |pending| (pending.client, pending.deadline) = (Requester::Nobody, None));
@@ -115,6 +136,10 @@ impl PendingRequests {
         let client = self.update(number, |pending| {
             (pending.state, pending.deadline) = (RequestState::Blocked, None);
             pending.timer = pending.blocks_until.or(AT_ONCE).filter(|until| *until < Instant(u64::MAX));
+            if let Some(end) = pending.early_end {
+                // The first removal may have been lost.
+                (pending.state, pending.timer) = (RequestState::Unblocking(end), AT_ONCE);
+            }
             pending.client
         });
         self.outcomes.extend(client.map(|client| (client, Outcome::Blocked)));

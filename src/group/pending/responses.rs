@@ -143,7 +143,7 @@ impl PendingRequests {
     pub fn fail(&mut self, number: RequestNumber, error: &'static str) {
         let client = self.requests().get(&number).map(|pending| pending.client);
         self.outcomes.extend(client.map(|client| (client, Outcome::Failed(error.into()))));
-        self.forget(number);
+        self.give_up(number);
     }
 
     /// Ends a request that was executed, or holds its outcome back. For a read, records which log entry the

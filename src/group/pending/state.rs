@@ -28,6 +28,8 @@ pub struct Pending {
     pub is_write: bool,
     /// For a command such as BLPOP: until when its client waits for an element. `None` for all others.
     pub blocks_until: Option<Instant>,
+    /// How the wait ends, if it was cancelled before the command has entered the queue of blocked clients.
+    pub(super) early_end: Option<End>,
     /// Set if it has no commands, and only waits until this node has executed all confirmed writes.
     pub catch_up: Option<CatchUp>,
     /// Whether the client may next read from the state of this node what the request has changed.
@@ -74,7 +76,7 @@ pub enum End {
     /// `CLIENT UNBLOCK id ERROR`: the reply is the error of that command.
     Error,
     /// This node shuts down: there is no reply, as in Redis. The connection ends with the node, and the
-    /// client sends its command to another one.
+    /// client sends its command to another one. The same holds if the client has closed its connection.
     Shutdown,
 }
 

@@ -12,7 +12,7 @@ use super::attempts::Forwarded;
 use super::clock::{RequestClock, additional_timeout};
 use super::outcome::{BUSY, Outcome};
 use super::sealed::Seal;
-use super::state::{Pending, RequestState};
+use super::state::{End, Pending, RequestState};
 use crate::request::{CatchUp, ClientBatch, Requester};
 
 /// How long a client waits until this node has executed an entry, if it can do without that.
@@ -64,7 +64,9 @@ pub(super) struct Indexes {
     queued_bytes: usize,
     pub(super) sealed: BTreeSet<RequestNumber>,
     pub(super) blocked: BTreeSet<RequestNumber>,
-    /// Those of `blocked` without a client.
+    /// The commands that are in `blocked`, or may get there.
+    may_block: BTreeSet<RequestNumber>,
+    /// The members of `blocked` without a client.
     pub(super) abandoned: BTreeSet<RequestNumber>,
     pub(super) held: BTreeSet<(Index, RequestNumber)>,
     /// The writes that are held, or will be.
@@ -112,6 +114,9 @@ impl Indexes {
             && matches!(pending.state, RequestState::Forwarded { .. } | RequestState::Held(..))
         {
             listing.apply(&mut self.awaiting_changes, number);
+        }
+        if pending.blocks_until.is_some() {
+            listing.apply(&mut self.may_block, number);
         }
         if let Some(timer) = pending.timer {
             listing.apply(&mut self.timers, (timer, number));
@@ -169,6 +174,11 @@ impl PendingRequests {
         self.indexes.blocked.len() - self.indexes.abandoned.len()
     }
 
+    /// Whether a command waits for an element, or is on its way to the queue.
+    pub fn has_blocking_commands(&self) -> bool {
+        !self.indexes.may_block.is_empty()
+    }
+
     /// Whether a client waits until this node has executed its write.
     pub(crate) fn awaits_changes(&self) -> bool {
         !self.indexes.awaiting_changes.is_empty()
@@ -198,6 +208,7 @@ impl PendingRequests {
             sent_at: now,
             is_write: batch.is_write() && !is_blocking_read,
             blocks_until: batch.blocks_until,
+            early_end: None,
             catch_up: batch.catch_up,
             reads_own_node: false,
             unshared_change: None,
@@ -250,6 +261,10 @@ impl PendingRequests {
     }
 
     pub(super) fn put_in_queue(&mut self, number: RequestNumber, mut batch: ClientBatch) {
+        if self.requests.get(&number).is_some_and(|pending| pending.early_end == Some(End::Shutdown)) {
+            // A later attempt could take an element that was added after its client had left.
+            return self.end(number, Outcome::Blocked);
+        }
         self.update(number, |pending| {
             // A request that the replica has returned no longer has its own limit.
             batch.request.reply_bytes_max = pending.reply_bytes_max;

@@ -128,6 +128,9 @@ impl PendingRequests {
                         (pending.since, pending.deadline) = (time, Some(time + timeout));
                     }
                 });
+            } else if pending.early_end.is_some() && !matches!(pending.state, RequestState::Held(..)) {
+                due.removals.push(number.0);
+                self.update(number, |pending| pending.timer = None);
             } else if pending.catch_up.is_some() {
                 self.fail(number, pending.timeout_error());
             } else {

@@ -16,7 +16,8 @@ use quorate_commands::{
     ClientState, Command, DenialLog, Flags, NodeInfo, Rejection, SlowCommand, Special, Statistics, Words,
     leading_reads,
 };
-use quorate_group::{Buffers, ClientBatch, End, Outcome, Received, RequestNumber};
+use quorate_group::{Buffers, ClientBatch, Outcome, Received, RequestNumber};
+use quorate_raft::Index;
 use quorate_store::Value;
 use quorate_wire::resp::{Bounds, OwnedRequest, ReplyWriter, RequestParser, Step};
 
@@ -74,8 +75,8 @@ pub(super) struct Client {
     pub(super) is_held: bool,
     /// Whether the batch in progress is a command that may block.
     pub(super) may_block: bool,
-    /// How its wait ends if it blocks, because CLIENT UNBLOCK has come before that was known.
-    pub(super) early_end: Option<End>,
+    /// Where the log would end if only this client had written since it was last known to be connected.
+    own_log_end: Option<Index>,
     pub(super) session: Session,
     parser: RequestParser,
     pub(super) connected_at: Instant,
@@ -157,7 +158,7 @@ impl Client {
             is_blocked: false,
             is_held: false,
             may_block: false,
-            early_end: None,
+            own_log_end: None,
             session: Session::new(number, address),
             parser: RequestParser::new(),
             connected_at: now,
@@ -186,12 +187,34 @@ impl Client {
 
     /// The connection may be readable.
     pub(super) fn mark_readable(&mut self) {
+        if self.needs_input && self.in_progress.is_none() && self.remaining.is_none() && !self.can_read() {
+            // The next command waits behind no other.
+            self.own_log_end = None;
+        }
         self.is_readable = true;
     }
 
     /// The client has closed its side of the connection.
     pub(super) fn closed(&mut self) {
         self.is_closed = true;
+    }
+
+    fn has_closed(&self) -> bool {
+        self.is_closed || self.has_ended
+    }
+
+    /// Whether a batch could take an element that was added after its client had left, because it has waited
+    /// behind earlier commands. A client that has closed only its sending side looks the same, and still wants
+    /// its reply. So the batch counts as late only if others have written meanwhile.
+    pub(super) fn is_too_late(&self, batch: &ClientBatch, log_end: Index) -> bool {
+        let have_others_written = self.own_log_end.is_some_and(|own| own < log_end);
+        batch.blocks_until.is_some() && batch.is_write() && self.has_closed() && have_others_written
+    }
+
+    /// Records the end of the log before a batch is submitted, for [`Client::is_too_late`].
+    pub(super) fn note_log_end(&mut self, batch: &ClientBatch, log_end: Index) {
+        let before = self.own_log_end.filter(|_| self.has_closed()).unwrap_or(log_end);
+        self.own_log_end = Some(if batch.is_write() { before.next() } else { before });
     }
 
     /// Appends received bytes to the input.
@@ -563,7 +586,8 @@ impl Client {
         self.session.barrier.reset();
         self.began.get_or_insert((now, batch.is_write()));
         self.replica_wait = self.session.next_wait.take();
-        (self.may_block, self.early_end) = (batch.blocks_until.is_some(), None);
+        self.may_block = batch.blocks_until.is_some();
+        batch.is_cancelled = self.may_block && self.has_closed();
         batch.request.reply_bytes_max = self.share.reply_bytes_max(self.permit());
         let reply_bytes = batch.request.reply_bytes_max.min(READ_REPLY_BYTES);
         self.reserved = batch.bytes() + if batch.is_write() { 0 } else { reply_bytes };

@@ -287,6 +287,13 @@ impl Clients {
             if client.discards_input() && !had_protocol_error {
                 self.paused.insert((now.monotonic + DISCARD_TIMEOUT, *connection));
             }
+            if client.is_too_late(&batch, node.status.last.index) {
+                self.killed.push(*connection);
+                continue;
+            }
+            if !batch.is_empty() {
+                client.note_log_end(&batch, node.status.last.index);
+            }
             if batch.catch_up.is_some() {
                 client.may_block = false;
                 client.in_progress = Some(submit(*connection, std::mem::take(&mut batch)));
@@ -423,10 +430,7 @@ impl Clients {
             Outcome::Done(values) => client.reply(values),
             Outcome::Partial(values, remaining) => client.reply_in_part(values, remaining),
             Outcome::Failed(error) => client.fail(&error),
-            Outcome::Blocked => {
-                client.block();
-                self.unblocked.extend(client.in_progress.zip(client.early_end));
-            }
+            Outcome::Blocked => client.block(),
         }
         client.share_large_replies(&self.shared_replies);
         if is_complete && client.session.has_samples() {

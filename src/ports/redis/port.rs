@@ -6,8 +6,8 @@ use std::sync::Arc;
 use quorate_base::time::{Instant, Now};
 use quorate_commands::{COMMANDS, ClientsInfo, DenialLog, ListenerRole, Rejection};
 use quorate_group::{
-    Action, Caller, Changes, ClientPort, ClientsState, ClusterView, ConnectionId, ConnectionKind, Notice,
-    Outcome, Port, Read, Received, RequestNumber,
+    Action, Caller, Changes, ClientPort, ClientsState, ClusterView, ConnectionId, ConnectionKind, End,
+    Notice, Outcome, Port, Read, Received, RequestNumber,
 };
 use quorate_raft::{Index, NodeId};
 use quorate_store::shards::Shard;
@@ -366,6 +366,11 @@ impl ClientPort for RedisPort {
         // A blocked client must leave the queue before the next turn handles a command that adds an element.
         if self.clients.get(id).is_some_and(Client::has_left) {
             self.close(id, &[], cluster);
+        } else if let Some(number) =
+            self.clients.get(id).filter(|it| it.may_block).and_then(|it| it.in_progress)
+        {
+            // If the command need not wait, a client that has closed only its side still gets the reply.
+            cluster.unblock(number, End::Shutdown);
         }
     }
 

@@ -287,7 +287,7 @@ impl EventLoop {
     /// Tells the node which clients have disconnected before the requests were sent that it has just
     /// received. That matters for blocked clients, and after a pause of the process.
     pub(super) fn take_departures(&mut self) -> io::Result<()> {
-        let is_needed = self.node.group.pending.blocked_count() > 0 || self.node.is_resuming();
+        let is_needed = self.node.group.pending.has_blocking_commands() || self.node.is_resuming();
         let Some(departures) = self.io.departures.as_mut().filter(|_| is_needed) else { return Ok(()) };
         departures.take(self.io.proxies.len(), |id| self.node.closed(id))
     }

@@ -180,13 +180,12 @@ impl Clients {
     fn unblock(&mut self, now: Now, connection: ConnectionId, end: End) -> bool {
         let blocked =
             self.connections.get_mut(&connection).filter(|client| client.may_block).and_then(|client| {
-                let is_first = client.early_end.replace(end).is_none();
-                self.ending.extend(client.in_progress.filter(|_| is_first));
+                self.ending.extend(client.in_progress);
                 // The command has ended now, although its reply needs a log entry.
                 client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
-                client.in_progress.map(|number| (number, client.is_blocked))
+                client.in_progress
             });
-        self.unblocked.extend(blocked.filter(|(_, is_queued)| *is_queued).map(|(number, _)| (number, end)));
+        self.unblocked.extend(blocked.map(|number| (number, end)));
         let paused = self.paused.iter().find(|(_, paused)| *paused == connection).copied();
         // A WAIT that pauses sends its next request to the leader at once, and ends with the answer.
         let is_paused = paused.is_some_and(|(until, connection)| {

@@ -79,7 +79,30 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "1.0.0" "O(1)"
         "Replaces a command that was refused, because its slot has been sealed for too long."
         => Run::Read(|_, _| Err(CommandError(STILL_MOVING.into())));
+    "_unchanged" 2 [READONLY INTERNAL REPLACES_WRITE VERSION_8] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Replaces a change of users, functions or settings that has nothing to do."
+        => Run::Read(|_, args| Ok(reply_of_unchanged(args[0])));
 };
+
+/// `_unchanged reply`: the argument is `+` for OK, `:` for 0, or the name of a library.
+fn reply_of_unchanged(argument: &[u8]) -> Value {
+    match argument {
+        b"+" => Value::Okay,
+        b":" => Value::Integer(0),
+        name => Value::bytes(name),
+    }
+}
+
+/// The argument with which `_unchanged` has this reply.
+pub(crate) fn argument_of_unchanged(reply: &Value) -> Option<Vec<u8>> {
+    match reply {
+        Value::Okay => Some(b"+".to_vec()),
+        Value::Integer(0) => Some(b":".to_vec()),
+        Value::Bytes(name) => Some(name.to_vec()),
+        _ => None,
+    }
+}
 
 /// The reply to a command whose slot has been sealed for too long.
 pub const STILL_MOVING: &str =

@@ -29,7 +29,14 @@ pub struct Settings {
     stream_node_max_entries: Option<u64>,
     declared_password: Option<u64>,
     declared_users: Option<u64>,
+    /// The digests of the latest declarations of any kind, the newest first. Unused places have 0.
+    declarations: [u64; DECLARATIONS_MAX],
+    /// All shards have the items of this one whose versions have at most this counter.
+    pub(crate) confirmed_items: Option<u64>,
 }
+
+/// How many declarations a cluster remembers.
+const DECLARATIONS_MAX: usize = 16;
 
 /// How much memory the keys may use, and what happens when they need more.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -143,9 +150,8 @@ static SETTINGS: [Setting; 6] = [
     },
 ];
 
-/// Digests of what the files of the nodes have declared last. They are stored, and sent to other shards, like
-/// settings. Clients can neither see nor change them.
-static DIGESTS: [Setting; 2] = [
+/// Values that are stored like settings, but that clients can neither see nor change.
+static HIDDEN: [Setting; 4] = [
     Setting {
         name: Setting::DECLARED_PASSWORD,
         get: |settings| settings.declared_password.map(|digest| digest.to_string()),
@@ -156,15 +162,30 @@ static DIGESTS: [Setting; 2] = [
         get: |settings| settings.declared_users.map(|digest| digest.to_string()),
         set: |settings, value| parse_digest(value).map(|digest| settings.declared_users = Some(digest)),
     },
+    Setting {
+        name: Setting::DECLARATIONS,
+        get: |settings| {
+            let digests: Vec<String> = settings.declarations().map(|digest| digest.to_string()).collect();
+            (!digests.is_empty()).then(|| digests.join(" "))
+        },
+        set: |settings, value| {
+            value.rsplit(' ').try_for_each(|word| parse_digest(word).map(|it| settings.add_declaration(it)))
+        },
+    },
+    Setting {
+        name: Setting::CONFIRMED_ITEMS,
+        get: |settings| settings.confirmed_items.map(|counter| counter.to_string()),
+        set: |settings, value| parse_digest(value).map(|counter| settings.confirmed_items = Some(counter)),
+    },
 ];
 
 fn parse_digest(value: &str) -> Result<u64, String> {
     value.parse().map_err(|_| "the digest is not a number".to_owned())
 }
 
-/// The setting or the digest with this name.
+/// The setting or the hidden value with this name.
 fn find_stored(name: &str) -> Result<&'static Setting, &'static str> {
-    Setting::find(name.as_bytes()).or_else(|| DIGESTS.iter().find(|it| it.name == name)).ok_or(UNKNOWN)
+    Setting::find(name.as_bytes()).or_else(|| HIDDEN.iter().find(|it| it.name == name)).ok_or(UNKNOWN)
 }
 
 const UNKNOWN: &str = "unknown setting of the cluster";
@@ -197,6 +218,12 @@ impl Setting {
     /// The same for the other users.
     pub const DECLARED_USERS: &str = "declared-users";
 
+    /// The name of the list in [`Settings::declarations`]. Each shard has its own.
+    pub(crate) const DECLARATIONS: &str = "declarations";
+
+    /// The name of the counter up to which items are confirmed. Each shard has its own.
+    pub(crate) const CONFIRMED_ITEMS: &str = "confirmed-items";
+
     /// The setting with this name, in upper or lower case.
     pub fn find(name: &[u8]) -> Option<&'static Setting> {
         SETTINGS.iter().find(|setting| name.eq_ignore_ascii_case(setting.name.as_bytes()))
@@ -206,6 +233,8 @@ impl Setting {
     pub fn version(&self, value: &str) -> ClusterVersion {
         match self.name {
             Setting::DECLARED_PASSWORD | Setting::DECLARED_USERS => Rule::DeclaredUsers.since(),
+            Setting::DECLARATIONS => Rule::DeclarationHistory.since(),
+            Setting::CONFIRMED_ITEMS => Rule::ConfirmedItems.since(),
             Setting::ONCE_BYTES_MAX => Rule::TimedTokens.since(),
             Setting::SCRIPT_STEPS_MAX => Rule::ScriptStepsSetting.since(),
             Setting::STREAM_NODE_MAX_ENTRIES => Rule::StreamBlockSetting.since(),
@@ -336,6 +365,34 @@ impl Settings {
         }
     }
 
+    /// The digests of the latest declarations of passwords and users, the newest first.
+    pub fn declarations(&self) -> impl Iterator<Item = u64> {
+        self.declarations.into_iter().filter(|digest| *digest != 0)
+    }
+
+    /// Makes a declaration the newest one. The oldest one may be forgotten.
+    pub fn add_declaration(&mut self, digest: u64) {
+        if digest != 0 {
+            let place = self.declarations.iter().position(|it| *it == digest).unwrap_or(DECLARATIONS_MAX - 1);
+            self.declarations[..=place].rotate_right(1);
+            self.declarations[0] = digest;
+        }
+    }
+
+    /// These settings, with the defaults in place of those that were not changed. Without `configured`, the
+    /// limit of a node, only with the defaults that all nodes have.
+    #[must_use]
+    pub fn with_defaults(&self, configured: Option<MemoryLimit>) -> Settings {
+        Settings {
+            maxmemory: self.maxmemory.or(configured.map(|limit| limit.bytes)),
+            maxmemory_policy: self.maxmemory_policy.or(configured.map(|limit| limit.policy)),
+            notify_keyspace_events: Some(self.events()),
+            script_steps_max: Some(self.script_steps_max()),
+            stream_node_max_entries: Some(self.stream_node_max_entries()),
+            ..*self
+        }
+    }
+
     /// The names of the settings that were changed.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         SETTINGS.iter().filter(|setting| (setting.get)(self).is_some()).map(|setting| setting.name)
@@ -369,7 +426,7 @@ impl Settings {
     /// The settings for a snapshot; empty if none was changed.
     pub(super) fn encode(&self) -> String {
         let mut lines = String::new();
-        for setting in SETTINGS.iter().chain(&DIGESTS) {
+        for setting in SETTINGS.iter().chain(&HIDDEN) {
             if let Some(value) = (setting.get)(self) {
                 // Writing to a string cannot fail.
                 let _ = writeln!(lines, "{} {value}", setting.name);

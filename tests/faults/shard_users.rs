@@ -111,6 +111,69 @@ fn a_shard_that_has_missed_a_change_cannot_undo_it() {
     assert!((0..2).all(|at| run(&mut set.client(at), "AUTH u p0").is_error("WRONGPASS")));
 }
 
+fn load(client: &mut Client, name: &str, result: u8) -> Reply {
+    let code =
+        format!("#!lua name={name}\nredis.register_function('{name}', function() return {result} end)");
+    client.run_once(&["FUNCTION", "LOAD", "REPLACE", &code])
+}
+
+/// What an application sends whenever it starts.
+#[track_caller]
+fn start_application(client: &mut Client) {
+    assert_eq!(run(client, "CONFIG SET notify-keyspace-events Ex"), Reply::ok());
+    assert_eq!(load(client, "l", 1), Reply::bulk("l"));
+}
+
+#[test]
+fn a_change_that_changes_nothing_works_while_a_shard_is_down() {
+    let mut set = shards("users-unchanged", &[3, 1]);
+    start_application(&mut set.client(1));
+    set.0[1].kill(1);
+    let client = &mut set.0[0].client(set.0[0].followers()[0]);
+    start_application(client);
+    assert_eq!(run(client, "ACL DELUSER nobody"), Reply::Integer(0));
+    let Reply::Bulk(dump) = run(client, "FUNCTION DUMP") else { panic!("a payload") };
+    assert_eq!(client.run(&[&b"FUNCTION"[..], b"RESTORE", &dump, b"REPLACE"]), Reply::ok());
+    for line in ["ONCE t ACL SETUSER u reset on >p0", "CONFIG SET maxmemory-policy noeviction", "MULTI"] {
+        assert_eq!(run(client, line), Reply::ok(), "{line}");
+    }
+    ["ACL SETUSER u on", "FCALL l 0"].into_iter().for_each(|line| change(client, line));
+    assert_eq!(run(client, "EXEC"), Reply::Array(vec![Reply::ok(), Reply::Integer(1)]));
+
+    // The other shard still accepts the password, so a repetition must not confirm the change.
+    for _ in 0..2 {
+        assert!(run(client, "ACL SETUSER u resetpass").is_error("UNCERTAIN"));
+    }
+    assert!(load(client, "other", 1).is_error("UNCERTAIN"));
+    start_application(client);
+}
+
+#[test]
+fn a_change_that_changes_nothing_needs_no_majority_and_undoes_nothing() {
+    let mut set = shards("users-minority", &[1, 1]);
+    start_application(&mut set.client(0));
+    set.0[1].kill(1);
+    assert!(load(&mut set.client(0), "l", 2).is_error("UNCERTAIN"));
+    set.0[0].kill(1);
+    set.0[1].restart(1);
+    set.0[1].leader();
+    start_application(&mut set.client(1));
+    assert!(run(&mut set.client(1), "ACL DELUSER unknown-here").is_error("TRYAGAIN"));
+    set.0[0].restart(1);
+    wait_until("the change arrives", || run(&mut set.client(1), "FCALL l 0") == Reply::Integer(2));
+}
+
+#[test]
+fn items_from_before_the_first_split_can_be_set_again_while_a_shard_is_down() {
+    let nodes = [(); 2].map(|()| Nodes::new("users-early", 1).for_shard().started());
+    let mut client = nodes[0].client(nodes[0].leader());
+    wait_until("it can become a shard", || run(&mut client, "SHARD.STATE") == Reply::Nil);
+    start_application(&mut client);
+    let mut set = ShardSet::of(nodes.into());
+    set.0[1].kill(1);
+    start_application(&mut client);
+}
+
 #[test]
 fn a_connection_to_a_new_shard_keeps_only_the_access_that_the_set_gives() {
     let [mut first, new] = [(); 2].map(|()| Nodes::new("users-join", 1).for_shard().started());

@@ -3,7 +3,9 @@
 use quorate_base::codec;
 use quorate_base::limits::{RELAY_BYTES_MAX, RELAY_MILLISECONDS_MAX, TOMBSTONES_BYTES_MAX, USERS_BYTES_MAX};
 use quorate_base::prng::Prng;
-use quorate_store::shards::{Exchange, ItemName, Items, Operation, RelayPosition, SetId, ShardId, SlotSet};
+use quorate_store::shards::{
+    Exchange, Item, ItemName, Items, Operation, RelayPosition, SetId, ShardId, SlotSet,
+};
 
 use super::*;
 
@@ -205,4 +207,29 @@ fn each_published_message_reaches_another_shard_once() {
         sender.apply(&Batch::one(&[&b"publish"[..], b"c", &vec![0; bytes]]));
     }
     assert!(matches!(&waiting(&sender)[..], [large] if large.size() > RELAY_BYTES_MAX));
+}
+
+#[test]
+fn only_confirmed_items_can_be_set_again_without_the_other_shards() {
+    let [mut own, mut other] = shards();
+    let [early, late] = ["early", "late"].map(|name| Batch::one(&["acl|setuser", name, "on"]));
+    let is_spared = |store: &Store, batch| crate::ItemScope::without_changes(store, batch, None).is_some();
+    let confirm = |shell: &mut Shell, digest| {
+        assert_eq!(send(vec![Items(vec![Item::confirmation(ShardId(1), digest)])], shell), []);
+    };
+    other.apply(&early);
+    let outdated = own.store.versions().digest();
+    own.apply(&late);
+    confirm(&mut own, outdated);
+    assert!(!is_spared(&own.store, &late));
+    let digest = own.store.versions().digest();
+    confirm(&mut own, digest);
+    assert!(is_spared(&restored(&mut own.store), &late) && !is_spared(&own.store, &early));
+    send(requests(&other), &mut own);
+    assert!(!is_spared(&own.store, &early), "it has a low counter, but has arrived after the confirmation");
+
+    own.apply(&Batch::one(&["acl|setuser", "default", "-acl"]));
+    let digest = own.store.versions().digest();
+    confirm(&mut own, digest);
+    assert!(!is_spared(&own.store, &late), "the user may not send it");
 }

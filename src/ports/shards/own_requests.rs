@@ -23,6 +23,7 @@ pub(crate) enum Task {
     Refuse,
     Report,
     Share,
+    ConfirmItems,
     Join,
 }
 

@@ -4,6 +4,9 @@
 //! after its election, after a failure, before a move, and when a shard has joined or left. Then it sends
 //! what is newer here, fetches what is newer there, and compares again. If that changes nothing, the two
 //! cannot agree: it reports why, and tries again only when an item changes.
+//!
+//! The node that makes a change usually tells all shards when it is confirmed. If items stay unconfirmed, the
+//! leader compares them with all shards, and confirms them for its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +14,16 @@ use quorate_base::limits::SHARED_ITEMS_PER_REQUEST;
 use quorate_base::time::Now;
 use quorate_group::ClusterView;
 use quorate_store::shards::{
-    Exchange, ItemName, Items, Operation, Shard, ShardId, Summary, Version, Versions,
+    Exchange, Item, ItemName, Items, Operation, Shard, ShardId, Summary, Version, Versions,
 };
-use quorate_store::{DEFAULT_USER, Store, Value};
+use quorate_store::{DEFAULT_USER, Rule, Store, Value};
 
 use crate::contacts::{Contacts, Purpose};
 use crate::link::decode_reply;
 use crate::own_requests::{OwnRequests, Task};
+
+/// For how many checks of the leader items stay unconfirmed before it compares them.
+const QUIET_CHECKS: u8 = 2;
 
 /// Which shards need what.
 #[derive(Debug, Default)]
@@ -25,6 +31,8 @@ pub(crate) struct Sharing {
     partners: BTreeMap<ShardId, Partner>,
     /// The digest and the highest counter of the own versions in the last turn.
     seen: (u64, u64),
+    /// How often [`Sharing::retry`] was called since they have changed.
+    quiet_checks: u8,
     was_joining: bool,
     /// See [`Sharing::is_complete`].
     is_complete: bool,
@@ -46,6 +54,8 @@ struct Partner {
     to_fetch: BTreeMap<ItemName, Version>,
     /// The digests of both shards in the last comparison, if they were different.
     difference: Option<(u64, u64)>,
+    /// The digest of the own versions in the last comparison, if this shard had the same.
+    agreed: Option<u64>,
     /// Why the last item was not stored, here or there.
     refusal: Option<String>,
     preparation: Preparation,
@@ -57,6 +67,7 @@ enum Step {
     Idle,
     Paused,
     Comparing {
+        digest: u64,
         lists_scripts: bool,
     },
     Sending,
@@ -94,6 +105,7 @@ impl Sharing {
     /// Repeats the requests that were refused.
     pub(crate) fn retry(&mut self) {
         self.partners.values_mut().filter(|it| it.step == Step::Paused).for_each(|it| it.step = Step::Idle);
+        self.quiet_checks = self.quiet_checks.saturating_add(1);
     }
 
     /// Handles the response of another shard.
@@ -101,8 +113,9 @@ impl Sharing {
         let partner = self.partners.entry(from).or_default();
         let step = std::mem::take(&mut partner.step);
         let handled = reply.and_then(|reply| match step {
-            Step::Comparing { lists_scripts } => {
+            Step::Comparing { digest, lists_scripts } => {
                 let summary: Summary = decode_reply(reply)?;
+                partner.agreed = (!summary.is_joining && summary.versions.is_none()).then_some(digest);
                 partner.compare(&summary, lists_scripts, store);
                 self.is_complete |= !summary.is_joining && !lacks_any(store.versions(), &summary);
                 Some(())
@@ -144,6 +157,7 @@ impl Sharing {
         let store = cluster.store();
         self.follow_shards(shard);
         self.follow_versions(shard.id, store.versions());
+        let is_agreed = self.seek_agreement(store);
         for (id, partner) in &mut self.partners {
             if let Some(exchange) = partner.next_request(store, self.source.is_none()) {
                 self.source = self.source.or((partner.step == Step::Fetching).then_some(*id));
@@ -153,6 +167,27 @@ impl Sharing {
         if let Some(items) = self.fetched.take_if(|_| own.is_free(Task::Share)) {
             own.submit(now, Task::Share, &Operation::Share(Exchange::Put(items)), cluster);
         }
+        if is_agreed {
+            let items = Items(vec![Item::confirmation(shard.id, self.seen.0)]);
+            own.submit(now, Task::ConfirmItems, &Operation::Share(Exchange::Put(items)), cluster);
+        }
+    }
+
+    /// Returns whether there are unconfirmed items that all shards have. Plans the comparisons for that.
+    fn seek_agreement(&mut self, store: &Store) -> bool {
+        let (digest, latest) = self.seen;
+        if !store.version().has(Rule::ConfirmedItems)
+            || self.was_joining
+            || latest <= store.confirmed_counter()
+        {
+            return false;
+        }
+        if self.quiet_checks >= QUIET_CHECKS {
+            self.quiet_checks = 0;
+            let unknown = self.partners.values_mut().filter(|it| it.agreed != Some(digest));
+            unknown.filter(|it| it.difference.is_none()).for_each(|it| it.is_compared = false);
+        }
+        self.partners.values().all(|partner| partner.agreed == Some(digest))
     }
 
     fn follow_shards(&mut self, shard: &Shard) {
@@ -183,6 +218,7 @@ impl Sharing {
         if self.seen.0 == versions.digest() {
             return;
         }
+        self.quiet_checks = 0;
         let (_, counter) = std::mem::replace(&mut self.seen, (versions.digest(), versions.latest()));
         let changed = versions.iter().filter(|(_, it)| it.shard == own && it.counter > counter);
         let changed: Vec<&ItemName> = changed.map(|(name, _)| name).collect();
@@ -231,8 +267,9 @@ impl Partner {
         }
         let lists_scripts = self.preparation == Preparation::Needed;
         (!self.is_compared || lists_scripts).then(|| {
-            (self.step, self.is_compared) = (Step::Comparing { lists_scripts }, true);
-            Exchange::Compare { digest: store.versions().digest(), lists_scripts }
+            let digest = store.versions().digest();
+            (self.step, self.is_compared) = (Step::Comparing { digest, lists_scripts }, true);
+            Exchange::Compare { digest, lists_scripts }
         })
     }
 

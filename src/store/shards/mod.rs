@@ -20,6 +20,7 @@
 //! | `recovery` | a shard whose nodes were all replaced, and its old nodes |
 
 mod administration;
+mod confirmed;
 mod copy;
 #[cfg(test)]
 mod copy_tests;

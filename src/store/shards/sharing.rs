@@ -8,7 +8,7 @@ use super::items::{Item, ItemName, Version, Versions};
 use super::state::Shard;
 use crate::bytes::Bytes;
 use crate::scripts::{Library, ScriptHash};
-use crate::settings::Settings;
+use crate::settings::{Setting, Settings};
 use crate::state_machine::Store;
 use crate::users::{DEFAULT_USER, DatabaseSet, Permissions, User};
 use crate::value::Value;
@@ -108,14 +108,14 @@ impl Store {
             has_existed.then_some((name, Version { counter, shard, is_deleted }))
         });
         let changes = changes.collect();
-        self.versions.set(changes);
+        self.set_versions(changes);
     }
 
     /// Stores an [`ItemName::receipt`] for the change that was just shared.
     pub fn share_receipt(&mut self, receipt: ItemName) {
         let Some(shard) = self.shard().map(|shard| shard.id) else { return };
         let version = Version { counter: self.versions.latest(), shard, is_deleted: true };
-        self.versions.set(vec![(receipt, version)]);
+        self.set_versions(vec![(receipt, version)]);
     }
 
     /// Raises [`User::created`] of a new user to the present time. In other shards, it is then above the
@@ -134,6 +134,8 @@ impl Store {
     pub(super) fn share_all(&mut self) {
         let settings = self.databases().settings().encode();
         let settings = settings.lines().filter_map(|line| line.split_once(' '));
+        let settings =
+            settings.filter(|(name, _)| ![Setting::DECLARATIONS, Setting::CONFIRMED_ITEMS].contains(name));
         let settings = settings.map(|(name, _)| ItemName::Setting(name.into()));
         let users = self.users().iter().map(|(name, _)| ItemName::User(name.into()));
         let libraries = self.scripts().libraries().keys().cloned().map(ItemName::Library);
@@ -186,6 +188,9 @@ impl Store {
             }
             Exchange::Fetch(names) => Value::Bytes(codec::encode(&self.items(names.into_iter())).into()),
             Exchange::Put(Items(items)) => {
+                if self.confirm(&items) {
+                    return Value::Okay;
+                }
                 self.drop_own_items();
                 self.put_items(&items).map_or(Value::Okay, |text| Value::Text(Shard::shorten(&text)))
             }
@@ -234,7 +239,7 @@ impl Store {
             }
         }
         let versioned = stored.into_iter().filter(|item| !matches!(item.name, ItemName::Script(_)));
-        self.versions.set(versioned.map(|item| (item.name.clone(), item.version)).collect());
+        self.set_versions(versioned.map(|item| (item.name.clone(), item.version)).collect());
         refusal
     }
 

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use quorate_base::limits::SHARED_ITEMS_PER_REQUEST;
 use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::{Batch, ItemScope};
 use quorate_group::pending::additional_timeout;
 use quorate_group::{ClusterView, Outcome, SharedChange, UNKNOWN_SHARDS};
-use quorate_store::shards::{Exchange, Shard, ShardId};
-use quorate_store::{Store, Value};
+use quorate_store::shards::{Exchange, Item, Items, Shard, ShardId};
+use quorate_store::{Rule, Store, Value};
 
 use super::lock::Lock;
 use super::poll::{Poll, ScopedVersions, newer};
@@ -16,6 +17,9 @@ use crate::link::decode_reply;
 
 /// How long a step waits for a shard. That is enough for an election.
 const PATIENCE: Span = Span::milliseconds(4_000);
+
+/// How long a request that changes nothing waits for a shard, which may have newer items.
+const GRACE: Span = Span::milliseconds(250);
 
 /// A change is refused if it was not submitted within this time.
 pub(super) const WAIT_MAX: Span = Span::milliseconds(9_000);
@@ -43,6 +47,17 @@ pub(super) struct Attempt {
     silent: BTreeSet<ShardId>,
     /// The versions in the own shard before the change.
     before: ScopedVersions,
+    /// The state in which the request was last found to need all shards.
+    last_trial: Option<TrialState>,
+}
+
+/// What decides whether a request changes nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct TrialState {
+    digest: u64,
+    confirmed_counter: u64,
+    /// Whether the shards that have not answered are down, and not just slow.
+    are_down: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -58,6 +73,8 @@ enum Phase {
     Executing,
     /// Waits until the leader has sent the new versions to all shards.
     Confirming,
+    /// Tells all shards that the change is confirmed. With the number of the missing responses.
+    Announcing(usize),
 }
 
 /// What a phase leads to.
@@ -78,6 +95,7 @@ impl Attempt {
             lock: Lock::default(),
             silent: BTreeSet::new(),
             before: ScopedVersions::new(),
+            last_trial: None,
         }
     }
 
@@ -128,8 +146,19 @@ impl Attempt {
     ) -> Next {
         match (self.phase, responses.first().map(|(_, reply)| reply.as_ref())) {
             (Phase::Probing | Phase::Comparing | Phase::Confirming, _) => {
+                let has_ended = self.collect_answers(now, shard, responses, requests, cluster);
                 // After a pause of the process, the client may have given up.
-                if !self.collect_answers(now, shard, responses, requests, cluster) || cluster.is_resuming() {
+                if cluster.is_resuming() {
+                    return Next::Wait;
+                }
+                if let Some(batch) = self.try_without_changes(now, shard, cluster) {
+                    self.change.batch.request.batch = batch;
+                    // Otherwise the requests for the missing shards would pile up.
+                    requests.close(cluster);
+                    cluster.submit_shared_change(now, &self.change);
+                    return Next::Enter(Phase::Executing);
+                }
+                if !has_ended {
                     return Next::Wait;
                 }
                 requests.begin_round();
@@ -154,7 +183,43 @@ impl Attempt {
                 0 => self.outcome.take().map_or(Next::Wait, Next::End),
                 _ => Next::Enter(Phase::Confirming),
             },
+            (Phase::Announcing(missing), _) => {
+                self.phase = Phase::Announcing(missing.saturating_sub(responses.len()));
+                // The leader of a shard that misses the announcement compares the items itself.
+                let waits = missing > responses.len() && now.monotonic < self.poll.began_at + GRACE;
+                self.outcome.take_if(|_| !waits).map_or(Next::Wait, Next::End)
+            }
         }
+    }
+
+    /// The commands to submit instead, if shards do not answer, and the request changes nothing.
+    fn try_without_changes(
+        &mut self,
+        now: Now,
+        shard: &Shard,
+        cluster: &mut ClusterView<'_>,
+    ) -> Option<Batch> {
+        let (answers, store) = (&self.poll.answers, cluster.store());
+        let own = answers.get(&shard.id).filter(|_| self.phase == Phase::Probing)?;
+        let missing = || shard.directory.shards().map(|(id, _)| id).filter(|id| !answers.contains_key(id));
+        let are_down = missing().all(|id| shard.unreachable.contains(&id) || self.silent.contains(&id));
+        let state = TrialState {
+            digest: store.versions().digest(),
+            confirmed_counter: store.confirmed_counter(),
+            are_down,
+        };
+        let has_waited = missing().next().is_some() && self.change.arrived_at + GRACE <= now.monotonic;
+        // Only a majority can know that no access was granted, which the request would have to revoke.
+        let is_up_to_date = self.poll.digests.get(&shard.id) == Some(&state.digest)
+            && answers.values().all(|other| other == own)
+            && (!self.change.scope.has_users() || self.has_majority(shard));
+        if !has_waited || !is_up_to_date || self.last_trial == Some(state) {
+            return None;
+        }
+        self.last_trial = Some(state);
+        // Other nodes may be configured with another limit, so setting that of this node is worth a wait.
+        let configured = are_down.then(|| cluster.info(now).keyspace.configured_limit);
+        ItemScope::without_changes(cluster.store(), &self.change.batch.request.batch, configured)
     }
 
     /// Returns whether each shard has answered, or is silent.
@@ -198,6 +263,15 @@ impl Attempt {
             if let Some(error) = doubt.or_else(|| cluster.lacks_shards().then(|| UNKNOWN_SHARDS.to_owned())) {
                 let error = Value::Error(error.into());
                 self.replies_to_changes().for_each(|reply| *reply = error.clone());
+            } else if let Some(&digest) = self.poll.digests.get(&shard.id)
+                && self.poll.digests.values().all(|other| *other == digest)
+                && cluster.store().version().has(Rule::ConfirmedItems)
+            {
+                for id in self.poll.digests.keys() {
+                    let items = Items(vec![Item::confirmation(shard.id, digest)]);
+                    requests.exchange(now, *id, Exchange::Put(items), cluster);
+                }
+                return Next::Enter(Phase::Announcing(self.poll.digests.len()));
             }
             return Next::End(self.outcome.take().expect("it has begun this phase"));
         }

@@ -5,6 +5,8 @@
 //! so each higher version was made from this one: no outdated copy can replace a confirmed change. The lock
 //! is not needed for that. It keeps concurrent changes from failing this test.
 //!
+//! A request that only sets what all shards are known to have does not wait for a shard that is down.
+//!
 //! | module | contents |
 //! |---|---|
 //! | `attempt` | the steps of one change |

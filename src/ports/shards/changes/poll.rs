@@ -35,6 +35,8 @@ pub(super) struct Poll {
     /// The digest and the versions on this node at that time. A shard with the same ones does not send them.
     local: (u64, ScopedVersions),
     pub(super) answers: BTreeMap<ShardId, ScopedVersions>,
+    /// The digests of all versions in the shards that have answered.
+    pub(super) digests: BTreeMap<ShardId, u64>,
     /// When a shard that was asked may be asked again; `None` until it has responded.
     next_questions: BTreeMap<ShardId, Option<Instant>>,
 }
@@ -42,12 +44,19 @@ pub(super) struct Poll {
 impl Poll {
     pub(super) fn new(now: Instant, scope: &ItemScope, store: &Store) -> Poll {
         let local = (store.versions().digest(), select(store.versions(), scope));
-        Poll { began_at: now, local, answers: BTreeMap::new(), next_questions: BTreeMap::new() }
+        Poll {
+            began_at: now,
+            local,
+            answers: BTreeMap::new(),
+            digests: BTreeMap::new(),
+            next_questions: BTreeMap::new(),
+        }
     }
 
     pub(super) fn handle(&mut self, now: Instant, from: ShardId, reply: Option<&Value>, scope: &ItemScope) {
         self.next_questions.insert(from, Some(now + (now - self.began_at).divided(4).min(PAUSE_MAX)));
         if let Some(Summary { is_joining: false, versions, .. }) = reply.and_then(decode_reply) {
+            self.digests.insert(from, versions.as_ref().map_or(self.local.0, Versions::digest));
             self.answers.insert(from, versions.map_or_else(|| self.local.1.clone(), |it| select(&it, scope)));
         }
     }

@@ -74,6 +74,7 @@ mod faults {
     mod large_values;
     mod last_release;
     mod like_redis;
+    mod limit_positions;
     mod listener_roles;
     mod local_commands;
     mod long_commands;

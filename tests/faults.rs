@@ -27,6 +27,7 @@ mod faults {
     mod auto_membership;
     mod backup;
     mod backup_places;
+    mod barrier;
     mod blocking;
     mod broken_commands;
     mod caches;
@@ -36,6 +37,7 @@ mod faults {
     mod client_budget;
     mod client_settings;
     mod clocks;
+    mod closed_workers;
     mod connections;
     mod damage;
     mod databases;

@@ -138,8 +138,12 @@ impl PendingRead {
         let term = entries.first().map(|entry| entry.term).unwrap_or_default();
         let mut bytes = Vec::with_capacity(entries.iter().map(Entry::size).sum());
         let applied = entries.iter().zip(self.first.0..=self.last.0);
-        for (entry, _) in applied.take_while(|(entry, _)| entry.term == term) {
+        for (entry, index) in applied.take_while(|(entry, _)| entry.term == term) {
             let commands = match &entry.payload {
+                // An archive can end before the `_skip`.
+                _ if replica.health.skips.of(Index(index)).any(|at| at.index <= replica.status().commit) => {
+                    None
+                }
                 Payload::Command(commands) => Some(Update::upgrade(commands.clone())),
                 // A restored cluster has other members.
                 Payload::Noop | Payload::Membership(_) => None,

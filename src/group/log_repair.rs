@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use quorate_base::time::Instant;
 use quorate_commands::FileHealth;
-use quorate_raft::{LogFragment, LogOutline, NodeId, Position};
+use quorate_raft::{Index, LogFragment, LogOutline, NodeId, Position};
 use quorate_storage::wal::DamageAtStart;
 use quorate_store::Rule;
 use serde::{Deserialize, Serialize};
@@ -135,7 +135,9 @@ impl Group {
     /// Handles the entries that the log worker has read for a node.
     pub(crate) fn fragment_read(&mut self, now: Instant, to: NodeId, fragment: Option<LogFragment>) {
         self.log_repair.reading.remove(&to);
-        if let Some(fragment) = fragment {
+        if let Some(mut fragment) = fragment {
+            let last = Index(fragment.previous.index.0 + fragment.entries.len() as u64);
+            fragment.commit = self.replica.health.skips.commit_for(last, fragment.commit);
             self.send_repair(now, to, RepairMessage::Reply(fragment));
         }
     }

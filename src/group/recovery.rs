@@ -27,7 +27,7 @@ use quorate_raft::{
 use quorate_replica::Replica;
 pub use quorate_replica::journal;
 use quorate_replica::journal::{FATAL_ENTRY, Journal};
-use quorate_replica::skipped_by;
+use quorate_replica::{Skip, skipped_by};
 use quorate_storage::disk::Disk;
 use quorate_storage::snapshot::{SnapshotError, Snapshots};
 use quorate_storage::wal::{
@@ -36,7 +36,7 @@ use quorate_storage::wal::{
 use quorate_store::{Restorer, Store, SupportedVersions, UnsupportedVersion};
 
 pub use crate::replay::FailedEntry;
-use crate::replay::{Plan, Replay};
+use crate::replay::{Plan, Replay, find_skips};
 
 /// The opened log and snapshots, and their contents.
 pub struct Storage<D: Disk> {
@@ -68,11 +68,14 @@ pub struct Findings {
     pub journal: Journal,
     /// How long the recovery has taken, if its caller has measured that.
     pub duration: Span,
+    /// The entries that the log gives up, also before the snapshot.
+    pub skips: Vec<Skip>,
 }
 
 impl Findings {
-    /// Passes the journal and the failure to the replica that has got the store.
+    /// Passes the journal, the skips and the failure to the replica that has got the store.
     pub fn hand_to(self, replica: &mut Replica) {
+        replica.health.skips.add_recovered(self.skips);
         replica.set_journal(self.journal);
         self.failure.into_iter().for_each(|failed| replica.fail_at_start(failed.cause));
     }
@@ -174,9 +177,11 @@ impl<D: Disk> Storage<D> {
         // Without a snapshot, the log contains all entries, and they are applied to an empty store.
         let (snapshot, state) = loaded.unzip();
         let last_in_snapshot = snapshot.map_or(Position::default(), |snapshot| snapshot.last);
-        let (applied, last) = (recovered_log.commit, recovered_log.last);
+        let wal::RecoveredLog { commit: applied, last, hard_state, torn_tail, .. } = recovered_log;
+        let skips = find_skips(&mut writer).map_err(StorageError::Read)?;
+        let skipped = skips.iter().map(|skip| skip.entry).filter(|index| *index > last_in_snapshot.index);
         let plan =
-            Plan { snapshot: last_in_snapshot, applied, last, left_out: stop_at.into_iter().collect() };
+            Plan { snapshot: last_in_snapshot, applied, last, left_out: skipped.chain(stop_at).collect() };
         let (replay, failure) =
             replay_committed(state.unwrap_or_default(), plan, &mut writer, &mut journal, || {
                 reload(&mut snapshots, snapshot)
@@ -191,16 +196,9 @@ impl<D: Disk> Storage<D> {
         versions
             .check("this node", store.version_of_data().max(versions_in_log.max()))
             .map_err(StorageError::Version)?;
-        let recovered = Recovered {
-            hard_state: recovered_log.hard_state,
-            start: applied,
-            entries,
-            snapshot,
-            applied: applied.index,
-            membership,
-        };
-        let findings =
-            Findings { torn_tail: recovered_log.torn_tail, damaged, failure, journal, duration: Span(0) };
+        let recovered =
+            Recovered { hard_state, start: applied, entries, snapshot, applied: applied.index, membership };
+        let findings = Findings { torn_tail, damaged, failure, journal, duration: Span(0), skips };
         let written_at_snapshot = writer.written_bytes().saturating_sub(replayed_bytes);
         Ok(Storage { recovered, store, written_at_snapshot, writer, snapshots, findings })
     }
@@ -393,8 +391,7 @@ fn replay_committed<D: Disk>(
     journal: &mut Journal,
     mut reload: impl FnMut() -> Result<ReplicatedState, StorageError>,
 ) -> Result<(Replay, Option<FailedEntry>), StorageError> {
-    let skipped = plan.skipped(writer).map_err(StorageError::Read)?;
-    plan.applied = skipped.union(&plan.left_out).map(|index| index.previous()).fold(plan.applied, Index::min);
+    plan.applied = plan.left_out.iter().map(|index| index.previous()).fold(plan.applied, Index::min);
     // Entries that the log has lost may have been executed.
     journal.begin_replay(plan.last.max(Index(u64::from(writer.lost_end().is_some()))));
     let mut failure = None;

@@ -7,7 +7,7 @@ use quorate_commands as commands;
 use quorate_commands::Update;
 use quorate_raft::{Entry, Index, Membership, Payload, Position};
 use quorate_replica::journal::Journal;
-use quorate_replica::{describe, execute_entry, skipped_by};
+use quorate_replica::{Skip, describe, execute_entry};
 use quorate_storage::disk::Disk;
 use quorate_storage::wal::{ReadError, Writer};
 
@@ -58,19 +58,17 @@ pub(crate) struct Replay {
     pub(crate) failure: Option<FailedEntry>,
 }
 
-impl Plan {
-    /// The entries after the snapshot that other entries skip. They may end the process, so they must be
-    /// known before anything is executed.
-    pub(crate) fn skipped<D: Disk>(&self, writer: &mut Writer<D>) -> Result<BTreeSet<Index>, ReadError> {
-        let (mut next, mut skipped) = (self.snapshot.index.next(), BTreeSet::new());
-        while next <= self.last {
-            let entries = writer.read(next, REPLAY_BYTES)?.entries;
-            skipped
-                .extend(entries.iter().filter_map(skipped_by).filter(|index| *index > self.snapshot.index));
-            next.0 += entries.len() as u64;
-        }
-        Ok(skipped)
+/// Finds all `_skip` entries in the log. The skipped entries may end the process, so they must be known
+/// before anything is executed. Those before the snapshot can still be sent to other nodes.
+pub(crate) fn find_skips<D: Disk>(writer: &mut Writer<D>) -> Result<Vec<Skip>, ReadError> {
+    let (start, end) = writer.range();
+    let (mut next, mut skips) = (start.index.next(), Vec::new());
+    while next < end {
+        let entries = writer.read(next, REPLAY_BYTES)?.entries;
+        skips.extend(Skip::find(next, &entries));
+        next.0 += entries.len() as u64;
     }
+    Ok(skips)
 }
 
 impl Replay {

@@ -108,6 +108,11 @@ impl Replica {
     /// Executes or skips one entry, and replies to its request. Returns `false` if it has to wait or has
     /// failed. Then the consensus core gets it back.
     fn apply_entry(&mut self, at: Position, bytes: &[u8], update: &Update<'_>, may_be_large: bool) -> bool {
+        if self.has_missed_skip(at.index.previous()) {
+            self.raft.return_unapplied(at.index.previous());
+            self.halt_after_missed_skip();
+            return false;
+        }
         let decision = self.decision(at.index);
         if decision == Decision::Execute
             && let Err(cause) = self.health.journal.begin_entry(at.index)

@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::events::{ReplyTo, RequestNumber, Response};
 use crate::journal::Journal;
+use crate::skips::Skips;
 use crate::{OwnEntry, Replica, test_faults};
 
 /// For how long a leader refuses a request that is equal to a skipped one, in milliseconds. Otherwise a
@@ -80,8 +81,8 @@ pub struct Health {
     condition: Condition,
     /// Whether a panic has interrupted a change of the store.
     pub(super) is_store_broken: bool,
-    /// The entries that are to be skipped, with the positions of the entries that say so.
-    skips: Vec<(Index, Position)>,
+    /// The entries that the log gives up.
+    pub skips: Skips,
     /// The hashes of skipped requests, and until when they are refused.
     refused: VecDeque<(u64, ClusterTime)>,
     /// Whether the next entry is skipped, and the store is broken.
@@ -90,16 +91,6 @@ pub struct Health {
     pub incidents: Vec<Incident>,
     /// What the next process learns about the execution of entries.
     pub journal: Journal,
-}
-
-impl Health {
-    /// Looks for `_skip` in entries that were added to the log, from the index `first` on.
-    pub(super) fn note_entries(&mut self, first: Index, entries: &[Entry]) {
-        for (index, entry) in (first.0..).map(Index).zip(entries) {
-            let position = Position { index, term: entry.term };
-            self.skips.extend(skipped_by(entry).map(|skipped| (skipped, position)));
-        }
-    }
 }
 
 /// The index of the entry that this entry skips, if it is `_skip`.
@@ -211,6 +202,7 @@ impl Replica {
             self.health.incidents.push(Incident::Repaired { index: self.raft.status().applied });
         }
         (self.health.condition, self.health.is_store_broken) = (Condition::Serving, false);
+        self.health.skips.executed_after = self.raft.status().applied;
         self.checkpoints = Default::default();
     }
 
@@ -237,11 +229,29 @@ impl Replica {
         }
     }
 
+    fn is_in_log(&self, at: Position) -> bool {
+        self.raft.entry(at.index).is_some_and(|entry| entry.term == at.term)
+    }
+
+    /// Whether the store, which has applied the log up to `applied`, has executed an entry that is skipped.
+    pub(super) fn has_missed_skip(&self, applied: Index) -> bool {
+        self.health
+            .skips
+            .missed(applied)
+            .any(|at| self.is_in_log(at) && at.index <= self.raft.status().commit)
+    }
+
+    /// Halts this replica after [`Replica::has_missed_skip`]. It does not wait for the comparison of the
+    /// digests, because such replicas can be a majority.
+    pub(super) fn halt_after_missed_skip(&mut self) {
+        self.set_condition(Condition::Diverged);
+        // If no other node has the right data, an administrator can still choose this one.
+        self.health.skips.executed_after = self.raft.status().applied;
+    }
+
     /// Whether a committed entry is executed.
     pub(super) fn decision(&self, index: Index) -> Decision {
-        let is_in_log = |at: &Position| self.raft.entry(at.index).is_some_and(|entry| entry.term == at.term);
-        let skips = self.health.skips.iter().filter(|(skipped, at)| *skipped == index && is_in_log(at));
-        match skips.map(|(_, at)| at.index).min() {
+        match self.health.skips.of(index).filter(|at| self.is_in_log(*at)).map(|at| at.index).min() {
             None => Decision::Execute,
             Some(at) if at <= self.raft.status().commit => Decision::Skip,
             Some(_) => Decision::Wait,
@@ -259,7 +269,6 @@ impl Replica {
     /// At the end of a turn: if only a restart can help, first replies to the request that is skipped.
     pub(super) fn prepare_restart(&mut self, now: Now) {
         let applied = self.raft.status().applied;
-        self.health.skips.retain(|(skipped, _)| *skipped > applied);
         let Health { is_store_broken, needs_restart, .. } = self.health;
         if is_store_broken && !needs_restart && self.decision(applied.next()) == Decision::Skip {
             self.health.needs_restart = true;
@@ -273,6 +282,7 @@ impl Replica {
         if self.health.condition == Condition::Failed {
             self.health.condition = Condition::Serving;
         }
+        self.health.skips.executed_after = index;
         self.reject_entry(index);
     }
 

@@ -23,8 +23,13 @@ impl Replica {
     }
 
     /// See [`Raft::take_progress`](quorate_raft::Raft::take_progress).
-    pub fn take_progress(&mut self, now: Instant, send: impl FnMut(NodeId, LeaderProgress) -> bool) {
-        self.raft.take_progress(now, send);
+    pub fn take_progress(&mut self, now: Instant, mut send: impl FnMut(NodeId, LeaderProgress) -> bool) {
+        // The progress commits all that a follower has received, which may end before a `_skip`.
+        let lacks_skip = |matched| self.health.skips.after(matched).next().is_some();
+        let members = self.membership().members().iter().map(|member| member.id);
+        let behind: Vec<NodeId> =
+            members.filter(|id| self.raft.matched(*id).is_some_and(lacks_skip)).collect();
+        self.raft.take_progress(now, |to, progress| !behind.contains(&to) && send(to, progress));
     }
 
     /// See [`Raft::receive_progress`](quorate_raft::Raft::receive_progress).

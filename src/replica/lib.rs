@@ -46,6 +46,7 @@ mod reads;
 mod repair;
 mod replication_limits;
 mod room;
+mod skips;
 mod snapshot_backlog;
 pub mod test_faults;
 #[cfg(test)]
@@ -80,6 +81,7 @@ use quorate_store::{
 };
 use quorate_wire::resp::number::parse_i64;
 pub use replication_limits::ReplicationLimits;
+pub use skips::{Skip, Skips};
 pub use upgrade::UpgradeNote;
 
 use crate::checkpoints::Checkpoints;
@@ -229,7 +231,8 @@ impl Replica {
         let held = HeldWrites::new(config.election_timeout);
         let waiting = WaitingWrites::new(config.election_timeout);
         let mut health = Health::default();
-        health.note_entries(recovered.start.index.next(), &recovered.entries);
+        health.skips.executed_after = recovered.snapshot.map_or(Index(0), |id| id.last.index);
+        health.skips.note_entries(recovered.start.index.next(), &recovered.entries);
         let raft = Raft::new(config, recovered, now, seed);
         Replica {
             last_at_start: raft.status().last,
@@ -463,11 +466,12 @@ impl Replica {
         let effects = &mut self.effects;
         self.raft.flush(now.monotonic, effects);
         if let Some(append) = effects.write.as_ref().and_then(|write| write.entries.as_ref()) {
-            self.health.note_entries(append.first, &append.entries);
+            self.health.skips.note_entries(append.first, &append.entries);
         }
         if let Some(committed) = self.raft.committed_before_start() {
             self.health.journal.limit_doubt(committed.max(self.last_at_start.index));
         }
+        effects.send.iter_mut().for_each(|envelope| self.health.skips.limit_commit(&mut envelope.message));
         output.peers.append(&mut effects.send);
         output.storage_reads.append(&mut effects.storage_reads);
         assert!(output.write.is_none() || effects.write.is_none(), "the last log write was taken");

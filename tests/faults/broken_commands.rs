@@ -196,3 +196,75 @@ fn a_read_that_panics_ends_no_node() {
     }
     assert_eq!(nodes.info(1, "term"), term);
 }
+
+/// A single node that has skipped a write of `owner`, and has then confirmed another one. The entry is larger
+/// than an append, and other nodes could execute it.
+fn after_large_skip(name: &str) -> Nodes {
+    let nodes = Nodes::new(name, 1).with_test_faults().with_long_timeouts().started();
+    assert_eq!(nodes.client(1).run(&["SET", "kept", "1"]), Reply::ok());
+    let script = "redis.call('set', 'owner', 'skipped')";
+    let reply = ask(&nodes, 1, &["EVAL", script, "0", "test:panic:1", &"v".repeat(8 << 20)]);
+    assert!(reply.as_ref().is_none_or(|it| it.is_error("ERR nothing was done")), "{reply:?}");
+    wait_until("the node continues", || ask(&nodes, 1, &["GET", "owner"]) == Some(Reply::Nil));
+    assert_eq!(nodes.client(1).run(&["SET", "owner", "x", "NX"]), Reply::ok());
+    nodes
+}
+
+fn assert_new_nodes_skip(nodes: &mut Nodes) {
+    for id in [2, 3] {
+        nodes.start_without_peers(id);
+        let add = ["RAFT.ADD", &id.to_string(), &format!("unix:p{id}")];
+        wait_until("the node is added", || nodes.client(1).run(&add) == Reply::ok());
+    }
+    assert_eq!(await_agreement(nodes, &[3, 2, 1], "owner"), Reply::bulk("x"));
+    assert_eq!([1, 2, 3].map(|id| nodes.info(id, "repairs")), ["0"; 3]);
+}
+
+#[test]
+fn nodes_that_join_do_not_execute_a_skipped_entry() {
+    assert_new_nodes_skip(&mut after_large_skip("skip-join"));
+}
+
+#[test]
+fn a_restarted_leader_knows_a_skipped_entry_before_its_snapshot() {
+    let mut nodes = after_large_skip("skip-restart");
+    wait_until("there is a snapshot", || !nodes.files(1, "snapshots", ".snapshot").is_empty());
+    nodes.kill(1);
+    nodes.restart(1);
+    assert_new_nodes_skip(&mut nodes);
+}
+
+#[test]
+fn an_archive_does_not_get_the_commands_of_a_skipped_entry() {
+    let nodes = after_large_skip("skip-archive");
+    let mut entries = Vec::new();
+    for first in 1..=nodes.info(1, "applied").parse::<u64>().unwrap() {
+        let reply = nodes.client(1).run(&["RAFT.BACKUP", "ENTRIES", &first.to_string()]);
+        let Reply::Array(parts) = reply else { panic!("{reply:?}") };
+        let Some(Reply::Bulk(bytes)) = parts.last() else { panic!("{parts:?}") };
+        entries.extend_from_slice(bytes);
+    }
+    let text = String::from_utf8_lossy(&entries);
+    assert!(text.contains("kept") && text.contains("_skip") && !text.contains("test:panic"));
+}
+
+#[test]
+fn a_learner_that_has_executed_a_skipped_entry_is_repaired_without_a_comparison() {
+    let mut nodes = Nodes::new("skip-missed", 1).with_test_faults().started();
+    assert_eq!(nodes.client(1).run(&["SET", "kept", "1"]), Reply::ok());
+    nodes.start_without_peers(2);
+    assert_eq!(nodes.client(1).run(&["RAFT.ADD", "2", "unix:p2", "LEARNER"]), Reply::ok());
+    nodes.await_ready(2);
+    let mut client = nodes.client(1);
+    client.send(&super::client::command(&["INCR", "test:panic:1"])).unwrap();
+    await_info(&nodes, &[1], "data_condition:failed");
+    let entry = nodes.info(1, "failed_entry");
+    await_info(&nodes, &[2], &format!("applied:{entry}"));
+    assert_eq!(nodes.client(1).run(&["RAFT.SKIP", &entry]), Reply::ok());
+    await_info(&nodes, &[2], "repairs:1");
+    // It has executed nothing more with the wrong data.
+    assert!(nodes.log(2).contains(&format!("at log entry {entry} or before")), "{}", nodes.log(2));
+    assert!(nodes.data(2).join("snapshots/diverged").exists());
+    assert_eq!(await_agreement(&nodes, &[2, 1], "kept"), Reply::bulk("1"));
+    assert_eq!(nodes.client(2).run(&["DBSIZE"]), Reply::Integer(1));
+}

@@ -126,6 +126,10 @@ impl Group {
             return;
         }
         let mut own = self.judge(now.monotonic);
+        if own.condition == Condition::Diverged && before != Condition::Diverged {
+            self.snapshots.keep_copy();
+            (own.wants_snapshot, self.has_new_requests) = (false, true);
+        }
         self.lead_repairs(now, &own);
         if own.condition != before {
             notices.extend(Notice::about_condition(before, own.condition, own.applied));
@@ -203,10 +207,6 @@ impl Group {
         self.replica.set_condition(own.condition);
         let is_settled = |at: &mut Index| own.confirmed.is_some_and(|confirmed| confirmed.index >= *at);
         self.integrity.trusted_at.take_if(|at| own.condition.is_halted() || is_settled(at));
-        if own.condition == Condition::Diverged {
-            self.snapshots.keep_copy();
-            self.has_new_requests = true;
-        }
         own
     }
 

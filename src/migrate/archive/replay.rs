@@ -135,6 +135,7 @@ fn replay(
 ) -> Result<State, Failure> {
     let (mut complete_until, mut problem) = (state.time.0, None);
     let mut skipped = skipped_entries(archive, state.last.index.0 + 1);
+    state.left_out.extend(left_out.iter().filter(|index| skipped.contains(&Index(**index))));
     skipped.extend(left_out.iter().copied().map(Index));
     let is_reached = |state: &State| until == Some(Point::Position(state.last.index.0));
     for record in Records::new(archive, state.last.index.0 + 1) {
@@ -144,8 +145,9 @@ fn replay(
                 return Ok(state);
             }
             if entry.position.index > state.last.index {
-                if left_out.contains(&entry.position.index.0) && !entry.bytes.is_empty() {
-                    state.left_out.push(entry.position.index.0);
+                let index = entry.position.index.0;
+                if left_out.contains(&index) && !entry.bytes.is_empty() && !state.left_out.contains(&index) {
+                    state.left_out.push(index);
                 }
                 state.execute(&entry, &skipped)?;
                 check_version("the archive", state.store.version())?;

@@ -27,6 +27,7 @@ use crate::forwarded_writes::ForwardedWrites;
 use crate::log_repair::LogRepair;
 use crate::request::{Requester, check_administration};
 use crate::stalled_disks::StalledDisks;
+use crate::subscribers::LateReports;
 use crate::workers::{LogReport, LogRequest, SnapshotReport, SnapshotRequest};
 use crate::{
     BackupRequest, ClientBatch, ConnectionId, FileChecks, FollowerReads, Integrity, Job, Notice, Silence,
@@ -68,6 +69,7 @@ pub struct Group {
     pub log_requests: VecDeque<LogRequest>,
     pub(crate) capacity: Capacity,
     pub(crate) forwarded_writes: ForwardedWrites,
+    pub(crate) late_reports: LateReports,
     /// The output of the replica's last turn, until it is delivered.
     pub output: Output,
     /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
@@ -141,6 +143,7 @@ impl Group {
             log_requests: VecDeque::new(),
             capacity: Capacity::default(),
             forwarded_writes: ForwardedWrites::default(),
+            late_reports: LateReports::default(),
             output: Output::default(),
             has_flushed: false,
             has_new_requests: false,
@@ -186,7 +189,7 @@ impl Group {
             && quorate_commands::stored_replies(store, request.once.as_ref(), &request.batch).is_none()
     }
 
-    fn lacks_disk_space(&self) -> bool {
+    pub(crate) fn lacks_disk_space(&self) -> bool {
         let has_space = |node| !self.has_full_disk(node);
         self.is_disk_full || !self.full_peers.is_empty() && !self.replica.membership().has_quorum(has_space)
     }
@@ -319,6 +322,7 @@ impl Group {
             PeerMessage::DiskCapacity(bytes) => self.disk_capacities.set(from, bytes),
             PeerMessage::HasCaches(true) => drop(self.peers_with_caches.insert(from)),
             PeerMessage::HasCaches(false) => drop(self.peers_with_caches.remove(&from)),
+            PeerMessage::UncountedSubscribers(has_any) => self.late_reports.set_uncounted(from, has_any),
             PeerMessage::Executed(index) => self.executed_by_leader = Some((from, index)),
             PeerMessage::Shards(index, digest) => {
                 self.shards_of_leader = self.shards_of_leader.max(Some((index, digest)));
@@ -360,6 +364,7 @@ impl Group {
         if self.has_caches {
             send_if_supported(peer, Rule::CacheAnnouncements, &PeerMessage::HasCaches(true), peers);
         }
+        self.announce_uncounted(peer, peers);
         peers.send_addresses(peer);
     }
 
@@ -467,6 +472,9 @@ impl Group {
         let Some(leader) = self.leader(now.monotonic, peers) else {
             return self.pending.enqueue(number, batch);
         };
+        if self.hold_for_subscribers(now.monotonic, &batch.request.batch, peers) {
+            return self.pending.enqueue(number, batch);
+        }
         if leader != self.id && batch.is_write() {
             if !self.admit_write(number, batch.bytes(), leader, peers) {
                 return self.pending.enqueue(number, batch);
@@ -710,6 +718,7 @@ impl Group {
         self.pending.release(executed);
         self.handle_blocking_events(now.monotonic);
         self.recover_lost_requests(now, peers);
+        self.forget_lost_subscribers(now, peers);
         self.report_disk(peers);
         self.report_unresponsive(now.monotonic, peers);
         // A node that was down when it was removed does not know it.

@@ -108,7 +108,9 @@ impl ClusterView<'_> {
             Consumer::EtcdHistory => store.etcd_history_bytes(),
             Consumer::Sessions => store.sessions_bytes(),
             Consumer::Tracking => {
-                clients.subscriptions.borrow().memory() + clients.tracking.borrow().memory()
+                clients.subscriptions.borrow().memory()
+                    + clients.tracking.borrow().memory()
+                    + store.subscribers().memory()
             }
         })
     }

@@ -34,6 +34,7 @@ mod request;
 mod shared_changes;
 mod silence;
 mod snapshot_schedule;
+mod subscribers;
 mod stalled_disks;
 #[cfg(test)]
 mod tests;

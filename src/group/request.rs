@@ -21,6 +21,8 @@ pub enum Requester {
     FollowerReads(RequestNumber),
     /// This node, which checks whether it can keep the caches of its clients up to date.
     CacheCheck,
+    /// This node, which reports the numbers of its subscribers.
+    SubscriberReport,
     /// This node, which resets a lost password.
     PasswordReset,
     /// This node, which declares the password or the users in its files.

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 #[derive(Debug, Default)]
 pub struct Silence {
     /// The election timeout. `None` if the followers of an idle leader do not have to reply.
-    timeout: Option<Span>,
+    pub(crate) timeout: Option<Span>,
     senders: SmallVec<[Sender; 8]>,
 }
 

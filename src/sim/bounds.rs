@@ -175,7 +175,11 @@ impl World {
                 store.next_expiry().is_some() || use_etcd && !has_etcd_keys
             })
         };
-        if majority.iter().any(may_write) {
+        // The leader will remove the subscribers of a lost node.
+        let is_lost = |id| majority.iter().all(|at| self.machines[*at].id() != id);
+        let has_lost_subscribers =
+            self.oracle.committed_store().subscribers().nodes().any(|(id, _)| is_lost(id));
+        if has_lost_subscribers || majority.iter().any(may_write) {
             return;
         }
         self.sometimes.idle += 1;
@@ -204,6 +208,10 @@ impl World {
     /// B5: checks the traffic of a cluster that was idle for a time of `span`.
     pub(super) fn check_idle_traffic(&mut self, span: Span) -> Checked {
         let Some(IdleTraffic { nodes, messages, writes }) = self.idle_traffic.take() else { return Ok(()) };
+        // A client that subscribes or leaves causes log entries, so the cluster was not idle.
+        if !self.has_steady_subscriber(&nodes, span + ELECTION_TIMEOUT) {
+            return Ok(());
+        }
         // The fastest clock may run at one and a half times the true rate.
         let heartbeats = span.0 * 3 / 2 / self.settings.config.heartbeat.0 + 2;
         // If clock rates differ, the leader writes an entry to correct the offset of the wall clocks, but at

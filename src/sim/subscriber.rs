@@ -2,17 +2,19 @@
 //!
 //! The subscriber connects to a random node, and to another one when the connection ends. As long as a
 //! connection is open, the subscriber must get every message once and in the order of the log (C13).
-//! In runs without lasting faults, its commands must also follow the messages that were committed before.
+//! In runs without lasting faults, its commands must also follow the messages that were committed before, and the
+//! store must count it from its confirmation on.
 
 use std::collections::BTreeMap;
 
-use quorate_base::time::Span;
-use quorate_store::Value;
+use quorate_base::time::{Instant, Span};
+use quorate_store::subscribers::Kind;
+use quorate_store::{Rule, Value};
 
 use super::events::Event;
 use super::fault::Fault;
 use super::oracle::{Checked, fail};
-use super::settings::up_to;
+use super::settings::{ELECTION_TIMEOUT, up_to};
 use super::wires::{End, WireId};
 use super::world::World;
 use super::{clients, resp};
@@ -29,6 +31,10 @@ pub(super) struct Subscriber {
     subscription: Option<Subscription>,
     /// The number of messages that were committed when it sent its latest command.
     committed_before: usize,
+    /// Whether the cluster version counted subscribers when it sent SUBSCRIBE.
+    must_be_counted: bool,
+    /// When its subscription has last begun or ended. Its node then writes a log entry.
+    changed_at: Instant,
     /// The number of the last message that each node has delivered, by the node's incarnation. The node must
     /// not deliver this message or an earlier one again, not even after a restart.
     delivered: BTreeMap<u64, usize>,
@@ -63,6 +69,9 @@ impl World {
             let subscribe = ["SUBSCRIBE", CHANNEL].map(|word| word.as_bytes().to_vec()).to_vec();
             let mut bytes = Vec::new();
             login.iter().chain([&subscribe]).for_each(|words| resp::encode(words, &mut bytes));
+            self.subscriber.must_be_counted =
+                self.oracle.committed_store().version().has(Rule::SubscriberCounts)
+                    && self.must_hide_failures();
             self.subscriber.committed_before = self.oracle.messages().len();
             self.send_to_node(wire, &bytes);
         }
@@ -96,10 +105,32 @@ impl World {
         Ok(())
     }
 
+    /// The number of subscribers of a node that a script would count now.
+    fn counted_at_node(&self, at: usize) -> u32 {
+        let stored = self.oracle.committed_store().subscribers().of_node(self.machines[at].id());
+        stored.into_iter().flat_map(|node| node.listed(Kind::Channel)).map(|(_, count)| count).sum()
+    }
+
+    /// C13: checks that scripts count a subscription that has just been confirmed.
+    fn check_counted(&self) -> Checked {
+        let Subscriber { node, must_be_counted, .. } = self.subscriber;
+        if must_be_counted && self.must_hide_failures() && self.counted_at_node(node) == 0 {
+            return fail("C13", format!("node {node} confirms a subscription that the log lacks"));
+        }
+        Ok(())
+    }
+
+    /// Whether the subscriber has had the same subscription for this time, on one of these nodes.
+    pub(super) fn has_steady_subscriber(&self, nodes: &[usize], span: Span) -> bool {
+        let Subscriber { node, subscription, changed_at, .. } = self.subscriber;
+        subscription.is_some() && nodes.contains(&node) && changed_at + span <= self.now
+    }
+
     /// Closes a connection that has ended or is given up, and schedules the next one.
     pub(super) fn subscriber_disconnected(&mut self, wire: WireId) {
         if self.subscriber.wire == Some(wire) {
             self.subscriber.wire = None;
+            self.subscriber.changed_at = self.now;
             self.subscriber.subscription = None;
             self.close_end(wire, 0, End::Closed);
             let wait = up_to(&mut self.prng, Span(200_000));
@@ -128,6 +159,8 @@ impl World {
                         let excluded =
                             if self.must_hide_failures() { self.subscriber.committed_before } else { 0 };
                         self.subscriber.subscription = Some(Subscription { committed, excluded, next: None });
+                        self.subscriber.changed_at = self.now;
+                        self.check_counted()?;
                         self.schedule_ping(wire);
                     }
                     [Value::Bytes(kind), _] if **kind == *b"pong" => {
@@ -183,6 +216,12 @@ impl World {
         else {
             return Ok(());
         };
+        if self.oracle.committed_store().version().has(Rule::SubscriberCounts)
+            && self.has_steady_subscriber(healthy, ELECTION_TIMEOUT)
+            && self.counted_at_node(node) == 0
+        {
+            return fail("C13", format!("the log lacks the subscriber of node {node}"));
+        }
         let next = next.unwrap_or(committed);
         if next < count {
             let text = format!("the subscriber of node {node} has not got message {next} of {count}");

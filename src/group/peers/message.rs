@@ -112,6 +112,9 @@ pub enum PeerMessage {
     /// The digest of the ids of all shards after this log entry. Follows `Executed` if there are several
     /// shards. Needs cluster version 7.
     Shards(Index, u64),
+    /// Whether the sender has confirmed subscriptions that the log lacks. Sent on every new connection, and
+    /// after a change. Needs cluster version 8.
+    UncountedSubscribers(bool),
     /// A write to the sender's log does not end (R8). Repeated during that time. Needs cluster version 8.
     DiskStalled,
 }

@@ -46,7 +46,7 @@ pub struct PendingRequests {
     pub(crate) unshared_changes: Vec<(Requester, Box<Batch>)>,
     /// How long a client waits. This is shorter than the timeouts of client libraries, so that clients get an
     /// answer and do not retry blindly.
-    pub(super) timeout: Span,
+    pub(crate) timeout: Span,
     pub(super) clock: RequestClock,
     /// The time of the last turn, if it has left commands that this node still has to execute.
     pub(super) backlog_at: Option<Instant>,

@@ -130,6 +130,10 @@ impl Node {
                         port.answer(now, client, outcome, &mut cluster);
                     }
                 }
+                Requester::SubscriberReport => {
+                    let (ports, mut cluster) = self.parts();
+                    ports.redis.end_subscriber_report(now.monotonic, &outcome, &mut cluster);
+                }
                 Requester::Nobody => {}
                 Requester::Declaration => self.declaration.finish(outcome),
                 Requester::FollowerReads(number) => self.group.reads.set_answer(number, outcome),

@@ -71,8 +71,8 @@ pub(super) struct Client {
     pub(super) replica_wait: Option<Box<ReplicaWait>>,
     /// Whether the client waits for an element (BLPOP), or WAIT pauses before it asks the leader again.
     pub(super) is_blocked: bool,
-    /// Whether its output and its next commands wait until other nodes have answered; see `other_nodes`.
-    pub(super) is_held: bool,
+    /// For how many things its output and its next commands wait; see `other_nodes` and `subscriber_reports`.
+    pub(super) holds: u8,
     /// Whether the batch in progress is a command that may block.
     pub(super) may_block: bool,
     /// Where the log would end if only this client had written since it was last known to be connected.
@@ -156,7 +156,7 @@ impl Client {
             in_progress: None,
             replica_wait: None,
             is_blocked: false,
-            is_held: false,
+            holds: 0,
             may_block: false,
             own_log_end: None,
             session: Session::new(number, address),
@@ -247,7 +247,7 @@ impl Client {
             || (self.is_output_full() || !self.pushes.is_empty())
                 && self.in_progress.is_none()
                 && !self.is_blocked
-                && !self.is_held
+                && self.holds == 0
     }
 
     /// Whether the unsent replies have reached the share. A large one is in memory until its last byte is
@@ -326,7 +326,7 @@ impl Client {
     /// the client would not know whether its writes were executed.
     pub(super) fn is_finished(&self) -> bool {
         self.session.is_closing()
-            && !self.is_held
+            && self.holds == 0
             && self.in_progress.is_none()
             && self.remaining.is_none()
             && self.session.migration.is_none()
@@ -360,7 +360,7 @@ impl Client {
     pub(super) fn takes_requests(&self) -> bool {
         self.in_progress.is_none()
             && !self.is_blocked
-            && !self.is_held
+            && self.holds == 0
             && self.pushes.is_empty()
             && !self.permits.contains(&Permit::Awaited)
             && (self.remaining.is_some() || self.bytes_to_discard.is_none() && !self.session.is_closing())
@@ -524,13 +524,13 @@ impl Client {
     }
 
     pub(super) fn has_output(&self) -> bool {
-        !self.is_held && (self.unsent_bytes() > 0 || !self.pushes.is_empty())
+        self.holds == 0 && (self.unsent_bytes() > 0 || !self.pushes.is_empty())
     }
 
     /// What is sent next: replies together with short messages, then longer messages. A longer message that
     /// was passed to the socket, or is older than the replies, comes first.
     pub(super) fn output(&mut self) -> &[u8] {
-        if self.is_held {
+        if self.holds > 0 {
             return &[];
         }
         let room = self.pushes.room_for_replies();
@@ -668,7 +668,7 @@ impl Client {
         let waits = self.state().is_subscriber()
             || self.state().is_monitor
             || self.is_blocked
-            || self.is_held
+            || self.holds > 0
             || self.session.transfer.is_some()
             || self.session.migration.is_some();
         self.in_progress.is_none() && !waits

@@ -564,9 +564,9 @@ impl Clients {
 
     /// Whether every reply was sent.
     pub(super) fn is_flushed(&self) -> bool {
-        self.connections
-            .values()
-            .all(|client| client.unsent_bytes() == 0 && client.session.migration.is_none() && !client.is_held)
+        self.connections.values().all(|client| {
+            client.unsent_bytes() == 0 && client.session.migration.is_none() && client.holds == 0
+        })
     }
 }
 

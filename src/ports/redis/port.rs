@@ -20,6 +20,7 @@ use crate::long_replies::LongReplies;
 use crate::other_nodes::OtherNodes;
 use crate::shard_logins::ShardLogins;
 use crate::shard_subscribers::KnownShard;
+use crate::subscriber_reports::SubscriberReports;
 use crate::up_to_date::UpToDateCheck;
 
 /// The reply to a client that connects when there are too many.
@@ -60,6 +61,7 @@ pub struct RedisPort {
     pub(crate) known_shard: KnownShard,
     pub(crate) shard_logins: ShardLogins,
     pub(crate) others: OtherNodes,
+    pub(crate) reports: SubscriberReports,
     /// The password in the settings. Until it is replicated, it lets a client read the state of this node.
     pub first_password: Option<PasswordHash>,
 }
@@ -77,6 +79,7 @@ impl RedisPort {
             known_shard: KnownShard::default(),
             shard_logins: ShardLogins::default(),
             others: OtherNodes::default(),
+            reports: SubscriberReports::new(seed),
             first_password: None,
         }
     }
@@ -272,7 +275,15 @@ impl Port for RedisPort {
 
     fn deadline(&self, now: Instant) -> Option<Instant> {
         let moved = self.known_shard.deadline();
-        [self.clients.deadline(now), self.deadline_for_other_nodes(now), moved].into_iter().flatten().min()
+        [
+            self.clients.deadline(now),
+            self.deadline_for_other_nodes(now),
+            self.deadline_for_reports(now),
+            moved,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }
 
@@ -305,6 +316,7 @@ impl ClientPort for RedisPort {
         self.clients.notices.drain(..).for_each(|notice| cluster.notify(notice));
         self.clients.unblocked.drain(..).for_each(|(number, end)| cluster.unblock(number, end));
         self.close_killed(cluster);
+        self.report_subscribers(now, cluster);
     }
 
     fn answer(
@@ -353,6 +365,7 @@ impl ClientPort for RedisPort {
             .exceed_output_limits(now.monotonic)
             .into_iter()
             .for_each(|id| self.close(id, &[], cluster));
+        self.report_subscribers(now, cluster);
         self.inform_other_nodes(now, cluster);
         cluster.count_clients(self.counts());
     }

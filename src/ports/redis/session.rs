@@ -274,6 +274,13 @@ impl Session {
             _ if self.transaction.is_some() && command.flags.has(Flags::NO_MULTI) => {
                 self.reject(&CommandError::from(ErrorKind::NotInTransaction), output);
             }
+            // A script must count the subscriptions that precede it in a pipeline, so it waits for their report.
+            Run::Script { .. } | Run::Special(Special::Once)
+                if self.state.is_subscriber()
+                    && node.subscriptions.borrow().is_new_subscriber(self.state.id) =>
+            {
+                return Handled::Deferred;
+            }
             // Unlike the other modes, ON cannot remove a part of the reply to EXEC.
             Run::Subscription(_) if self.transaction.is_some() && self.keeps_replies_on(command, words) => {
                 self.queue_request(request, LOCAL_REPLY_BYTES, output);

@@ -903,6 +903,11 @@ impl Oracle {
         ClusterTime(self.model.clock())
     }
 
+    /// The store after all committed entries.
+    pub(super) fn committed_store(&self) -> &quorate_store::Store {
+        &self.model.store
+    }
+
     /// The contents of all committed `PUBLISH` messages, in the order of the log. The subscriber must receive
     /// them in this order (C13).
     pub(super) fn messages(&self) -> &[Box<[u8]>] {

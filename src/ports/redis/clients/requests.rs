@@ -60,16 +60,23 @@ impl Clients {
             }
         }
         let ending = std::mem::take(&mut self.ending);
-        if let Some(client) = self.connections.get_mut(&caller).filter(|_| !questions.is_empty()) {
-            client.is_held = true;
+        if !questions.is_empty() {
+            self.hold(caller);
             self.needs.push(Need { caller, questions, purpose, ending });
         }
     }
 
-    /// The other nodes have answered, so the output of a client can be sent.
+    /// Lets the output and the next commands of a client wait for a call of [`Clients::release`].
+    pub(crate) fn hold(&mut self, connection: ConnectionId) {
+        if let Some(client) = self.connections.get_mut(&connection) {
+            client.holds += 1;
+        }
+    }
+
+    /// Ends one [`Clients::hold`].
     pub(crate) fn release(&mut self, connection: ConnectionId) {
         if let Some(client) = self.connections.get_mut(&connection) {
-            client.is_held = false;
+            client.holds -= 1;
             enqueue(&mut self.busy, connection, client);
         }
     }

@@ -16,6 +16,7 @@ from clients.results import expect, expect_true
 
 from .namespace import CHART, SMALL, Namespace, as_options
 from .node import ADDRESS, TOOLS, wait_for
+from .spread import spread
 from .writer import Client, Writer
 
 TWO_SHARDS = "shards=2 clientsUseClusterMode=true"
@@ -340,4 +341,5 @@ SCENARIOS: dict[str, Callable[[Namespace], None]] = {
     "lost-majority": lost_majority,
     "tls": tls,
     "manifest": manifest,
+    "spread": spread,
 }

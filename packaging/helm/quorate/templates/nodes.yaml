@@ -56,24 +56,32 @@ spec:
         - name: users
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
-      {{- if eq $.Values.spread "required" }}
       affinity:
         podAntiAffinity:
+          {{- if eq $.Values.spread "required" }}
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels:
                   {{- include "quorate.shard.labels" $shard | nindent 18 }}
-      {{- end }}
+          {{- end }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range $key, $weight := dict "kubernetes.io/hostname" 100 "topology.kubernetes.io/zone" 50 }}
+            - weight: {{ $weight }}
+              podAffinityTerm:
+                topologyKey: {{ $key }}
+                labelSelector:
+                  matchLabels:
+                    {{- include "quorate.shard.labels" $shard | nindent 20 }}
+            {{- end }}
+      # No constraint for zones: on a machine without that label, the scheduler would ignore this one, too.
       topologySpreadConstraints:
-        {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-        - topologyKey: {{ . }}
+        - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
               {{- include "quorate.shard.labels" $shard | nindent 14 }}
-        {{- end }}
       {{- if lt $number (len $.Values.restore.sources) }}
       initContainers:
         - name: restore

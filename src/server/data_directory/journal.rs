@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use log::warn;
 use quorate_node::recovery::journal::{CacheId, Executor, Journal, JournalFile};
+use quorate_runtime::file_call;
 use quorate_storage::disk::permissions::file_mode;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -50,6 +51,12 @@ fn cache_id(file: &File) -> Option<CacheId> {
 
 impl JournalFile for Stored {
     fn write(&mut self, record: &[u8]) -> Result<(), String> {
+        file_call(|| self.overwrite_or_remove(record))
+    }
+}
+
+impl Stored {
+    fn overwrite_or_remove(&mut self, record: &[u8]) -> Result<(), String> {
         let Some(file) = self.file.take() else { return Ok(()) };
         let written = file.and_then(|file| {
             if std::mem::replace(&mut self.length, record.len()) > record.len() {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::str::FromStr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{iter, thread};
 
 use clap::{ArgAction, ArgMatches, Command};
@@ -68,6 +68,9 @@ const EXIT_DEGRADED: u8 = 2;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
+/// If a node has failed to reply for longer than this, the reports of the others are outdated.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
+
 /// Moves the cursor to the upper left and clears the terminal.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
@@ -96,7 +99,11 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let finds_others = !matches.get_flag("no-discovery");
     let mut discovery = (addresses.len() == 1 && finds_others).then(Discovery::default);
     loop {
+        let began = Instant::now();
         let mut rows = query_all(&addresses, &access, TIMEOUT, finds_others);
+        if began.elapsed() > REPORT_AGE_MAX && rows.iter().any(|(_, report)| report.is_err()) {
+            refresh(&mut rows, &access, finds_others);
+        }
         // Health checks ask one node, and must fail if this node cannot serve clients.
         let exit_code = Health::of(&rows).exit_code();
         if let Some(discovery) = &mut discovery {
@@ -140,6 +147,15 @@ fn query_all(addresses: &[Address], access: &Access, timeout: Duration, finds_ot
         let reports = threads.into_iter().map(|thread| thread.join().expect("a query does not panic"));
         addresses.iter().cloned().zip(reports).collect()
     })
+}
+
+/// Queries the nodes that have replied again. They may have noticed only since then that another one hangs.
+fn refresh(rows: &mut [Row], access: &Access, finds_others: bool) {
+    let replied: Vec<&mut Row> = rows.iter_mut().filter(|(_, report)| report.is_ok()).collect();
+    let addresses: Vec<Address> = replied.iter().map(|(address, _)| address.clone()).collect();
+    for (row, new) in replied.into_iter().zip(query_all(&addresses, access, TIMEOUT, finds_others)) {
+        *row = new;
+    }
 }
 
 /// The number of keys in all databases.
@@ -303,7 +319,7 @@ impl Health {
         match self.tolerated {
             None if self.has_leader => {
                 "the cluster cannot store writes: too many voters are down, far behind, in repair or \
-                 have full disks"
+                 have full or hanging disks"
                     .into()
             }
             None => "the nodes do not form one working cluster".to_owned(),
@@ -488,6 +504,10 @@ fn warnings(rows: &[Row]) -> Vec<String> {
     warnings.extend(links::warnings(rows));
     let reports = rows.iter().filter_map(|(address, report)| Some((address, report.as_ref().ok()?)));
     warnings.extend(reports.filter_map(|(address, report)| data::condition_warning(address, report)));
+    let stalled = rows.iter().filter_map(|(_, report)| report.as_ref().ok()?.fields.get("stalled_disks"));
+    for id in stalled.flat_map(|ids| ids.split(',')).collect::<BTreeSet<_>>() {
+        warnings.push(format!("WARNING: the disk of node {id} hangs; see docs/operations.md."));
+    }
     warnings.extend(best_report(rows).and_then(data::memory_warning));
     warnings.extend(best_report(rows).and_then(data::disk_warning));
     warnings

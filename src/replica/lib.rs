@@ -24,6 +24,8 @@ mod administration;
 mod attempts;
 mod checkpoints;
 mod clock;
+#[cfg(test)]
+mod delay_tests;
 mod delays;
 mod disk_capacity;
 mod events;

@@ -17,7 +17,7 @@ const LONG: Duration = Duration::from_secs(LEASE_SECONDS + 1);
 
 const PAUSE: Duration = Duration::from_millis(300);
 
-const LOOP: &str = "for i = 1, ARGV[1] * 1e5 do local x = math.sin(i) end";
+const LOOP: &str = "for i = 1, ARGV[1] * 1e5 do local x = math.sin(1) end";
 
 fn cluster(name: &str, size: u16) -> Nodes {
     let nodes = nodes(name, size).with_long_timeouts().started();
@@ -102,15 +102,24 @@ fn leases_survive_a_script_that_reads_at_a_follower() {
 
 #[test]
 #[ignore = "slow"]
-fn leases_survive_a_long_union() {
+fn leases_survive_a_long_union_alone_and_in_a_transaction() {
     let _alone = heavy_test();
     let nodes = cluster("lease-union", 3);
     let fill = "for member = 1, 50000 do redis.call('zadd', 'z', member, member) end";
     assert_eq!(nodes.client(1).run(&["EVAL", fill, "0"]), Reply::Nil);
-    check_leases(&nodes, nodes.leader(), |client, work| {
+    let union = |client: &mut Client, work: u32| {
         let count = work.to_string();
         let words = ["ZUNIONSTORE", "sum", &count].into_iter().chain((0..work).map(|_| "z"));
-        assert_eq!(client.run_once(&words.collect::<Vec<_>>()), Reply::Integer(50_000));
+        client.run_once(&words.collect::<Vec<_>>())
+    };
+    check_leases(&nodes, nodes.leader(), |client, work| {
+        assert_eq!(union(client, work), Reply::Integer(50_000));
+    });
+    check_leases(&nodes, nodes.leader(), |client, work| {
+        client.run_once(&["MULTI"]);
+        client.run_once(&["ZADD", "z", &format!("-{work}"), "1"]);
+        union(client, work);
+        assert_eq!(client.run_once(&["EXEC"]), Reply::Array([0, 50_000].map(Reply::Integer).into()));
     });
 }
 

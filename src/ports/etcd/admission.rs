@@ -123,7 +123,7 @@ impl Handler<'_> {
         if let Ok(Answer::Watch(..) | Answer::Observe(..) | Answer::Execute(_, Kind::Watch(..))) = answer {
             return admission.check_watch(form == Encoding::Json)?.map_or(answer, |it| Ok(Answer::Check(it)));
         }
-        let is_open = self.cluster.store().users().is_open() && self.cluster.has_usable_data();
+        let is_open = self.cluster.store().users().revision() == 0 && self.cluster.has_usable_data();
         let needed = match path {
             _ if STATUS_CALLS.contains(&path) => Some(CatchUp::Brief),
             "/health" => answer.is_err().then_some(CatchUp::Brief),

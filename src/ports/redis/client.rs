@@ -214,7 +214,9 @@ impl Client {
     /// Records the end of the log before a batch is submitted, for [`Client::is_too_late`].
     pub(super) fn note_log_end(&mut self, batch: &ClientBatch, log_end: Index) {
         let before = self.own_log_end.filter(|_| self.has_closed()).unwrap_or(log_end);
-        self.own_log_end = Some(if batch.is_write() { before.next() } else { before });
+        // The second entry of a blocking command is its removal.
+        let entries = if batch.blocks_until.is_some() { 2 } else { u64::from(batch.is_write()) };
+        self.own_log_end = Some(Index(before.0 + entries));
     }
 
     /// Appends received bytes to the input.

@@ -90,7 +90,7 @@ fn needed_for_permission(command: &Command, words: &[&[u8]], node: &NodeInfo) ->
         // Libraries look for the leader with these, above all during a failure.
         _ if command.name == "role" || command.name.starts_with("sentinel|") => None,
         // The first password may just have been set.
-        _ if node.is_open() => is_admin.then_some(CatchUp::Brief),
+        _ if node.users.revision() == 0 => is_admin.then_some(CatchUp::Brief),
         _ => Some(CatchUp::Complete),
     }
 }

@@ -15,10 +15,10 @@ use std::{env, process};
 
 use log::{debug, info, warn};
 use quorate_console::{EXIT_FAILED, Failure, show, start_log, to_utf8};
-use quorate_migrate::import_config::RedisServer;
-use quorate_server::Declared;
+use quorate_migrate::import_config::{Origin, RedisServer};
 use quorate_server::data_directory::import::SUBDIRECTORY;
 use quorate_server::settings::{self, Settings};
+use quorate_server::{ConfigurationFiles, Declared, Draft, Edits};
 
 use crate::redis_volume;
 
@@ -30,6 +30,9 @@ pub(crate) const VERSION: &str = "8.8.0";
 
 /// Contains the directives when the program has executed itself again.
 const DIRECTIVES_VARIABLE: &str = "REDIS_SERVER_DIRECTIVES";
+
+/// Contains [`RedisServer::arguments`] beside the directives.
+const ARGUMENTS_VARIABLE: &str = "REDIS_SERVER_ARGUMENTS";
 
 /// If it is `no`, `protected-mode` is off by default, as in the official container images.
 const PROTECTED_MODE_VARIABLE: &str = "REDIS_PROTECTED_MODE_DEFAULT";
@@ -65,7 +68,9 @@ pub(crate) fn run(name: &str, arguments: &[OsString]) -> Result<ExitCode, Failur
     let directory = env::current_dir()
         .map_err(|error| Failure::io(format!("cannot find the working directory: {error}")))?;
     if let Some(text) = env::var_os(DIRECTIVES_VARIABLE).filter(|_| arguments.is_empty()) {
-        return serve(name, RedisServer::of_text(text.as_bytes(), &directory)?);
+        let arguments = env::var_os(ARGUMENTS_VARIABLE).filter(|it| !it.is_empty());
+        let origin = Origin::new(text.as_bytes(), arguments.as_deref().map(OsStr::as_bytes), &directory)?;
+        return serve(name, RedisServer::of_text(text.as_bytes(), &directory)?, Files(origin));
     }
     let server = RedisServer::of_arguments(arguments, io::stdin(), &directory)?;
     // Later errors may only appear in the log file.
@@ -102,6 +107,7 @@ fn execute_again(name: &str, server: &RedisServer) -> Result<ExitCode, Failure> 
     };
     let mut command = Command::new(env::current_exe().map_err(cannot_start)?);
     command.arg0(name).env(DIRECTIVES_VARIABLE, OsStr::from_bytes(&server.text));
+    command.env(ARGUMENTS_VARIABLE, OsStr::from_bytes(server.arguments.as_deref().unwrap_or_default()));
     // A service manager that waits for a notification needs the process in the foreground.
     let is_daemon = server.process.is_daemon && env::var_os("NOTIFY_SOCKET").is_none();
     if let Some(path) = &server.process.log_file {
@@ -126,7 +132,7 @@ fn execute_again(name: &str, server: &RedisServer) -> Result<ExitCode, Failure> 
     Err(Failure { code: code.filter(|code| *code > 0).unwrap_or(EXIT_FAILED), message })
 }
 
-fn serve(name: &str, server: RedisServer) -> Result<ExitCode, Failure> {
+fn serve(name: &str, mut server: RedisServer, files: Files) -> Result<ExitCode, Failure> {
     let settings = read_settings(&server)?;
     start_log(&settings.id.to_string(), server.process.log_level)?;
     // Health checks such as `pgrep redis-server` look for this name.
@@ -142,13 +148,34 @@ fn serve(name: &str, server: RedisServer) -> Result<ExitCode, Failure> {
         warn!("{variable} has no effect, as in the official image of Redis; a password needs --requirepass");
     }
     redis_volume::prepare(&server.files, &settings)?;
-    let pid_file = server.process.pid_file.filter(|path| write_pid_file(path));
-    let served =
-        quorate_server::serve_declared(&settings, Declared { users: server.users, config: server.config });
+    let pid_file = server.process.pid_file.take().filter(|path| write_pid_file(path));
+    let served = quorate_server::serve_declared(&settings, files.declared(server), Box::new(files));
     if let Some(Err(error)) = pid_file.map(fs::remove_file) {
         warn!("cannot remove the pidfile: {error}");
     }
     served.map(|()| ExitCode::SUCCESS)
+}
+
+/// Gives the node access to the files of its configuration.
+struct Files(Origin);
+
+impl Files {
+    fn declared(&self, server: RedisServer) -> Declared {
+        let (has_file, has_aclfile) = (self.0.has_file(), server.aclfile.is_some());
+        Declared { users: server.users, config: server.config, has_file, has_aclfile }
+    }
+}
+
+impl ConfigurationFiles for Files {
+    fn read(&self, drafts: &[Draft]) -> Result<Declared, Failure> {
+        let server = self.0.read(drafts)?;
+        read_settings(&server)?;
+        Ok(self.declared(server))
+    }
+
+    fn edit(&self, edits: &Edits) -> Result<Vec<Draft>, Failure> {
+        self.0.edit(&edits.users, &edits.settings)
+    }
 }
 
 /// Returns whether the file was written. Redis runs without it, too. The file of a running process is kept.

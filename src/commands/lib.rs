@@ -84,8 +84,8 @@ mod tests;
 
 pub use acl::declared::UserDeclaration;
 pub use acl::{
-    Access, allows_on_some_keys, allows_request, allows_subscriptions, authentication, check_local,
-    check_queued, check_rules, hash_password,
+    Access, UserRules, allows_on_some_keys, allows_request, allows_subscriptions, authentication,
+    check_local, check_queued, check_rules, hash_password,
 };
 pub use arguments::{Arguments, Words, to_database, to_key};
 pub use batch::{
@@ -99,10 +99,10 @@ pub use context::{
     AuthenticatedUser, Call, ClientState, ClientTotals, ClientsInfo, ClockInfo, CommandCounts, Condition,
     DenialLog, DenialSource, FileHealth, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link,
     ListenerRole, Member, Modes, NodeHealth, NodeInfo, NodeProcess, OutputLimit, OutputLimits, Pause,
-    PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, Scope, SentinelAddresses,
-    ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking, SlowCommand, Statistics,
-    SubscriptionCounts, SubscriptionKind, Subscriptions, SyncOptions, Tracking, id_in_cluster,
-    node_and_connection, redirect_of,
+    PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SaveFiles, SavedFile, Scope,
+    SentinelAddresses, ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking,
+    SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions, SyncOptions, Tracking,
+    id_in_cluster, node_and_connection, redirect_of,
 };
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;
@@ -125,6 +125,7 @@ pub use migrate::{MigrateRequest, first_migrate_secret};
 pub use pubsub::{end_moved_subscriptions, write_message};
 pub use sentinel::switch_master;
 pub use server::{Wait, parse_wait};
+pub use settings::saved_settings;
 pub use shards::{STILL_MOVING, publishes_to_all_shards, shard_operation, without_sealed};
 pub use spec::{Categories, Command, Flags, KeyUse, Keys, Outcome, Run, Special};
 pub use table::{COMMANDS, find, find_again, find_name, find_named};

@@ -34,9 +34,9 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Resets the statistics of INFO."
         => Run::Local(config_resetstat),
         tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
-    "config|rewrite" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
+    "config|rewrite" 2 [ADMIN NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
         "server" "2.8.0" "O(1)"
-        "Writes the settings to the configuration file."
+        "Writes settings and users to the configuration file of redis-server."
         => Run::Local(config_rewrite),
         tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "config|set" -4 [ADMIN NOSCRIPT LOADING STALE SETS_CONFIG HAS_SECRETS FOR_ALL_NODES] [] Keys::None,
@@ -334,7 +334,9 @@ fn config_resetstat(call: &mut Call<'_, '_>) {
 }
 
 fn config_rewrite(call: &mut Call<'_, '_>) {
-    call.reply.error(
+    settings::save(
+        call,
+        crate::context::SavedFile::Configuration,
         "ERR CONFIG REWRITE is not supported: cluster-wide settings are permanent, others last until restart",
     );
 }

@@ -17,7 +17,7 @@ use quorate_base::units::{ShortSuffix, parse_size};
 use quorate_wire::resp::number::{matches_ignoring_case, parse_i64};
 
 use super::cluster_settings::{self, check_duplicates, failure};
-use super::context::{Call, NodeInfo, OutputLimits};
+use super::context::{Call, NodeInfo, OutputLimits, SavedFile};
 use super::error::CommandError;
 
 /// A setting that only tunes how Redis works inside.
@@ -291,6 +291,27 @@ fn all(node: &NodeInfo) -> Vec<(&'static str, String)> {
         settings.push((name, value));
     }
     settings
+}
+
+/// The settings that CONFIG REWRITE saves, with their values: those of Redis on which CONFIG SET has an effect.
+pub fn saved_settings(node: &NodeInfo) -> Vec<(String, String)> {
+    let others =
+        [OUTPUT_LIMITS, "maxmemory", "maxmemory-policy", "notify-keyspace-events", "stream-node-max-entries"];
+    let is_saved = |name| others.contains(&name) || TUNABLES.iter().any(|it| it.name == name);
+    all(node)
+        .into_iter()
+        .filter(|(name, _)| is_saved(*name))
+        .map(|(name, value)| (name.into(), value))
+        .collect()
+}
+
+/// CONFIG REWRITE and ACL SAVE. `refusal` is the reply of a node without a configuration of Redis.
+pub(super) fn save(call: &mut Call<'_, '_>, file: SavedFile, refusal: &str) {
+    match call.node.modes.files.get().map(|files| files.save(file, call.node)) {
+        Some(Ok(())) => call.reply.ok(),
+        Some(Err(error)) => call.reply.error(&error),
+        None => call.reply.error(refusal),
+    }
 }
 
 /// Maximum length of all patterns of CONFIG GET together, in bytes. It is enough for the names of all

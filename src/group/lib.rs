@@ -15,7 +15,6 @@ mod clock_check;
 mod disk_capacity;
 mod disk_plan;
 mod file_checks;
-mod first_password;
 mod flow_control;
 mod forwarded_writes;
 mod group;
@@ -34,8 +33,8 @@ mod request;
 mod shared_changes;
 mod silence;
 mod snapshot_schedule;
-mod subscribers;
 mod stalled_disks;
+mod subscribers;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -47,7 +46,6 @@ pub use buffers::{Buffers, ConnectionId, ConnectionIds, ConnectionKind, Received
 pub use clock_check::ClockCheck;
 pub use disk_plan::{DiskSpace, MeasureDisk};
 pub use file_checks::FileChecks;
-pub use first_password::FirstPassword;
 pub use group::Group;
 pub use info::{ClientsState, EtcdCounts};
 pub use integrity::{Integrity, StateReport};

@@ -23,8 +23,6 @@ pub enum Requester {
     CacheCheck,
     /// This node, which reports the numbers of its subscribers.
     SubscriberReport,
-    /// This node, which resets a lost password.
-    PasswordReset,
     /// This node, which declares the password or the users in its files.
     Declaration,
 }

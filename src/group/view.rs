@@ -14,7 +14,6 @@ use smallvec::SmallVec;
 
 use crate::buffers::{ConnectionId, ConnectionIds, ConnectionKind};
 use crate::clock_check::FineClock;
-use crate::first_password::FirstPassword;
 use crate::group::Group;
 use crate::info::{ClientsState, EtcdCounts};
 use crate::jobs::Job;
@@ -37,8 +36,8 @@ pub struct Shared {
     pub members_for_tls: Arc<[Member]>,
     /// Whether clients on other machines are rejected while no password is set.
     pub is_protected: bool,
-    /// The password in the settings.
-    pub first_password: Option<FirstPassword>,
+    /// Whether the settings have a password for a cluster without users.
+    pub has_first_password: bool,
     /// Whether this node was removed from its cluster.
     pub is_removed: bool,
     /// Whether this node has yet to catch up, or to connect with the other members, after its start.
@@ -78,7 +77,7 @@ impl Shared {
             members: Arc::default(),
             members_for_tls: Arc::default(),
             is_protected: true,
-            first_password: None,
+            has_first_password: false,
             is_removed: false,
             is_starting: true,
             is_shutting_down: false,
@@ -101,7 +100,7 @@ impl Shared {
     /// Whether this node rejects all commands because the first password in its settings is not replicated
     /// yet. Any change of the users ends this state.
     pub fn awaits_password(&self, store: &Store) -> bool {
-        self.first_password.is_some() && store.users().revision() == 0
+        self.has_first_password && store.users().revision() == 0
     }
 }
 

@@ -38,8 +38,7 @@ pub use quorate_group::{
     workers,
 };
 use quorate_group::{
-    ClientBatch, ClientPort, ClockCheck, ClusterView, FirstPassword, Integrity, Port, Requester, Shared,
-    Silence,
+    ClientBatch, ClientPort, ClockCheck, ClusterView, Integrity, Port, Requester, Shared, Silence,
 };
 use quorate_raft::{Config, NodeId, Recovered};
 use quorate_redis::Limits;
@@ -155,8 +154,7 @@ impl Node {
         let process = NodeProcess { run_id, secret_tag: 0, info: setup.process, random: setup.random };
         let mut shared = Shared::new(now, process, ports.redis.state());
         (shared.is_protected, shared.log_bytes) = (setup.is_protected, setup.log_bytes);
-        shared.first_password =
-            setup.first_password.map(|password| FirstPassword::new(password, setup.resets_password));
+        shared.has_first_password = setup.first_password.is_some();
         let mut node = Node {
             id,
             group: Group::new(id, replica, snapshots, setup.request_timeout, seed),
@@ -169,7 +167,7 @@ impl Node {
             clock_check: ClockCheck::default(),
             leaders: LeaderHistory::default(),
             isolation,
-            declaration: Declaration::default(),
+            declaration: Declaration::new(setup.first_password, setup.resets_password),
             start: Start::default(),
             shutdown: None,
         };
@@ -319,7 +317,7 @@ impl Node {
         let clients = ports().filter_map(|port| port.deadline(now)).min();
         let shutdown = self.shutdown_deadline();
         let group = self.group.deadline(now, &self.storage);
-        let password = self.shared.first_password.as_ref().and_then(|password| password.next_attempt);
+        let password = self.declaration.deadline();
         let http = self.ports.monitor.deadline(now);
         let caches = self.ports.redis.up_to_date_deadline();
         let shards = self.ports.shards.deadline(now);

@@ -26,10 +26,9 @@ use quorate_raft::NodeId;
 use quorate_runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events, await_readable};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{MemberIdentity, NodeFiles};
-use quorate_store::Value;
 
 use super::allocator::Pages;
-use super::declared::{self, Declaration};
+use super::declared::Declarations;
 use super::handshakes::Handshakes;
 use super::heartbeat_thread::HeartbeatThread;
 use super::host::Host;
@@ -121,10 +120,7 @@ pub(super) struct LoopState {
     /// Whether this thread has written or read the log at the end of the last turn. Then the next turn
     /// follows at once, because replies and messages may depend on the result.
     has_log_reports: bool,
-    /// What the node must still set because its configuration declares it.
-    declaration: Option<Declaration>,
-    /// To the thread that watches the files with the password and the users.
-    to_user_files: Option<MailboxSender<Value>>,
+    declarations: Declarations,
     shutdown_wait: ShutdownWait,
     /// The setting `http-tls-only`.
     http_tls_only: bool,
@@ -170,20 +166,14 @@ impl Connection {
 impl LoopState {
     /// Whether only connections of other nodes are accepted.
     fn holds_clients(&self) -> bool {
-        self.declaration.as_ref().is_some_and(Declaration::holds_clients)
+        self.declarations.holds_clients()
     }
 
-    pub(super) fn new(
-        declaration: Option<Declaration>,
-        to_user_files: Option<MailboxSender<Value>>,
-        shutdown_wait: Span,
-        http_tls_only: bool,
-    ) -> LoopState {
+    pub(super) fn new(declarations: Declarations, shutdown_wait: Span, http_tls_only: bool) -> LoopState {
         LoopState {
-            to_user_files,
             shutdown_wait: ShutdownWait::new(shutdown_wait),
             http_tls_only,
-            declaration,
+            declarations,
             connections: IdMap::default(),
             handshakes: Handshakes::default(),
             reads: Vec::new(),
@@ -225,7 +215,9 @@ impl EventLoop {
             for event in &events {
                 self.handle(now, event);
             }
-            self.advance_declaration(now);
+            if self.state.declarations.before_turn(now, &mut self.node) {
+                self.state.ready_listeners = (0..self.listeners.count()).collect();
+            }
             self.accept(now);
             self.take_reports(now);
             self.take_departures()?;
@@ -255,11 +247,7 @@ impl EventLoop {
         self.io.set_budget(&self.node);
         self.io.flush(now.monotonic, self.state.spin.is_busy());
         self.note_readiness();
-        if let Some((reply, thread)) =
-            self.node.take_declaration_reply().zip(self.state.to_user_files.as_ref())
-        {
-            thread.try_send(reply).map_err(|_| io::Error::other("the thread for the users has ended"))?;
-        }
+        self.state.declarations.after_turn(&mut self.node)?;
         let databases = self.node.group.replica.store().databases();
         self.pages.adapt(now.monotonic, databases.memory(), databases.clock());
         self.pages.record_spare_memory(self.node.group.budget().spare());
@@ -301,7 +289,7 @@ impl EventLoop {
             self.node.deadline(now),
             self.state.accept_pause_end,
             self.state.shutdown_wait.deadline,
-            self.state.declaration.as_ref().map(|_| now + declared::CHECK_INTERVAL),
+            self.state.declarations.deadline(now),
             self.state.handshakes.deadline(now),
             self.pages.deadline(),
             self.io.deadline(now),
@@ -338,17 +326,6 @@ impl EventLoop {
         }
         if let Err(error) = outcome {
             self.fail(now, id, &error);
-        }
-    }
-
-    /// Continues to set what the configuration declares, and accepts the clients that have waited for it.
-    fn advance_declaration(&mut self, now: Now) {
-        let Some(declaration) = &mut self.state.declaration else { return };
-        if declaration.advance(now, &mut self.node) {
-            self.state.declaration = None;
-        }
-        if !self.state.holds_clients() {
-            self.state.ready_listeners = (0..self.listeners.count()).collect();
         }
     }
 

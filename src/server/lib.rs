@@ -50,12 +50,11 @@ mod snapshot_thread;
 mod spin;
 mod start;
 mod test_steps;
-mod user_files;
 
 pub use binding::listen;
 pub use certificates::Certificates;
 pub use cluster::{Cluster, ClusterBuilder};
-pub use declared::Declared;
+pub use declared::{ConfigurationFiles, Declared, Draft, Edits};
 pub use first_restore::reason_not_to_restore;
 pub use joining::wait_for_cluster;
 pub use listeners::Listeners;

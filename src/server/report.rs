@@ -22,7 +22,7 @@ pub(super) enum Report {
     Job(JobResult),
     /// New certificates for new connections.
     Certificates(Box<Tls>),
-    /// The command that sets the password or the users in a file.
+    /// A request for `Node::declare`.
     Declaration(Commands),
     /// The result of a lookup: the host name and port, such as `node1:7000`, and their addresses. There are
     /// none if the lookup has failed.

@@ -7,7 +7,6 @@ use std::{fs, io};
 use log::{LevelFilter, warn};
 use quorate_base::limits::{FOLLOWER_INFLIGHT_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
 use quorate_base::time::Span;
-use quorate_console::password::PASSWORD_VARIABLE;
 use quorate_console::{Failure, announce, password, start_log};
 use quorate_net::{Address, Listener, Tls, TlsFiles};
 use quorate_node::peers::{ClusterKey, PeerIdentities, PeerSettings, Process};
@@ -18,7 +17,7 @@ use quorate_runtime::arbitrary_seed;
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::NodeIdentity;
 use quorate_storage::wal::Identity;
-use quorate_store::{ClusterVersion, MemoryLimit, PasswordHash, SupportedVersions};
+use quorate_store::{ClusterVersion, MemoryLimit, SupportedVersions};
 use signal_hook::iterator::Signals;
 
 use super::host::{EmbeddedNode, Host};
@@ -27,8 +26,7 @@ use super::start::{Options, run_in};
 use crate::allocator::Pages;
 use crate::announced::{Announced, own_peer_address};
 use crate::data_directory::{Opened, open_storage, reserve_space, snapshot_bytes};
-use crate::declared::{Declaration, Declared};
-use crate::user_files::UserFiles;
+use crate::declared::{ConfigurationFiles, Declared, Sources, WatchedFile, read_first_password};
 use crate::{Certificates, Listeners, Setup, data_directory};
 
 /// Reads the files that the settings name, in the same way as the start of the node.
@@ -51,7 +49,7 @@ pub fn check_files(settings: &Settings) -> Result<(), Failure> {
     if exists(&settings.password_file) {
         read_first_password(settings)?;
         if exists(&settings.users_file) {
-            UserFiles::read(settings)?;
+            WatchedFile::read_all(settings)?;
         }
     }
     Ok(())
@@ -65,8 +63,12 @@ pub fn serve(settings: &Settings) -> Result<(), Failure> {
 }
 
 /// Like [`serve`], for a node with a configuration of Redis. The caller has started the log.
-pub fn serve_declared(settings: &Settings, declared: Declared) -> Result<(), Failure> {
-    serve_in(Host::Process, settings, Some(declared), start_pages(settings)?, crate::catch_signals())
+pub fn serve_declared(
+    settings: &Settings,
+    declared: Declared,
+    files: Box<dyn ConfigurationFiles>,
+) -> Result<(), Failure> {
+    serve_in(Host::Process, settings, Some((declared, files)), start_pages(settings)?, crate::catch_signals())
 }
 
 /// Checks that a node could read the files in its settings, and listen at its addresses.
@@ -96,7 +98,7 @@ pub(super) fn serve_embedded(settings: &Settings, node: Arc<EmbeddedNode>) -> Re
 fn serve_in(
     host: Host,
     settings: &Settings,
-    declared: Option<Declared>,
+    redis: Option<(Declared, Box<dyn ConfigurationFiles>)>,
     pages: Pages,
     signals: io::Result<Signals>,
 ) -> Result<(), Failure> {
@@ -105,8 +107,8 @@ fn serve_in(
     let mut signals = signals.map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
     settings.warn_of_missing_secret();
     let secret = read_peer_secret(settings)?;
-    let (first_password, declaration) = read_users(settings, declared, owns_process)?;
-    let (mut user_files, mut certificates) = (UserFiles::read(settings)?, load_certificates(settings)?);
+    let (mut declared, mut certificates) =
+        (Sources::read(settings, redis, &host)?, load_certificates(settings)?);
     let tls = certificates.as_ref().map(|certificates| certificates.loaded.clone());
     let mut listeners = Listeners { tls, ..Listeners::default() };
     let opened = data_directory::open(settings, &secret, (&mut listeners, &mut certificates), &mut signals)?;
@@ -119,12 +121,12 @@ fn serve_in(
         // Listen only now: clients that connected earlier would wait until the log is read.
         listeners = listen(settings, listeners.tls)?;
     } else if founders.is_empty() {
-        user_files.skip_present_content();
+        declared.skip_present_content();
     }
-    let is_locked = first_password.is_some() || declaration.as_ref().is_some_and(Declaration::has_password);
+    let is_locked = declared.has_password();
     warn_of_addresses(settings, &listeners, is_locked || !storage.store.users().needs_no_password());
     let Announced { roles, clients, for_sentinel, etcd_url, http_url } = Announced::new(settings, &listeners);
-    let options = Options { roles, for_sentinel, http_url, declaration, user_files, ..Options::of(settings) };
+    let options = Options { roles, for_sentinel, http_url, declared, ..Options::of(settings) };
     let peers = PeerSettings {
         key: ClusterKey::new(identity.cluster, &secret),
         cluster_name: settings.cluster.as_str().into(),
@@ -152,8 +154,8 @@ fn serve_in(
         clients_max: settings.clients_max,
         placement: settings.placement,
         is_protected: settings.protected_mode,
-        first_password,
-        resets_password: settings.reset_password && !host.has_restarted(),
+        first_password: options.declared.first_password,
+        resets_password: options.declared.resets_password,
         versions,
         signals,
         on_ready: Box::new(move || announce_ready(owns_process, id)),
@@ -178,19 +180,6 @@ fn open_node_storage(
 /// The members of the cluster; none if the log has lost entries, which may have changed them.
 fn known_members(storage: &Storage<Directory>, founders: &[NodeId]) -> Vec<NodeId> {
     if storage.writer.lost_end().is_some() { Vec::new() } else { members(&storage.recovered, founders) }
-}
-
-/// Reads the password in the settings. It is the first password, or a part of what the node declares.
-fn read_users(
-    settings: &Settings,
-    declared: Option<Declared>,
-    owns_process: bool,
-) -> Result<(Option<PasswordHash>, Option<Declaration>), Failure> {
-    // Without a file, the password is that of an environment variable, which an embedded node ignores.
-    let may_have_password = owns_process || !settings.password_file.as_os_str().is_empty();
-    let mut password = if may_have_password { read_first_password(settings)? } else { None };
-    let declaration = declared.map(|declared| Declaration::new(declared, password.take(), settings));
-    Ok((password, declaration))
 }
 
 /// Prints that the node serves clients, unless the output belongs to another program.
@@ -254,16 +243,6 @@ fn supported_versions() -> SupportedVersions {
         versions.latest = ClusterVersion(latest);
     }
     versions
-}
-
-/// The hash of the password that the user `default` gets if the cluster has no users yet. `None` if the
-/// settings contain no password.
-pub(super) fn read_first_password(settings: &Settings) -> Result<Option<PasswordHash>, Failure> {
-    let file = Some(settings.password_file.as_path()).filter(|file| !file.as_os_str().is_empty());
-    let Some(password) = password::read(file)? else { return Ok(None) };
-    let source = file.map_or(PASSWORD_VARIABLE.into(), |file| file.display().to_string());
-    password::check_ends(&password, &source, settings.is_new_cluster())?;
-    Ok(Some(quorate_commands::hash_password(&password)))
 }
 
 /// The paths of the Unix sockets on which this node listens.

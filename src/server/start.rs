@@ -29,7 +29,7 @@ use signal_hook::iterator::Signals;
 
 use super::allocator::Pages;
 use super::certificates::Certificates;
-use super::declared::Declaration;
+use super::declared::Sources;
 use super::event_loop::{EventLoop, LoopState, WAKE};
 use super::heartbeat_thread::HeartbeatThread;
 use super::host::Host;
@@ -45,7 +45,6 @@ use super::process_info;
 use super::report::Report;
 use super::settings::Settings;
 use super::snapshot_thread::SnapshotThread;
-use super::user_files::UserFiles;
 
 /// The settings and open files of a node.
 pub struct Setup {
@@ -109,9 +108,7 @@ pub(super) struct Options {
     pub(super) has_certificate_users: bool,
     /// Where browsers find the dashboard of this node.
     pub(super) http_url: Option<String>,
-    /// What the node sets when it starts, because a configuration of Redis declares it.
-    pub(super) declaration: Option<Declaration>,
-    pub(super) user_files: UserFiles,
+    pub(super) declared: Sources,
     pub(super) shutdown_wait: Span,
     pub(super) http_tls_only: bool,
 }
@@ -149,8 +146,7 @@ impl Default for Options {
             auto_membership: false,
             has_certificate_users: false,
             http_url: None,
-            declaration: None,
-            user_files: UserFiles::default(),
+            declared: Sources::default(),
             shutdown_wait: Span(0),
             http_tls_only: false,
         }
@@ -214,7 +210,7 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
     host.spawn("host names", move || host_names::run(&names, &node, clock))?;
     // The thread for the certificates ends when this sender is dropped.
     let to_certificates = start_certificates(&host, setup.certificates, to_node.clone(), clock)?;
-    let state = start_user_files(&host, &mut options, to_node.clone(), clock)?;
+    let state = start_declarations(&host, &mut options, to_node.clone(), clock)?;
     let jobs = JobThreads::start_first(&host, to_node.clone())?;
     let io = IoThreads::start(&host, options.io_threads, sockets_max, &to_node, clock)?;
     match &host {
@@ -266,16 +262,16 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
     .run()
 }
 
-/// Starts the thread that watches the password and the users. Returns the state of the event loop, whose end
+/// Starts the thread that declares passwords and users. Returns the state of the event loop, whose end
 /// also ends that thread.
-fn start_user_files(
+fn start_declarations(
     host: &Host,
     options: &mut Options,
     node: MailboxSender<Report>,
     clock: Clock,
 ) -> io::Result<LoopState> {
-    let replies = std::mem::take(&mut options.user_files).start(host, node, clock)?;
-    Ok(LoopState::new(options.declaration.take(), replies, options.shutdown_wait, options.http_tls_only))
+    let declarations = std::mem::take(&mut options.declared).start(host, node, clock)?;
+    Ok(LoopState::new(declarations, options.shutdown_wait, options.http_tls_only))
 }
 
 /// Creates the node, with the results of its recovery and a clock for the time of its log entries.

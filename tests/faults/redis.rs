@@ -19,7 +19,7 @@ pub(super) enum Release {
 
 impl Release {
     /// The program. `tests/developer/servers.py` installs the newer ones.
-    fn program(self) -> OsString {
+    pub(super) fn program(self) -> OsString {
         let installed = |path| Path::new(env!("CARGO_MANIFEST_DIR")).join("target/servers").join(path).into();
         match self {
             Release::Redis7 => env::var_os("REDIS_SERVER").unwrap_or_else(|| "redis-server".into()),

@@ -1,5 +1,7 @@
 //! The program under the names `redis-server` and `redis-cli`, in a directory with files of Redis.
 
+mod users;
+
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::process::CommandExt;

@@ -112,3 +112,48 @@ fn the_users_follow_their_file() {
     assert!(accepts(&nodes, "shop", "c") && !accepts(&nodes, "shop", "a") && !accepts(&nodes, "mail", "b"));
     assert!(shop.run(&["SET", "k", "v"]).is_error("NOPERM") && !shop.run(&["GET", "k"]).is_error(""));
 }
+
+#[test]
+fn an_empty_file_removes_no_users() {
+    let mut nodes = Nodes::new("empty-users", 1).with(&["--users-file", "users"]);
+    write(&nodes, "users", "user shop on >a");
+    nodes.start_all();
+    wait_until("the user exists", || accepts(&nodes, "shop", "a"));
+    write(&nodes, "users", "");
+    wait_until("it is noticed", || ["is empty", "was removed"].iter().any(|it| nodes.log(1).contains(it)));
+    assert!(accepts(&nodes, "shop", "a"));
+    nodes.kill(1);
+    nodes.restart(1);
+    assert!(accepts(&nodes, "shop", "a"));
+    write(&nodes, "users", "# none");
+    wait_until("the user is removed", || !accepts(&nodes, "shop", "a"));
+}
+
+#[test]
+fn spaces_after_a_changed_password_lock_nobody_out() {
+    let mut nodes = Nodes::new("password-spaces", 1);
+    start(&mut nodes, 1, "first");
+    let first = await_record(&nodes, 1, "");
+    write(&nodes, "password1", "second \n");
+    wait_until("it is noticed", || {
+        nodes.log(1).contains("ends with a space") || !accepts(&nodes, "default", "first")
+    });
+    assert!(accepts(&nodes, "default", "first"));
+    write(&nodes, "password1", "second\n");
+    await_record(&nodes, 1, &first);
+    assert!(accepts(&nodes, "default", "second"));
+}
+
+#[test]
+fn a_file_that_arrives_after_its_successor_changes_nothing() {
+    let mut nodes = Nodes::new("late-password", 2);
+    (1..=2).for_each(|id| start(&mut nodes, id, "first"));
+    let [mut record, first] = [1, 2].map(|id| await_record(&nodes, id, ""));
+    for password in ["second", "third"] {
+        write(&nodes, "password1", password);
+        record = await_record(&nodes, 1, &record);
+    }
+    write(&nodes, "password2", "second");
+    await_record(&nodes, 2, &first);
+    assert!(accepts(&nodes, "default", "third") && !accepts(&nodes, "default", "second"));
+}

@@ -28,6 +28,10 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "server" "1.0.0" "O(N) with N rules"
         "Replaces all users except the default user, unless the same ones were declared last."
         => Run::WriteStore(declare_users);
+    "_declared" 3 [WRITE INTERNAL VERSION_8 HAS_SECRETS] [] Keys::None,
+        "server" "1.0.0" "O(1)"
+        "Records that a declaration has followed another one."
+        => Run::WriteStore(record_succession);
 };
 
 /// What a file declares. It contains only hashes of passwords.
@@ -75,6 +79,28 @@ impl UserDeclaration {
     pub fn digest(&self) -> u64 {
         self.digest
     }
+
+    /// Whether it is that of a file without users.
+    pub fn is_empty(&self) -> bool {
+        self.digest == digest(&[])
+    }
+
+    /// The command that records that a node has gone from one declaration to another, by their digests.
+    pub fn succession(previous: u64, new: u64) -> Batch {
+        Batch::one(&["_declared", &previous.cast_signed().to_string(), &new.cast_signed().to_string()])
+    }
+}
+
+/// `_declared previous new`
+fn record_succession(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+    let (previous, new) = (args.integer(0)?.cast_unsigned(), args.integer(1)?.cast_unsigned());
+    let mut settings = *store.databases().settings();
+    if settings.declarations().all(|digest| digest != previous) {
+        settings.add_declaration(previous);
+    }
+    settings.add_declaration(new);
+    store.change_settings(settings);
+    Ok(Value::Okay)
 }
 
 fn digest(arguments: &[&[u8]]) -> u64 {

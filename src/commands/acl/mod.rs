@@ -33,23 +33,28 @@ pub(super) use permissions::{Denial, check};
 use quorate_base::hexadecimal;
 use quorate_store::{ClusterVersion, DEFAULT_USER, PasswordHash, Rule, Store, User, Users, Value};
 use ring::digest;
+pub use rules::UserRules;
 pub(super) use rules::to_logged_rules;
 
 use super::arguments::{Arguments, to_integer};
-use super::context::{Call, denials};
+use super::context::{Call, SavedFile, denials};
 use super::error::CommandError;
 use super::keyspace::geo;
 use super::spec::{CATEGORY_NAMES, Command, Flags, Keys, Outcome, Run, commands};
 use super::subcommands::{container, help};
 use super::table::{COMMANDS as TABLE, find_any_arity, find_name};
 use crate::properties::Items;
-use crate::tips;
+use crate::{settings, tips};
 
 /// The longest name of a user, in bytes.
 const NAME_BYTES_MAX: usize = 256;
 
 /// The largest number of bits of a generated password, as in Redis.
 const GENERATED_BITS_MAX: i64 = 4096;
+
+/// The reply to ACL LOAD and ACL SAVE on a node without a configuration of Redis.
+const NO_FILE: &str = "ERR This Redis instance is not configured to use an ACL file: users are replicated \
+                       and stored with the other data";
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "acl" -2 [CONTAINER HAS_SECRETS] [] Keys::None,
@@ -95,16 +100,16 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "acl|load" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(1)"
         "Returns an error: the users are stored with the other data."
-        => Run::Local(no_file);
+        => Run::Local(load);
     "acl|log" -2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
         "server" "6.0.0" "O(N) with N entries"
         "Returns the latest requests that were denied to clients of this node."
         syntax "[count | RESET]"
         => Run::Local(denials::log);
-    "acl|save" 2 [ADMIN NOSCRIPT LOADING STALE] [] Keys::None,
-        "server" "6.0.0" "O(1)"
-        "Returns an error: the users are stored with the other data."
-        => Run::Local(no_file),
+    "acl|save" 2 [ADMIN NOSCRIPT LOADING STALE AFTER_WRITES] [] Keys::None,
+        "server" "6.0.0" "O(N) with N users"
+        "Writes the users to the aclfile of redis-server."
+        => Run::Local(|call| settings::save(call, SavedFile::Users, NO_FILE)),
         tips: &[tips::ALL_NODES, tips::ALL_SUCCEEDED];
     "acl|setuser" -3 [ADMIN NOSCRIPT LOADING STALE SETS_USER] [] Keys::None,
         "server" "6.0.0" "O(N) with N rules"
@@ -339,10 +344,10 @@ fn whoami(call: &mut Call<'_, '_>) {
     call.reply.bulk(call.client.user_name().as_bytes());
 }
 
-/// `ACL LOAD` and `ACL SAVE`, which would read or write a file with the users.
-fn no_file(call: &mut Call<'_, '_>) {
-    call.reply.error(
-        "ERR This Redis instance is not configured to use an ACL file: users are replicated and stored with \
-         the other data",
-    );
+/// `ACL LOAD`
+fn load(call: &mut Call<'_, '_>) {
+    call.reply.error(match call.node.modes.files.get() {
+        Some(_) => "ERR ACL LOAD is not supported: a node reads its aclfile when it starts",
+        None => NO_FILE,
+    });
 }

@@ -416,15 +416,16 @@ fn commands(permissions: &Permissions) -> String {
 
 /// The rules for keys, as ACL SETUSER accepts them: `~a*`, or `%R~a*` for keys that can only be read.
 fn keys(permissions: &Permissions) -> Vec<String> {
-    let rule = |keys: &KeyPattern| {
-        let access = match (keys.is_readable, keys.is_writable) {
-            (true, true) => "",
-            (true, false) => "%R",
-            _ => "%W",
-        };
-        format!("{access}~{}", String::from_utf8_lossy(&keys.pattern))
-    };
+    let rule = |keys: &KeyPattern| format!("{}{}", key_prefix(keys), String::from_utf8_lossy(&keys.pattern));
     permissions.keys.iter().map(rule).collect()
+}
+
+fn key_prefix(keys: &KeyPattern) -> &'static str {
+    match (keys.is_readable, keys.is_writable) {
+        (true, true) => "~",
+        (true, false) => "%R~",
+        _ => "%W~",
+    }
 }
 
 /// The rules for channels, as ACL SETUSER accepts them: `&news*`.
@@ -487,4 +488,47 @@ fn permissions_line(permissions: &Permissions) -> String {
     let reset = (!has_all_channels).then(|| "resetchannels".to_owned());
     let rules = keys(permissions).into_iter().chain(reset).chain(channels(permissions));
     rules.chain(databases::rule(permissions)).chain([commands(permissions)]).collect::<Vec<_>>().join(" ")
+}
+
+/// The arguments of ACL SETUSER that create a user. Unlike in ACL LIST, patterns keep all their bytes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct UserRules {
+    /// `on` or `off`.
+    pub state: Vec<Vec<u8>>,
+    /// `nopass`, or the hashes.
+    pub passwords: Vec<Vec<u8>>,
+    /// All other rules.
+    pub permissions: Vec<Vec<u8>>,
+}
+
+impl UserRules {
+    /// The rules of a user.
+    pub fn of(user: &User) -> UserRules {
+        let hashes = user.passwords.iter().map(|hash| format!("#{}", hexadecimal::encode(&hash.0)).into());
+        let selectors =
+            user.selectors.iter().map(|it| [b"(", &permission_rules(it).join(&b' ')[..], b")"].concat());
+        UserRules {
+            state: vec![if user.is_enabled { "on" } else { "off" }.into()],
+            passwords: hashes.chain(user.needs_no_password.then(|| "nopass".into())).collect(),
+            permissions: permission_rules(&user.permissions).into_iter().chain(selectors).collect(),
+        }
+    }
+
+    /// The three parts in one list.
+    pub fn all(&self) -> Vec<Vec<u8>> {
+        [&self.state[..], &self.passwords, &self.permissions].concat()
+    }
+}
+
+fn permission_rules(permissions: &Permissions) -> Vec<Vec<u8>> {
+    // No pattern may follow the one for all keys.
+    let has_all_keys = permissions.allows_all_keys();
+    let keys = permissions.keys.iter().filter(|keys| !has_all_keys || *keys.pattern == *b"*");
+    let mut rules: Vec<Vec<u8>> =
+        keys.map(|keys| [key_prefix(keys).as_bytes(), &keys.pattern].concat()).collect();
+    rules.push("resetchannels".into());
+    rules.extend(permissions.channels.iter().map(|pattern| [b"&", &**pattern].concat()));
+    rules.extend(databases::rule(permissions).map(Vec::from));
+    rules.extend(commands(permissions).split(' ').map(Vec::from));
+    rules
 }

@@ -32,7 +32,7 @@ pub use denials::{DenialLog, DenialSource};
 pub use health::{Condition, NodeHealth};
 pub(crate) use listener_role::VERSION_WITHOUT_ROLE;
 pub use listener_role::{ListenerRole, id_in_cluster, node_and_connection};
-pub use modes::{ClientTotals, Modes, Pause, ReplyMode, SharedModes};
+pub use modes::{ClientTotals, Modes, Pause, ReplyMode, SaveFiles, SavedFile, SharedModes};
 pub(crate) use node_info::host_and_port;
 pub use node_info::{
     ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, NodeProcess, PersistenceInfo, ProcessInfo,

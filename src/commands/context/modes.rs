@@ -8,7 +8,7 @@ use std::rc::Rc;
 use quorate_base::time::{Instant, Span};
 use serde::{Deserialize, Serialize};
 
-use super::node_info::ClientsInfo;
+use super::node_info::{ClientsInfo, NodeInfo};
 use super::output_limits::OutputLimits;
 use crate::hot_keys::HotKeys;
 
@@ -76,6 +76,27 @@ pub struct Modes {
     pub other_clients: Cell<ClientTotals>,
     /// The setting `redis-version`.
     pub redis_version: OnceCell<String>,
+    /// Set if the node runs with a configuration of Redis.
+    pub files: OnceCell<Rc<dyn SaveFiles>>,
+}
+
+/// What a command saves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SavedFile {
+    /// CONFIG REWRITE
+    Configuration,
+    /// ACL SAVE
+    Users,
+}
+
+/// Writes the files of a configuration of Redis. The server provides it, because commands do no I/O.
+pub trait SaveFiles: std::fmt::Debug {
+    /// Saves the users and settings that this node has.
+    ///
+    /// # Errors
+    ///
+    /// The reply to the client.
+    fn save(&self, file: SavedFile, node: &NodeInfo) -> Result<(), String>;
 }
 
 /// The numbers in the section `Clients` of INFO.

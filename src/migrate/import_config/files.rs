@@ -9,21 +9,27 @@ use quorate_console::Failure;
 
 use super::output::Output;
 use super::source::{Directive, Line, Source, Syntax, lines};
+use super::values;
 
 /// How deeply files may include each other.
 const INCLUDE_DEPTH_MAX: usize = 32;
+
+/// The canonical path of a file, and content that is read in its place.
+pub(super) type Draft = (PathBuf, Vec<u8>);
 
 /// Reads the files of one server.
 struct FileReader<'a> {
     /// The directory of the first file.
     beside: &'a Path,
     source: Source,
+    drafts: &'a [Draft],
     output: &'a mut Output,
 }
 
 /// Reads a configuration with all files that it names. `users` replaces its setting `aclfile`.
 pub(super) fn read(path: &Path, users: Option<&Path>, output: &mut Output) -> Result<Source, Failure> {
-    let mut reader = FileReader { beside: path.parent().unwrap_or(path), source: Source::default(), output };
+    let mut reader =
+        FileReader { beside: path.parent().unwrap_or(path), source: Source::default(), drafts: &[], output };
     let has_only_users = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("acl"));
     reader.read(&[path.to_owned()], if has_only_users { Syntax::Users } else { Syntax::Configuration }, 0)?;
     if reader.source.is_empty() {
@@ -41,19 +47,21 @@ pub(super) fn read(path: &Path, users: Option<&Path>, output: &mut Output) -> Re
 pub(super) fn read_at_start(
     lines: &[Line],
     directory: &Path,
+    drafts: &[Draft],
     output: &mut Output,
 ) -> Result<Source, Failure> {
     let source = Source { directory: directory.to_owned(), ..Source::default() };
-    let mut reader = FileReader { beside: directory, source, output };
+    let mut reader = FileReader { beside: directory, source, drafts, output };
     reader.add(lines, Syntax::Configuration, 0)?;
     if let Some(directive) = reader.source.take_used("aclfile")? {
         let users = reader.find(&directive)?;
+        reader.source.aclfile = Some(users.clone());
         reader.read(&[users], Syntax::Users, 0)?;
     }
     Ok(reader.source)
 }
 
-fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
+pub(super) fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
     Failure::io(printable(&format!("cannot read {}: {error}", path.display())))
 }
 
@@ -62,7 +70,11 @@ impl FileReader<'_> {
     fn read(&mut self, paths: &[PathBuf], syntax: Syntax, depth: usize) -> Result<(), Failure> {
         let mut all: Vec<Line> = Vec::new();
         for path in paths {
-            let bytes = fs::read(path).map_err(|error| cannot_read(path, &error))?;
+            let bytes =
+                match self.drafts.iter().find(|(real, _)| path.canonicalize().is_ok_and(|it| it == *real)) {
+                    Some((_, bytes)) => bytes.clone(),
+                    None => fs::read(path).map_err(|error| cannot_read(path, &error))?,
+                };
             self.output.add_file(path);
             let mut lines = lines(path, &bytes)?.into_iter();
             if let Some(unfinished) = all.last_mut().filter(|line| !line.bytes.is_empty()) {
@@ -79,6 +91,7 @@ impl FileReader<'_> {
             match line.parse(syntax)? {
                 None => {}
                 Some(directive) if directive.name != "include" => {
+                    values::check(&directive)?;
                     self.source.add(directive)?;
                     if syntax == Syntax::Configuration {
                         self.source.text.extend(line.bytes.iter().chain(b"\n"));

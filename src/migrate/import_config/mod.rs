@@ -16,6 +16,8 @@
 //! | `output` | the text of the result |
 //! | `server` | the same conversion for a node that runs under the name `redis-server` |
 //! | `command_line` | the arguments of `redis-server`, as lines of a configuration |
+//! | `values` | finds directives that have taken the next one as their values |
+//! | `rewrite` | reads the configuration of `redis-server` again, and changes lines in it |
 
 mod command_line;
 mod files;
@@ -23,9 +25,11 @@ mod limits;
 mod missing;
 mod network;
 mod output;
+mod rewrite;
 mod server;
 mod source;
 mod users;
+mod values;
 
 use std::process::ExitCode;
 
@@ -33,6 +37,7 @@ use clap::{ArgMatches, Command};
 use output::Output;
 use quorate_console::arguments::{self, operand, required, value};
 use quorate_console::{EXIT_FAILED, Failure, path, show};
+pub use rewrite::Origin;
 pub use server::{DataFiles, Process, RedisServer};
 use source::Source;
 use users::Disabled;

@@ -55,6 +55,10 @@ type Pair = (String, String);
 pub struct RedisServer {
     /// All directives, from which [`RedisServer::of_text`] gets the same result.
     pub text: Vec<u8>,
+    /// If it was started with a regular file: an `include` for that, and the other directives in its arguments.
+    pub arguments: Option<Vec<u8>>,
+    /// The file with the users.
+    pub aclfile: Option<PathBuf>,
     /// Settings of the node.
     pub settings: Vec<Pair>,
     /// Whether a directive has chosen the addresses in the setting `client`.
@@ -108,18 +112,34 @@ pub struct Process {
 impl RedisServer {
     /// Reads the command line of a server that is started in `directory`, and the files that it names.
     pub fn of_arguments(arguments: &[OsString], stdin: impl Read, directory: &Path) -> Result<Self, Failure> {
-        convert(&command_line::lines_of(arguments, stdin)?, directory)
+        let lines = command_line::lines_of(arguments, stdin)?;
+        let has_file = arguments
+            .first()
+            .is_some_and(|it| !it.as_bytes().starts_with(b"-") && is_lasting(&directory.join(it)));
+        let used = lines.iter().filter(|line| !line.bytes.starts_with(b"#"));
+        let arguments =
+            has_file.then(|| used.flat_map(|line| line.bytes.iter().chain(b"\n")).copied().collect());
+        Ok(RedisServer { arguments, ..convert(&lines, directory, &[])? })
     }
 
     /// Reads [`RedisServer::text`].
     pub fn of_text(text: &[u8], directory: &Path) -> Result<Self, Failure> {
-        convert(&lines(Path::new("the configuration"), text)?, directory)
+        convert(&lines(Path::new("the configuration"), text)?, directory, &[])
     }
 }
 
-fn convert(lines: &[Line], directory: &Path) -> Result<RedisServer, Failure> {
+/// Whether a path names a file that can be read again, unlike a pipe or `/dev/stdin`.
+fn is_lasting(path: &Path) -> bool {
+    path.is_file() && !["/dev/stdin", "/dev/fd", "/proc"].iter().any(|start| path.starts_with(start))
+}
+
+pub(super) fn convert(
+    lines: &[Line],
+    directory: &Path,
+    drafts: &[files::Draft],
+) -> Result<RedisServer, Failure> {
     let mut output = Output::default();
-    let mut source = files::read_at_start(lines, directory, &mut output)?;
+    let mut source = files::read_at_start(lines, directory, drafts, &mut output)?;
     let has = |name: &&str| source.settings.contains_key(*name);
     let has_addresses = ["bind", "port", "tls-port", "unixsocket"].iter().any(has);
     let (files, process) = (take_files(&mut source)?, take_process(&mut source)?);
@@ -147,6 +167,8 @@ fn convert(lines: &[Line], directory: &Path) -> Result<RedisServer, Failure> {
     config.extend(others.iter().map(|words| (word(&words[2]), word(&words[3]))));
     Ok(RedisServer {
         text: source.text,
+        arguments: None,
+        aclfile: source.aclfile,
         settings,
         has_addresses,
         users: users.into_iter().map(|words| words[2..].to_vec()).collect(),

@@ -51,6 +51,8 @@ pub(super) struct Source {
     pub(super) directory: PathBuf,
     /// The lines of the configuration that have a directive. Those of included files replace `include`.
     pub(super) text: Vec<u8>,
+    /// The `aclfile` that a server has read at its start.
+    pub(super) aclfile: Option<PathBuf>,
 }
 
 fn invalid(place: &str, reason: impl Display) -> Failure {

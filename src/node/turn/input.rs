@@ -30,7 +30,6 @@ impl Node {
         if self.shutdown.is_none() && !self.is_resuming() {
             self.for_each_port(|port, cluster| port.handle_requests(now, cluster));
         }
-        self.set_first_password(now);
         self.submit_declaration(now);
         let (ports, mut cluster) = self.parts();
         ports.redis.check_up_to_date(now, &mut cluster);
@@ -148,19 +147,6 @@ impl Node {
             PeerMessage::NoLeases(term) => self.group.replica.record_term_without_leases(term),
             PeerMessage::EtcdUrl(url) => self.peers.set_etcd_url(from, url),
             message => self.group.receive(now, from, message, &mut self.peers),
-        }
-    }
-
-    /// Asks the leader to set the password in `password-file`. Repeats this until the password is set, or is
-    /// ignored because the cluster already has users.
-    fn set_first_password(&mut self, now: Now) {
-        let Some(password) = &mut self.shared.first_password else { return };
-        if self.group.replica.status().leader.is_some() {
-            let users = self.group.replica.store().users();
-            self.shared.notices.extend(password.check_users(now.monotonic, users));
-        }
-        if let Some((client, batch)) = password.request(now.monotonic) {
-            self.group.request(now, client, batch, &mut self.peers);
         }
     }
 }

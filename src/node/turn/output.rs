@@ -135,13 +135,9 @@ impl Node {
                     ports.redis.end_subscriber_report(now.monotonic, &outcome, &mut cluster);
                 }
                 Requester::Nobody => {}
-                Requester::Declaration => self.declaration.finish(outcome),
+                Requester::Declaration => self.shared.notices.extend(self.declaration.finish(outcome)),
                 Requester::FollowerReads(number) => self.group.reads.set_answer(number, outcome),
                 Requester::CacheCheck => self.ports.redis.up_to_date.handle_answer(&outcome),
-                Requester::PasswordReset => {
-                    let password = self.shared.first_password.as_mut();
-                    self.shared.notices.extend(password.and_then(|password| password.finish_reset(&outcome)));
-                }
             }
         }
         // A port may have submitted a request that has failed at once. The next turn delivers its outcome.

@@ -40,7 +40,8 @@ use quorate_storage::wal::ReadError;
 use quorate_store::SupportedVersions;
 use signal_hook::iterator::Signals;
 
-use super::serve::{listen, listen_on, listen_with_permissions, load_certificates, read_first_password};
+use super::declared::read_first_password;
+use super::serve::{listen, listen_on, listen_with_permissions, load_certificates};
 use super::settings::Settings;
 use crate::{Certificates, Listeners};
 

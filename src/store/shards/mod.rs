@@ -15,6 +15,7 @@
 //! | `part` | the form in which they are sent, and how their receiver stores them |
 //! | `patch` | the same for large collections, by their edits |
 //! | `items`, `sharing` | the users, functions and settings that all shards have in common |
+//! | `confirmed` | which of them all shards are known to have |
 //! | `relay` | published messages for the subscribers of other shards |
 //! | `restore` | a shard from a backup |
 //! | `recovery` | a shard whose nodes were all replaced, and its old nodes |

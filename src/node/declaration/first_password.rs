@@ -8,10 +8,8 @@
 //! the node repeats it only until the leader has replied.
 
 use quorate_base::time::{Instant, Span};
+use quorate_group::{ClientBatch, Notice, Outcome, Requester};
 use quorate_store::{PasswordHash, Users, Value};
-
-use crate::request::Requester;
-use crate::{ClientBatch, Notice, Outcome};
 
 /// Time between two attempts to set the password. By default, requests time out after 2 s, so there is one
 /// attempt at a time.
@@ -19,24 +17,29 @@ const RETRY: Span = Span::milliseconds(2_500);
 
 /// The password in the settings.
 #[derive(Debug)]
-pub struct FirstPassword {
+pub(super) struct FirstPassword {
     hash: PasswordHash,
     /// Whether the password is set even if the cluster has users (setting `reset-password`).
     is_reset: bool,
     /// When the password is sent next; `None` if there is nothing left to do.
-    pub next_attempt: Option<Instant>,
+    pub(super) next_attempt: Option<Instant>,
 }
 
 impl FirstPassword {
     /// A password that is sent at once.
-    pub fn new(hash: PasswordHash, is_reset: bool) -> FirstPassword {
+    pub(super) fn new(hash: PasswordHash, is_reset: bool) -> FirstPassword {
         FirstPassword { hash, is_reset, next_attempt: Some(Instant(0)) }
+    }
+
+    /// Whether a lost password has yet to be replaced.
+    pub(super) fn is_resetting(&self) -> bool {
+        self.is_reset && self.next_attempt.is_some()
     }
 
     /// Called with the users that this node knows, while there is a leader. As soon as there are users, the
     /// cluster needs no first password any more. Returns an event for the operator if the user `default` has
     /// another password.
-    pub fn check_users(&mut self, now: Instant, users: &Users) -> Option<Notice> {
+    pub(super) fn check_users(&mut self, now: Instant, users: &Users) -> Option<Notice> {
         // Right after its start, this node may not have executed the latest changes of the users. So it waits
         // until the second attempt is due.
         let is_early = self.next_attempt.is_none_or(|next| next == Instant(0) || now < next);
@@ -49,20 +52,20 @@ impl FirstPassword {
     }
 
     /// The request that sets the password, if it is due, and who gets its outcome.
-    pub fn request(&mut self, now: Instant) -> Option<(Requester, ClientBatch)> {
+    pub(super) fn request(&mut self, now: Instant) -> Option<(Requester, ClientBatch)> {
         if self.next_attempt.is_none_or(|next| now < next) {
             return None;
         }
         self.next_attempt = Some(now + RETRY);
         let (client, command) = match self.is_reset {
-            true => (Requester::PasswordReset, quorate_commands::password_reset(&self.hash)),
+            true => (Requester::Declaration, quorate_commands::password_reset(&self.hash)),
             false => (Requester::Nobody, quorate_commands::first_password(&self.hash)),
         };
         Some((client, ClientBatch::new(command)))
     }
 
     /// The request that resets the password has ended. If it has failed, it is repeated.
-    pub fn finish_reset(&mut self, outcome: &Outcome) -> Option<Notice> {
+    pub(super) fn finish_reset(&mut self, outcome: &Outcome) -> Option<Notice> {
         let Outcome::Done(replies) = outcome else { return None };
         // If there was more than one attempt, only the first reply counts.
         self.next_attempt.take()?;
@@ -125,7 +128,7 @@ mod tests {
         for now in [Instant(0), Instant(0) + RETRY] {
             // The node may know only old users, so it does not matter which password they have.
             assert_eq!(password.check_users(now, &users_with(HASH)), None);
-            assert_eq!(request(&mut password, now), Some((Requester::PasswordReset, "_reset_password")));
+            assert_eq!(request(&mut password, now), Some((Requester::Declaration, "_reset_password")));
             assert_eq!(password.finish_reset(&no_leader), None);
         }
         let done = Outcome::Done(vec![Value::Okay]);

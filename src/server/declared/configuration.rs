@@ -1,0 +1,337 @@
+//! Decides what a configuration of Redis changes in the cluster when its node starts.
+//!
+//! A node that is alone replaces all users and settings, as a restart of Redis does. A member only sets what has
+//! changed in its configuration since its last start, and removes nothing. The passwords of a user, its state
+//! and its permissions count separately, so a new rule in an old file brings back no old password.
+
+use std::sync::Arc;
+
+use quorate_base::{codec, hexadecimal};
+use quorate_commands::{Batch, Update, UserRules};
+use quorate_store::stream::BLOCK_ENTRIES;
+use quorate_store::{
+    ClusterTime, ClusterVersion, DEFAULT_USER, MemoryLimit, PasswordHash, Setting, Store, User, UserId, Users,
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::record::{Digests, Record};
+use crate::settings::Settings;
+
+/// A hash that matches no known password.
+const UNKNOWN_PASSWORD: PasswordHash = PasswordHash([0; 32]);
+
+/// This bit is set in the digests of settings, and not in those of users.
+const SETTING_BIT: u64 = 1;
+
+/// A name and a value.
+pub(super) type Pair = (String, String);
+
+/// The parts of a configuration that are not settings of the node.
+#[derive(Default, Debug)]
+pub struct Declared {
+    /// The name and the rules of each user, as for ACL SETUSER in a new cluster. They must be valid, and the
+    /// user `default` must be the last one.
+    pub users: Vec<Vec<Vec<u8>>>,
+    /// The arguments of CONFIG SET.
+    pub config: Vec<Pair>,
+    /// Whether the server was started with a configuration file.
+    pub has_file: bool,
+    /// Whether the users are in an `aclfile`.
+    pub has_aclfile: bool,
+}
+
+/// What the settings of the node mean for its configuration.
+#[derive(Clone, Copy)]
+pub(super) struct Context {
+    /// Whether the node is alone, and has not restarted by itself.
+    pub(super) replaces_all: bool,
+    /// Whether `users-file` decides which users exist.
+    pub(super) has_users_file: bool,
+    /// The user `default` gets it, unless the configuration has a password for that user.
+    password: Option<PasswordHash>,
+    password_use: PasswordUse,
+    memory_limit: MemoryLimit,
+}
+
+/// What the password in the settings is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PasswordUse {
+    /// It stands for `requirepass`.
+    Configured,
+    /// With `watch-password`, the configuration replaces no password of the user `default`.
+    Watched,
+    /// With `reset-password`, it does not change that user at all.
+    Reset,
+}
+
+/// What the decisions need of the cluster.
+pub(super) struct ClusterState {
+    pub(super) users: Arc<Users>,
+    pub(super) settings: quorate_store::Settings,
+    pub(super) version: ClusterVersion,
+    pub(super) has_other_members: bool,
+}
+
+/// The users and settings in a configuration of Redis.
+#[derive(Clone)]
+pub(super) struct Configuration {
+    pub(super) context: Context,
+    pub(super) users: Users,
+    /// Settings of the whole cluster, with normalized values.
+    pub(super) replicated: Vec<Pair>,
+    /// Settings of this node.
+    pub(super) local: Vec<Pair>,
+}
+
+/// The changes that a start makes.
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) users: Vec<(String, UserRules)>,
+    pub(super) removed: Vec<String>,
+    pub(super) settings: Vec<Pair>,
+}
+
+impl Context {
+    pub(super) fn new(settings: &Settings, password: Option<PasswordHash>, has_restarted: bool) -> Context {
+        Context {
+            replaces_all: settings.is_alone() && !has_restarted,
+            has_users_file: !settings.users_file.as_os_str().is_empty(),
+            password,
+            password_use: match (settings.reset_password, settings.watch_password) {
+                (true, _) => PasswordUse::Reset,
+                (false, true) => PasswordUse::Watched,
+                (false, false) => PasswordUse::Configured,
+            },
+            memory_limit: MemoryLimit { bytes: settings.maxmemory, policy: settings.maxmemory_policy },
+        }
+    }
+}
+
+impl ClusterState {
+    pub(super) fn of(store: &Store, has_other_members: bool) -> ClusterState {
+        let (users, settings) = (Arc::clone(store.users()), *store.databases().settings());
+        ClusterState { users, settings, version: store.version(), has_other_members }
+    }
+}
+
+impl Configuration {
+    pub(super) fn new(declared: Declared, context: Context) -> Configuration {
+        let mut store = Store::latest();
+        for words in &declared.users {
+            execute(&mut store, &Batch::one(&[&[b"acl|setuser".to_vec()], &words[..]].concat()));
+        }
+        if let Some(hash) = context.password.filter(|_| store.users().default_user().needs_no_password) {
+            execute(&mut store, &quorate_commands::UserDeclaration::of_password(&hash).batch());
+        }
+        let (mut replicated, mut local) = (Vec::new(), Vec::new());
+        for (name, value) in declared.config {
+            // The node reports an invalid value when it sets it.
+            match Setting::find(name.as_bytes()).and_then(|it| it.normalize(&value).ok()) {
+                Some(value) => replicated.push((name, value)),
+                None => local.push((name, value)),
+            }
+        }
+        Configuration { context, users: Users::clone(store.users()), replicated, local }
+    }
+
+    /// Whether clients will need a password.
+    pub(super) fn has_password(&self) -> bool {
+        !self.users.needs_no_password()
+    }
+
+    /// Whether it has a say over the users. That of a member has none if it mentions no user or password.
+    pub(super) fn has_users(&self) -> bool {
+        self.context.replaces_all || self.users.revision() > 0
+    }
+
+    /// The record after this configuration was declared.
+    pub(super) fn digests(&self, record: &Record) -> Digests {
+        let settings = self.replicated.iter().map(setting_digest);
+        match record.digests.as_ref().filter(|_| !self.has_users()) {
+            // Otherwise an old password would look new after one start without it.
+            Some(known) => known.iter().copied().filter(|it| it & SETTING_BIT == 0).chain(settings).collect(),
+            None => user_digests(&self.users).chain(settings).collect(),
+        }
+    }
+
+    /// The values of the settings of the cluster that are not in `replicated`.
+    pub(super) fn defaults(&self) -> impl Iterator<Item = Pair> {
+        let defaults = [
+            ("maxmemory", self.context.memory_limit.bytes.to_string()),
+            ("maxmemory-policy", self.context.memory_limit.policy.name().to_owned()),
+            (Setting::EVENTS, String::new()),
+            (Setting::STREAM_NODE_MAX_ENTRIES, BLOCK_ENTRIES.to_string()),
+        ];
+        let defaults = defaults.into_iter().map(|(name, value)| (name.to_owned(), value));
+        defaults.filter(|(name, _)| self.replicated.iter().all(|(other, _)| other != name))
+    }
+
+    /// Whether clients must not log in with the users of this node, which may not have caught up.
+    pub(super) fn distrusts(&self, node: &ClusterState, record: &Record) -> bool {
+        self.has_password() && node.users.needs_no_password() || self.plan(node, record).changes_users()
+    }
+
+    pub(super) fn plan(&self, cluster: &ClusterState, record: &Record) -> Plan {
+        let Context { replaces_all, has_users_file, .. } = self.context;
+        // Without a record, a member cannot tell whether its configuration is older than the cluster's users.
+        let is_new = |digest| {
+            replaces_all
+                || record.digests.as_ref().map_or(!cluster.has_other_members, |it| !it.contains(&digest))
+        };
+        let closes = record.digests.is_none() && self.has_password() && cluster.users.needs_no_password();
+        let sets_all = closes || cluster.users.revision() == 0;
+        let users = self.users.iter().filter(|_| self.has_users()).filter_map(|(name, user)| {
+            let rules = self.merge(name, user, &cluster.users, |digest| sets_all || is_new(digest))?;
+            Some((name.to_owned(), rules))
+        });
+        let names = cluster.users.iter().map(|(name, _)| name.to_owned());
+        let removed = names.filter(|name| replaces_all && !has_users_file && self.users.get(name).is_none());
+        let is_set = |name: &str| cluster.settings.names().any(|set| set == name);
+        let declared =
+            self.replicated.iter().filter(|pair @ (name, _)| !is_set(name) || is_new(setting_digest(pair)));
+        let defaults = self.defaults().filter(|(name, _)| replaces_all && is_set(name));
+        let settings = declared.cloned().chain(defaults).filter(|(name, value)| {
+            let mut changed = cluster.settings;
+            changed.set_in(cluster.version, name, value).is_ok() && changed != cluster.settings
+        });
+        Plan { users: users.collect(), removed: removed.collect(), settings: settings.collect() }
+    }
+
+    /// The user of the cluster with the new parts of the declared one; `None` if that changes nothing.
+    fn merge(
+        &self,
+        name: &str,
+        user: &User,
+        users: &Users,
+        is_new: impl Fn(u64) -> bool,
+    ) -> Option<UserRules> {
+        let declared = UserRules::of(user);
+        let [state, mut passwords, permissions] = part_digests(name, &declared).map(is_new);
+        let Some(present) = users.get(name) else { return passwords.then_some(declared) };
+        match self.context.password_use {
+            PasswordUse::Reset if name == DEFAULT_USER => return None,
+            PasswordUse::Watched if name == DEFAULT_USER => passwords &= present.needs_no_password,
+            _ => {}
+        }
+        let present = UserRules::of(present);
+        let source = |is_new| if is_new { &declared } else { &present };
+        let merged = UserRules {
+            state: source(state).state.clone(),
+            passwords: source(passwords).passwords.clone(),
+            permissions: source(permissions).permissions.clone(),
+        };
+        (merged != present).then_some(merged)
+    }
+}
+
+impl Plan {
+    pub(super) fn changes_users(&self) -> bool {
+        !self.users.is_empty() || !self.removed.is_empty()
+    }
+
+    /// The log entry, if one is needed. It runs as the user `default`, who gets its own rules last. If that
+    /// user is restricted, it first gets all permissions and an unusable password.
+    pub(super) fn batch(&self, present: &Users) -> Option<Batch> {
+        let (mut batch, runner) = (Batch::default(), present.default_user());
+        batch.set_user(Some(UserId { name: DEFAULT_USER, created: runner.created }));
+        let (default, others): (Vec<_>, Vec<_>) =
+            self.users.iter().partition(|(name, _)| name == DEFAULT_USER);
+        let mut default = default.first().map(|(_, rules)| rules.clone());
+        if !runner.is_enabled || runner.permissions != Users::default().default_user().permissions {
+            batch.add(&["_reset_password", &hexadecimal::encode(&UNKNOWN_PASSWORD.0)]);
+            default.get_or_insert_with(|| UserRules::of(runner));
+        }
+        self.settings.iter().for_each(|(name, value)| batch.add(&["_config", name, value]));
+        self.removed.iter().for_each(|name| batch.add(&["acl|deluser", name]));
+        let others = others.into_iter().map(|(name, rules)| (name.as_str(), rules));
+        for (name, rules) in others.chain(default.iter().map(|rules| (DEFAULT_USER, rules))) {
+            batch.add(&[["acl|setuser", name, "reset"].map(Vec::from).into(), rules.all()].concat());
+        }
+        (self.changes_users() || !self.settings.is_empty()).then_some(batch)
+    }
+}
+
+fn part_digests(name: &str, rules: &UserRules) -> [u64; 3] {
+    [&rules.state, &rules.passwords, &rules.permissions]
+        .map(|it| xxh3_64(&codec::encode(&(name, it))) & !SETTING_BIT)
+}
+
+pub(super) fn user_digests(users: &Users) -> impl Iterator<Item = u64> {
+    users.iter().flat_map(|(name, user)| part_digests(name, &UserRules::of(user)))
+}
+
+pub(super) fn setting_digest(pair: &Pair) -> u64 {
+    xxh3_64(&codec::encode(pair)) | SETTING_BIT
+}
+
+fn execute(store: &mut Store, batch: &Batch) {
+    let entry = Update::encode(ClusterTime(0), None, batch);
+    quorate_commands::apply(store, &Update::decode(&entry).expect("it was just encoded"));
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_commands::hash_password;
+
+    use super::*;
+
+    /// Starts a node with these users and classes of events; it is a member if it has a record. Returns
+    /// whether it has changed the store.
+    fn start(store: &mut Store, record: Option<&mut Record>, users: &[&str], events: Option<&str>) -> bool {
+        let users = users.iter().map(|line| line.split(' ').map(Vec::from).collect()).collect();
+        let config = events.map(|value| (Setting::EVENTS.to_owned(), value.to_owned())).into_iter().collect();
+        let (is_member, mut unused) = (record.is_some(), Record::default());
+        let record = record.unwrap_or(&mut unused);
+        let context = Context { replaces_all: !is_member, ..Context::new(&Settings::default(), None, false) };
+        let configuration = Configuration::new(Declared { users, config, ..Declared::default() }, context);
+        let batch = |store: &Store| {
+            configuration.plan(&ClusterState::of(store, is_member), record).batch(store.users())
+        };
+        let has_changed = batch(store).inspect(|batch| execute(store, batch)).is_some();
+        assert!(batch(store).is_none());
+        record.digests = Some(configuration.digests(record));
+        has_changed
+    }
+
+    #[test]
+    fn one_entry_replaces_any_users_and_is_not_repeated() {
+        let store = &mut Store::latest();
+        assert!(!start(store, None, &[], None));
+        let locked = ["reader on nopass +get %R~b &c (+set ~a)", "default off -@all"];
+        assert!(start(store, None, &locked, Some("Ex")) && !start(store, None, &locked, Some("Ex")));
+        assert!(start(store, None, &["reader on nopass +set"], Some("Ex")));
+        assert!(start(store, None, &[], None));
+        assert!(store.users().is_open() && store.users().iter().len() == 1);
+        assert_eq!(store.events().to_string(), "");
+    }
+
+    #[test]
+    fn a_member_sets_only_what_has_changed_in_its_configuration() {
+        let (store, record, old) =
+            (&mut Store::latest(), &mut Record::default(), ["gone on >a", "default >old"]);
+        assert!(start(store, Some(record), &old, Some("Ex")));
+        start(store, None, &["other on", "default >new -acl"], Some("KA"));
+        assert!(!start(store, Some(&mut Record::default()), &old, Some("Ex")), "it joins");
+        for users in [&old[..], &[], &old] {
+            assert!(!start(store, Some(record), users, Some("Ex")), "{users:?}");
+        }
+        assert!(start(
+            store,
+            Some(record),
+            &["gone on >a -keys", "added on", "default >old -keys"],
+            Some("Ex")
+        ));
+        assert!(store.users().iter().map(|(name, _)| name).eq(["added", "default", "other"]));
+        let default = store.users().default_user();
+        assert_eq!(default.passwords, [hash_password(b"new")]);
+        assert_eq!((&*default.permissions.commands[0].subject, &*store.events().to_string()), ("keys", "AK"));
+    }
+
+    #[test]
+    fn a_new_member_with_a_password_does_not_stay_open() {
+        let store = &mut Store::latest();
+        start(store, None, &["other on"], None);
+        start(store, Some(&mut Record::default()), &["default >a"], None);
+        assert!(!store.users().needs_no_password());
+    }
+}

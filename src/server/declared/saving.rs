@@ -1,0 +1,176 @@
+//! CONFIG REWRITE and ACL SAVE: write the present users and settings into the configuration of Redis.
+//!
+//! Only the lines that differ are replaced. The result is read as at a start before any file changes.
+//!
+//! Known limitation: as in Redis, the node handles no other request while it writes the files.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use log::{info, warn};
+use quorate_commands::{Batch, NodeInfo, SaveFiles, SavedFile, UserDeclaration, UserRules, saved_settings};
+use quorate_console::Failure;
+use quorate_store::{DEFAULT_USER, Rule, Users};
+
+use super::configuration::{Configuration, Context, Declared, Pair, setting_digest, user_digests};
+use super::record::{Digests, Record, combined, replace_file};
+
+/// The path and the new content of a file.
+pub type Draft = (PathBuf, Vec<u8>);
+
+/// Changes of a configuration.
+#[derive(Debug)]
+pub struct Edits {
+    /// The new rules of users; `None` removes one.
+    pub users: BTreeMap<String, Option<Vec<Vec<u8>>>>,
+    /// The new values of settings.
+    pub settings: Vec<Pair>,
+}
+
+/// The files of a configuration of Redis. The server does not know their syntax.
+pub trait ConfigurationFiles {
+    /// What the next start would read, if the drafts replaced their files.
+    fn read(&self, drafts: &[Draft]) -> Result<Declared, Failure>;
+
+    /// The files with these changes.
+    fn edit(&self, edits: &Edits) -> Result<Vec<Draft>, Failure>;
+}
+
+/// Executes both commands.
+pub(super) struct Saver {
+    files: Box<dyn ConfigurationFiles>,
+    context: Context,
+    record: PathBuf,
+    /// Until this is set, the thread owns the record, and the cluster may lack changes of the files.
+    is_stored: Arc<AtomicBool>,
+    /// The values that the settings have by the configuration.
+    saved: RefCell<BTreeMap<String, String>>,
+    /// Log entries that tell the cluster about saved configurations, until the next turn.
+    entries: RefCell<Vec<Batch>>,
+}
+
+impl Saver {
+    pub(super) fn new(
+        files: Box<dyn ConfigurationFiles>,
+        context: Context,
+        record: PathBuf,
+        is_stored: Arc<AtomicBool>,
+    ) -> Saver {
+        Saver { files, context, record, is_stored, saved: RefCell::default(), entries: RefCell::default() }
+    }
+
+    /// Called when the node has its own settings from the configuration, and no clients yet.
+    pub(super) fn install(self: Rc<Self>, configuration: &Configuration, node: &NodeInfo) {
+        let of_cluster = configuration.replicated.iter().cloned().chain(configuration.defaults());
+        self.saved.borrow_mut().extend(saved_settings(node).into_iter().chain(of_cluster));
+        node.modes.files.get_or_init(|| self);
+    }
+
+    pub(super) fn has_entries(&self) -> bool {
+        !self.entries.borrow().is_empty()
+    }
+
+    pub(super) fn take_entries(&self) -> Vec<Batch> {
+        self.entries.take()
+    }
+
+    fn save_changes(&self, file: SavedFile, node: &NodeInfo) -> Result<(), Failure> {
+        let declared = self.files.read(&[])?;
+        let has_all_users = match file {
+            SavedFile::Configuration if !declared.has_file => {
+                return Err(Failure::usage("The server is running without a config file"));
+            }
+            SavedFile::Users if !declared.has_aclfile => {
+                return Err(Failure::usage(
+                    "This Redis instance is not configured to use an ACL file; use CONFIG REWRITE",
+                ));
+            }
+            SavedFile::Configuration => !declared.has_aclfile,
+            SavedFile::Users => true,
+        };
+        let before = Configuration::new(declared, self.context);
+        // The users of `users-file` would return at each start, even after their removal from that file.
+        let added = node.users.iter().filter(|_| !self.context.has_users_file);
+        let names: BTreeSet<&str> = before.users.iter().chain(added).map(|(name, _)| name).collect();
+        // `requirepass` is a setting, so CONFIG REWRITE always saves the user `default`.
+        let names = names.into_iter().filter(|name| has_all_users || *name == DEFAULT_USER);
+        let rules = |users: &Users, name: &str| users.get(name).map(|user| UserRules::of(user).all());
+        let names = names.filter(|name| rules(&before.users, name) != rules(&node.users, name));
+        let mut settings = saved_settings(node);
+        settings.retain(|(name, value)| {
+            file == SavedFile::Configuration && self.saved.borrow().get(name) != Some(value)
+        });
+        let edits = Edits {
+            users: names.map(|name| (name.to_owned(), rules(&node.users, name))).collect(),
+            settings,
+        };
+        let drafts = self.files.edit(&edits)?;
+        let after = Configuration::new(self.files.read(&drafts)?, self.context);
+        let login =
+            |users: &Users, name| users.get(name).map(UserRules::of).map(|it| (it.state, it.passwords));
+        if let Some(name) =
+            edits.users.keys().find(|name| login(&after.users, name) != login(&node.users, name))
+        {
+            return Err(Failure::usage(format!(
+                "nothing was saved: an option, a variable or an included file declares the user {name:?}"
+            )));
+        }
+        self.write(&drafts, [&before, &after], node)?;
+        self.saved.borrow_mut().extend(edits.settings);
+        Ok(())
+    }
+
+    /// Writes the files and the record, so that the next start does not take the saved lines for changes.
+    fn write(
+        &self,
+        drafts: &[Draft],
+        [before, after]: [&Configuration; 2],
+        node: &NodeInfo,
+    ) -> Result<(), Failure> {
+        let cannot_write =
+            |path: &Path, error| Failure::io(format!("cannot write {}: {error}", path.display()));
+        let mut record = Record::open(self.record.clone());
+        let old = record.digests.clone().unwrap_or_default();
+        let present: Digests =
+            user_digests(&node.users).chain(saved_settings(node).iter().map(setting_digest)).collect();
+        // The operator's edits since the start stay changes, unless the cluster has them.
+        let edited = &before.digests(&record) - &(&old | &present);
+        let new = &after.digests(&record) - &edited;
+        // After a crash, the files can have either content.
+        record.try_write(&old | &new).map_err(|error| cannot_write(&self.record, error))?;
+        for (path, bytes) in drafts {
+            replace_file(path, bytes).map_err(|error| cannot_write(path, error))?;
+            info!("saved {}", path.display());
+        }
+        if old != new && node.version.has(Rule::DeclarationHistory) {
+            self.entries.borrow_mut().push(UserDeclaration::succession(combined(&old), combined(&new)));
+        }
+        record.write(new);
+        Ok(())
+    }
+}
+
+impl SaveFiles for Saver {
+    fn save(&self, file: SavedFile, node: &NodeInfo) -> Result<(), String> {
+        if !self.is_stored.load(Ordering::Acquire) {
+            return Err(
+                "LOADING this node has not compared its configuration with the cluster yet".to_owned()
+            );
+        }
+        self.save_changes(file, node).map_err(|failure| {
+            warn!("cannot save the configuration: {}", failure.message);
+            format!("ERR {}", failure.message.split_whitespace().collect::<Vec<_>>().join(" "))
+        })
+    }
+}
+
+impl fmt::Debug for Saver {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Saver")
+    }
+}

@@ -119,6 +119,7 @@ mod faults {
     mod small_memory;
     mod small_restarts;
     mod soak;
+    mod subscriber_counts;
     mod subscribers;
     mod switch;
     mod tls;

@@ -13,6 +13,7 @@ use super::backup::{program, succeed};
 use super::client::{Client, Reply, command};
 use super::load::Load;
 use super::nodes::{Nodes, is_root, wait_until};
+use super::subscriber_counts::{in_script, next_payload, subscriber};
 
 /// A mounted file system, which is unmounted when it is dropped.
 struct Mount(PathBuf);
@@ -93,6 +94,28 @@ fn a_single_node_rejects_writes_until_there_is_space() {
     nodes.restart(1);
     outcome.assert_kept(&mut nodes.client(1));
     assert_eq!(nodes.client(1).run(&["GET", "refused"]), Reply::Nil);
+    drop(nodes);
+}
+
+#[test]
+fn subscriptions_work_on_a_full_disk_and_count_in_the_first_script_afterwards() {
+    let Some((nodes, mounts)) = small("full-subscribers", 1) else { return };
+    wait_until("the next segment is prepared", || nodes.data(1).join("log/spare").exists());
+    mounts[0].fill();
+    let load = Load::start(&vec![nodes.socket(1); 2], 512 << 10);
+    wait_until("the log is full", || nodes.info(1, "log_is_full") == "1");
+    load.stop();
+    let listeners =
+        ["SUBSCRIBE", "PSUBSCRIBE"].map(|subscribe| subscriber(nodes.client(1), &[subscribe, "c"]));
+    let mut client = nodes.client(1);
+    let mut replies =
+        std::iter::repeat_with(|| in_script(&mut client, &["publish", "c", "m"])).take(1_000_000);
+    assert!(replies.next().is_some_and(|reply| reply.is_error("MISCONF")));
+    mounts[0].empty();
+    assert_eq!(replies.find(|reply| !reply.is_error("MISCONF")), Some(Reply::Integer(2)));
+    for mut listener in listeners {
+        assert_eq!(next_payload(&mut listener), Reply::bulk("m"));
+    }
     drop(nodes);
 }
 

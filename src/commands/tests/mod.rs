@@ -29,6 +29,7 @@ mod snapshots;
 mod sort;
 mod streams;
 mod strings;
+mod subscriber_counts;
 mod transactions;
 
 use quorate_store::{

@@ -23,7 +23,7 @@ use super::expiry::ExpiredValue;
 use super::generated::GeneratedRequest;
 use super::history::RequestOutcome;
 use super::oracle::{Checked, fail, is_denial_text};
-use super::requests::{EXPIRING, is_cut};
+use super::requests::{EXPIRING, is_cut, reached_limit};
 use super::resp::{encode, parse};
 use super::settings::{AfterPipeline, ClientSettings, up_to};
 use super::subscriber::CHANNEL;
@@ -550,6 +550,7 @@ impl World {
         self.sometimes.out_of_memory += u64::from(is_out_of_memory);
         self.note_script_error(error.as_deref().unwrap_or_default());
         let would_fail_again = is_too_new || is_out_of_memory || is_denied && is_discarded(&reply);
+        let has_no_effect = is_denied || reached_limit(&reply).is_some();
         match (error, request.kind.clone()) {
             // A retry would fail, too: the memory is full, a command needs a later version of the cluster, or
             // the client may not read the watched key.
@@ -560,7 +561,9 @@ impl World {
                     self.disconnect_client(at);
                 }
             }
-            (Some(error), _) if !is_denied && !scripts::is_result(&error) && !streams::is_result(&error) => {
+            (Some(error), _)
+                if !has_no_effect && !scripts::is_result(&error) && !streams::is_result(&error) =>
+            {
                 self.handle_error_reply(at, request, &error)?;
             }
             // The client knows the value of the watched key, so it can send the transaction.
@@ -596,7 +599,8 @@ impl World {
                 self.trace_line(|| {
                     format!("client {at} receives the reply to request {}: {reply:?}", request.number)
                 });
-                let outcome = if is_denied { RequestOutcome::Nothing } else { RequestOutcome::Done(&reply) };
+                let outcome =
+                    if has_no_effect { RequestOutcome::Nothing } else { RequestOutcome::Done(&reply) };
                 self.record_outcome(at, &request, outcome);
             }
         }
@@ -765,6 +769,7 @@ fn is_discarded(reply: &Value) -> bool {
 /// Whether a command in a transaction had a reply beyond the limit.
 fn has_cut_reply(reply: &Value) -> bool {
     matches!(reply, Value::Array(replies) if replies.iter().any(is_cut))
+        || reached_limit(reply).is_some_and(|error| is_cut(&error))
 }
 
 /// The command with which an administrator authenticates.

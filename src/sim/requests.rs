@@ -28,6 +28,20 @@ pub(super) fn is_cut(reply: &Value) -> bool {
     lower_limits::are_active() && matches!(reply, Value::Error(text) if **text == *TOO_LONG)
 }
 
+/// What precedes the error for which a transaction was not executed.
+pub(super) const DISCARDED: &str = "EXECABORT Transaction discarded because of: ";
+
+/// Whether a command has failed at a limit.
+pub(super) fn is_limit(reply: &Value) -> bool {
+    is_cut(reply) || matches!(reply, Value::Error(text) if text.contains("the script was stopped"))
+}
+
+/// The error of the command for which a transaction was undone, if that has reached a limit.
+pub(super) fn reached_limit(reply: &Value) -> Option<Value> {
+    let Value::Error(text) = reply else { return None };
+    Some(Value::Error(text.strip_prefix(DISCARDED)?.into())).filter(is_limit)
+}
+
 /// The name and the arguments of a command.
 pub(super) fn words<'a>(invocation: &'a Invocation<'_>) -> Vec<&'a [u8]> {
     let arguments = invocation.arguments();

@@ -29,7 +29,7 @@ use super::streams;
 use super::violation::{Checked, Violation, fail};
 use crate::bug::Bug;
 use crate::command_bugs::apply_with_bug;
-use crate::requests::{is_checked, token_of};
+use crate::requests::{DISCARDED, is_checked, is_cut, is_limit, reached_limit, token_of};
 
 /// A client request.
 #[derive(Clone, Debug)]
@@ -494,12 +494,7 @@ impl ReferenceModel {
                 self.permissions.push((self.state, args.contains(&&b"allkeys"[..])));
                 Some(Value::Okay)
             }
-            "_exec" => {
-                let replies = if let Value::Array(replies) = actual { &replies[..] } else { &[] };
-                let commands = invocation.transaction()?.zip(replies);
-                let expected = commands.map(|(inner, reply)| self.execute(&inner, reply));
-                expected.collect::<Option<_>>().map(Value::Array)
-            }
+            "_exec" => self.execute_transaction(invocation, actual),
             _ => {
                 self.note_stored_script(invocation, true);
                 let Some(Effect { changes, reply }) = self.effect(self.state, invocation, actual) else {
@@ -508,6 +503,28 @@ impl ReferenceModel {
                 changes.into_iter().for_each(|(key, value)| self.set_value(&key, value));
                 Some(reply)
             }
+        }
+    }
+
+    /// Like `execute`, for a transaction. From cluster version 8 on, a limit undoes all of its commands.
+    fn execute_transaction(&mut self, invocation: &Invocation<'_>, actual: &Value) -> Option<Value> {
+        let (commands, limit) = (invocation.transaction()?, reached_limit(actual));
+        let replies = match &limit {
+            // The model does not know the sizes of replies.
+            Some(error) if is_cut(error) => vec![error.clone()],
+            Some(error) => commands.map(|inner| self.execute(&inner, error)).collect::<Option<_>>()?,
+            None => {
+                let pairs = commands.zip(actual.elements().unwrap_or_default());
+                pairs.map(|(inner, reply)| self.execute(&inner, reply)).collect::<Option<_>>()?
+            }
+        };
+        match replies.iter().find(|reply| is_limit(reply)) {
+            Some(Value::Error(error)) if self.store.version().has(Rule::WholeTransactions) => {
+                self.keys.values_mut().for_each(|values| values.retain(|(since, _)| *since < self.state));
+                commands.for_each(|inner| self.note_stored_script(&inner, true));
+                Some(Value::Error(format!("{DISCARDED}{error}").into()))
+            }
+            _ => Some(Value::Array(replies)),
         }
     }
 

@@ -299,6 +299,7 @@ impl Group {
                 self.administrate(now, ReplyTo::Peer(from, number), admin, user.as_ref());
             }
             PeerMessage::Response(attempt, response) => {
+                self.take_back_long_read(now.monotonic, attempt, &response);
                 self.activity += 1;
                 let executed = self.executed_by_leader.filter(|(node, _)| *node == from).map(|it| it.1);
                 self.pending.receive_response(now.monotonic, (from, attempt), response, executed);

@@ -14,11 +14,13 @@
 
 use std::collections::VecDeque;
 
+use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Run;
 use quorate_raft::{NodeId, next_round_at};
-use quorate_replica::RequestNumber;
-use quorate_store::{Database, Rule};
+use quorate_replica::{RequestNumber, Response};
+use quorate_store::{Database, Rule, Value};
+use quorate_wire::resp::errors::ErrorKind;
 
 use super::question_pacing::QuestionPacing;
 use super::state::RequestState;
@@ -41,6 +43,8 @@ pub struct FollowerReads {
     pub questions: VecDeque<Question>,
     /// Until then, reads are forwarded to the leader.
     paused_until: Instant,
+    /// Reads whose reply does not fit into a message. They wait for this node, even if it is behind.
+    too_long: Vec<RequestNumber>,
     pacing: QuestionPacing,
 }
 
@@ -124,8 +128,8 @@ impl Group {
     ) -> Option<ClientBatch> {
         // Earlier releases would only send the commit index with their next heartbeat.
         let is_supported = peers.supports(leader, Rule::FollowerReads);
-        let is_leader_needed =
-            now < self.reads.paused_until || self.replica.needs_access_times() || !self.is_serving(self.id());
+        let is_paused = now < self.reads.paused_until && !self.reads.too_long.contains(&number);
+        let is_leader_needed = is_paused || self.replica.needs_access_times() || !self.is_serving(self.id());
         if !is_supported || is_leader_needed || !can_follower_execute(&batch) {
             return Some(batch);
         }
@@ -136,6 +140,24 @@ impl Group {
         self.pending.update(number, |pending| pending.state = RequestState::AwaitsReadIndex(Box::new(batch)));
         self.reads.add(now, client, number);
         None
+    }
+
+    /// Ends the attempt to forward a read and queues it again, if its reply was too long for a message, but
+    /// this node has room for a longer one.
+    pub(crate) fn take_back_long_read(&mut self, now: Instant, attempt: RequestNumber, response: &Response) {
+        if let Response::Done(values) | Response::Partial(values, _) = response
+            && matches!(values.first(), Some(Value::Error(error)) if ErrorKind::ReplyTooLong.matches(&**error))
+            && let Some(sent) = self.pending.forwarded.get(attempt)
+            && sent.batch.request.reply_bytes_max > REPLY_BYTES_MAX
+            && !sent.batch.is_write()
+            && can_follower_execute(&sent.batch)
+            && !self.reads.too_long.contains(&sent.request)
+        {
+            self.reads.too_long.retain(|read| self.pending.requests().contains_key(read));
+            self.reads.too_long.push(sent.request);
+            self.pending.repeat(now, attempt);
+            self.has_new_requests = true;
+        }
     }
 
     /// Handles the answer of the leader, and asks it again if reads are waiting.

@@ -88,7 +88,7 @@ pub struct LargeCommands {
     /// Replies to such reads, with their [`LargeRead::index`].
     read_replies: Vec<(Index, Reply)>,
     /// A large write, followed by the writes that wait for it.
-    writes: VecDeque<(ReplyTo, Request)>,
+    pub(super) writes: VecDeque<(ReplyTo, Request)>,
     /// The keys of the large write.
     keys: BTreeSet<(Database, Key)>,
     /// The entry that must be applied before its job begins. `None` once the job has begun.

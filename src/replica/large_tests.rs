@@ -63,6 +63,7 @@ impl Leader {
             match response {
                 Response::Done(values) => format!("{number}: {values:?}"),
                 Response::Partial(values, rest) => format!("{number}: {values:?} and {:?}", rest.batch),
+                Response::NotLeader(_) => format!("{number}: returned"),
                 other => panic!("{other:?}"),
             }
         });
@@ -96,6 +97,25 @@ fn only_writes_to_the_same_keys_wait_for_a_large_write() {
     assert_eq!(leader.end_job(), Purpose::Proposal);
     assert_eq!(leader.replies(), ["2: [Integer(6001)]", "3: [Integer(1)]"]);
     assert!(!leader.replica.has_delayed_requests());
+}
+
+#[test]
+fn a_blocking_command_that_is_cancelled_behind_a_large_write_takes_nothing() {
+    let mut leader = Leader::new();
+    leader.send(1, "zunionstore union 1 z");
+    for request in [2, 3] {
+        let id = quorate_store::BlockedId { node: 1, request };
+        let batch = quorate_commands::blocking(id, &Batch::one(&["bzpopmin", "union", "0"]));
+        leader
+            .replica
+            .on(leader.now(), Event::Request(ReplyTo::Local(RequestNumber(request)), Request::new(batch)));
+    }
+    leader.send(4, "_unblock 1 2");
+    assert_eq!(leader.replies()[0], "2: returned");
+    leader.end_job();
+    leader.replies();
+    leader.send(5, "zcard union");
+    assert_eq!(leader.replies(), ["5: [Integer(5999)]"], "the other command takes one member");
 }
 
 #[test]

@@ -22,6 +22,7 @@
 
 mod administration;
 mod attempts;
+mod cancellation;
 mod checkpoints;
 mod clock;
 #[cfg(test)]
@@ -661,6 +662,7 @@ impl Replica {
         if is_write && self.must_wait_for_log() {
             return self.wait_for_log(now, reply_to, request);
         }
+        self.return_cancelled(&request.batch);
         self.reject_oversized(&mut request.batch);
         request.batch = self.within_memory_limit(request.batch);
         let Request { once, batch, .. } = &request;

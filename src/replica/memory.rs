@@ -28,7 +28,7 @@ pub(super) struct HeldWrites {
     /// In the order of their arrival.
     pub(super) requests: VecDeque<(ReplyTo, Request)>,
     /// The size of their commands, in bytes.
-    bytes: usize,
+    pub(super) bytes: usize,
     /// The last applied entry, and since when writes have been waiting for the next one.
     progress: (Index, Instant),
     /// If no entry is applied for this time, the writes are rejected.

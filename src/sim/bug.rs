@@ -188,6 +188,8 @@ named! {
     RenewAnotherLease = "renew-another-lease",
     /// A new leader does not renew all leases, although only the previous leader knew the latest renewals.
     TrustLoggedLeases = "trust-logged-leases",
+    /// The leader does not extend leases while long commands delay their renewals.
+    EndLeasesWhileBusy = "end-leases-while-busy",
     /// A watch does not report deleted keys.
     OmitDeletedKeys = "omit-deleted-keys",
     /// A new watch begins one revision too late.

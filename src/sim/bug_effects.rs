@@ -102,6 +102,7 @@ impl World {
                 }
             }
             Bug::TrustLoggedLeases => trust_logged_leases(node),
+            Bug::EndLeasesWhileBusy => renewals(node).for_each(|it| it.record_entry(ClusterTime(u64::MAX))),
             Bug::SubmitTwice => copy_queued(node, |_| true),
             Bug::QueueForgetsToken => change_requests(node, |request| {
                 if let RequestState::Queued(batch) = &mut request.state {
@@ -701,10 +702,14 @@ fn without_watch(batch: &Batch) -> Batch {
     altered
 }
 
+fn renewals(node: &mut Node) -> impl Iterator<Item = &mut Renewals> {
+    let states = node.group.replica.leader_states.iter_mut();
+    states.filter_map(|state| (&mut **state as &mut dyn Any).downcast_mut())
+}
+
 /// A new leader acts as if it had renewed all leases already.
 fn trust_logged_leases(node: &mut Node) {
-    let states = node.group.replica.leader_states.iter_mut().filter(|state| state.is_new());
-    for renewals in states.filter_map(|state| (&mut **state as &mut dyn Any).downcast_mut::<Renewals>()) {
+    for renewals in renewals(node).filter(|renewals| renewals.is_new_leader()) {
         renewals.set_logged(&LoggedRenewals::All(ClusterTime::default()));
     }
 }

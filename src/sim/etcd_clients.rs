@@ -37,6 +37,9 @@ const LEASE_SECONDS: u64 = 2;
 /// milliseconds.
 const ROUNDING: Span = Span::milliseconds(5);
 
+/// If long commands are the only fault, a renewal succeeds that is sent this long before its lease ends.
+const IN_TIME: Span = Span::milliseconds(500);
+
 const LOCK: &str = "lock";
 const COUNTER: &str = "counter";
 
@@ -286,6 +289,8 @@ impl World {
                         lease.valid_until = valid_until;
                     } else if lease.valid_until > self.now && self.oracle.is_cluster_time_exact() {
                         return fail("E1", format!("the lease of client {at} has ended early"));
+                    } else if self.settings.has_long_commands && sent + IN_TIME < lease.valid_until {
+                        return fail("E1", format!("a long command has ended the lease of client {at}"));
                     } else {
                         client.lease = None;
                     }

@@ -44,6 +44,7 @@ impl Settings {
                     | Bug::FailReplacedWrite
                     | Bug::GiveUpUnblocking
                     | Bug::IgnoreBusyLeader
+                    | Bug::EndLeasesWhileBusy
                     | Bug::OvertakeWrites
             ),
         };

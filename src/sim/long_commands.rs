@@ -43,7 +43,7 @@ impl Settings {
 
 impl Bug {
     pub(crate) fn is_about_long_commands(self) -> bool {
-        matches!(self, Bug::GiveUpUnblocking | Bug::IgnoreBusyLeader)
+        matches!(self, Bug::GiveUpUnblocking | Bug::IgnoreBusyLeader | Bug::EndLeasesWhileBusy)
     }
 }
 

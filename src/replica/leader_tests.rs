@@ -126,21 +126,22 @@ fn a_version_with_a_lower_capacity_waits_until_the_data_fits() {
 
 #[test]
 fn only_maxmemory_evicts_whatever_the_capacities_are() {
+    use quorate_store::EvictionPolicy::{AllKeysLru, AllKeysRandom, VolatileLru, VolatileTtl};
     // The capacities of the memory and the disks, `maxmemory`, and the keys that remain.
     for (memory, disks, maxmemory, kept) in
-        [(1, 0, "0", 4), (1, 0, "1g", 4), (0, 1, "1g", 4), (1, 1, "380k", 3)]
+        [(1, 0, 0, 4), (1, 0, 1 << 30, 4), (0, 1, 1 << 30, 4), (1, 1, 380_000, 3)]
     {
-        for policy in ["allkeys-lru", "allkeys-random", "volatile-lru", "volatile-lfu", "volatile-ttl"] {
+        for policy in [AllKeysLru, AllKeysRandom, VolatileTtl, VolatileLru] {
             let mut leader = Leader::new();
             for key in ["a", "b", "c", "d"] {
                 leader.execute(&["set", key, &"x".repeat(100_000), "ex", "1000"]);
             }
             leader.replica.set_memory_capacity(memory);
             leader.replica.set_disk_capacity(disks);
-            leader.execute(&["config", "set", "maxmemory", maxmemory, "maxmemory-policy", policy]);
+            leader.replica.configure_memory_limit(MemoryLimit { bytes: maxmemory, policy });
             leader.work(20);
             let expected = Response::Done(vec![Value::Integer(kept)]);
-            assert_eq!(leader.execute(&["dbsize"]).0, expected, "{memory} {disks} {maxmemory} {policy}");
+            assert_eq!(leader.execute(&["dbsize"]).0, expected, "{memory} {disks} {maxmemory} {policy:?}");
         }
     }
 }

@@ -17,6 +17,7 @@ mod hidden_fields;
 mod introspection;
 mod keys;
 mod large;
+mod limits;
 mod notifications;
 mod once;
 mod replay;

@@ -64,3 +64,8 @@ fn every_command_succeeds_and_has_the_same_results_after_a_snapshot() {
 fn version_6_has_the_results_of_build_4b2a43a5() {
     recorded::check(ClusterVersion::V6, include_str!("generated/version-6.txt"));
 }
+
+#[test]
+fn version_7_has_the_results_of_build_3a6c1e92() {
+    recorded::check(ClusterVersion::V7, include_str!("generated/version-7.txt"));
+}

@@ -34,8 +34,8 @@ QUICK_SUITES = ["paper", "scripts", "tidy", "documentation"]
 SLOW = "slow"
 NO_TEST = "is no test"
 # The second level runs the tests with these texts in their names only if they are chosen by name.
-# They take nine minutes of CPU time, and .ci/run must end within 30 minutes on two cores.
-LONG_TESTS = ["last_release::", "every_injected_bug_is_found", "every_write_of_keys"]
+# They take minutes of CPU time, and .ci/run must end within 50 minutes on two cores.
+LONG_TESTS = ["every_injected_bug_is_found", "every_write_of_keys"]
 
 PYTHON = [sys.executable, "-B"]
 # The profile is described in Cargo.toml.

@@ -269,7 +269,7 @@ fn an_upgrade_waits_instead_of_refusing_what_a_small_disk_holds() {
     assert_eq!(write(&mut client, 180..181), []);
     assert_eq!(nodes.info(1, "cluster_version"), "6");
     (100..181).for_each(|key| assert_eq!(client.run(&["DEL", &key.to_string()]), Reply::Integer(1)));
-    wait_until("the version is active", || nodes.info(1, "cluster_version") == "7");
+    wait_until("the version is active", || nodes.info(1, "cluster_version") == "8");
     drop(nodes);
 }
 

@@ -35,7 +35,7 @@ fn a_cluster_written_by_release_0_2_0_opens_with_all_its_data() {
         assert_eq!(client.run(&["ONCE", "token-1", "INCR", "visits"]), Reply::Integer(1));
         assert_eq!(client.run(&["AUTH", "reader", "secret"]), Reply::ok());
         assert!(client.run(&["SET", "greeting", "x"]).is_error("NOPERM"));
-        assert_eq!(nodes.info(id, "cluster_version"), "7");
+        assert_eq!(nodes.info(id, "cluster_version"), "8");
     }
 }
 
@@ -174,7 +174,7 @@ fn data_with_scripts_that_end_build_06f8c339_opens_with_all_acknowledged_writes(
         let mut nodes = Nodes::new(name, 1).with(&["--snapshot-bytes", "64k"]);
         unpack(&format!("06f8c339-{name}.tar.gz"), &nodes);
         nodes.restart(1);
-        wait_until("the new version is active", || nodes.info(1, "cluster_version") == "7");
+        wait_until("the new version is active", || nodes.info(1, "cluster_version") == "8");
         let mut client = nodes.client(1);
         wait_until("the node has a snapshot", || {
             assert_eq!(client.run(&["SET", "filler", &"x".repeat(100_000)]), Reply::ok());

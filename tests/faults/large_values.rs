@@ -121,7 +121,7 @@ fn large_values_need_the_new_release_on_all_nodes() {
         nodes.set_release(id, 7);
         nodes.restart(id);
     }
-    wait_until("the new version is active", || (1..=3).all(|id| nodes.info(id, "cluster_version") == "7"));
+    wait_until("the new version is active", || (1..=3).all(|id| nodes.info(id, "cluster_version") == "8"));
     for id in 1..=3 {
         assert_eq!(set(&mut nodes.client(id), "a", &large), Reply::ok());
     }

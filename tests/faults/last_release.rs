@@ -6,7 +6,7 @@ use std::path::Path;
 
 use quorate_base::prng::Prng;
 use quorate_commands::{Flags, generator};
-use quorate_store::{ClusterVersion, Store, SupportedVersions};
+use quorate_store::{ClusterVersion, Rule, Store, SupportedVersions};
 
 use super::client::Reply;
 use super::load::{Load, Outcome};
@@ -15,8 +15,8 @@ use super::shard_set::{ShardSet, id};
 use super::shards::{sizes, under_load};
 
 /// tests/developer/last_release.py builds it.
-const OLD_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/4b2a43a5/quorate");
-const OLD_VERSION: ClusterVersion = ClusterVersion::V6;
+const OLD_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/3a6c1e92/quorate");
+const OLD_VERSION: ClusterVersion = ClusterVersion::V7;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Release {
@@ -45,7 +45,8 @@ fn replace(nodes: &mut Nodes, id: u16, release: Release, bytes: usize) -> Outcom
     let outcome = load.stop();
     assert!(outcome.errors.is_empty(), "node {id} was replaced, and clients received {:?}", outcome.errors);
     outcome.assert_kept(&mut nodes.client(id));
-    assert_eq!(nodes.info(id, "quorate_version") == "0.4.0", release == Release::Old);
+    let program = Path::new(&format!("/proc/{}/exe", nodes.process(id))).canonicalize().unwrap();
+    assert_eq!(program == Path::new(OLD_PROGRAM).canonicalize().unwrap(), release == Release::Old);
     outcome
 }
 
@@ -73,7 +74,7 @@ fn assert_equal_data(nodes: &Nodes) {
 }
 
 #[test]
-#[ignore = "slow"] // It needs another build; see `LONG_TESTS` in developer/levels.py.
+#[ignore = "slow"] // It needs another build.
 fn the_last_release_is_upgraded_and_restored_under_load() {
     use Release::{New, Old};
     if !Path::new(OLD_PROGRAM).exists() {
@@ -111,15 +112,30 @@ fn the_last_release_is_upgraded_and_restored_under_load() {
 }
 
 #[test]
-#[ignore = "slow"] // It needs another build; see `LONG_TESTS` in developer/levels.py.
+#[ignore = "slow"] // It needs another build.
 fn shards_of_the_last_release_are_upgraded_while_slots_move() {
     if !Path::new(OLD_PROGRAM).exists() {
         println!("skipped: the last release is not built (tests/developer/last_release.py)");
         return;
     }
+    upgrade_shards(OLD_VERSION, |nodes, _, release| select(nodes, release));
+}
+
+/// This build imitates the older release.
+#[test]
+#[ignore = "slow"]
+fn tokens_move_only_to_a_shard_with_version_7() {
+    let (old, new) = (ClusterVersion::V6, SupportedVersions::default().latest);
+    upgrade_shards(old, |nodes, id, release| {
+        nodes.set_release(id, if release == Release::Old { old.0 } else { new.0 })
+    });
+}
+
+/// Upgrades two shards from the version `old` while slots move. `select` chooses the release of a node.
+fn upgrade_shards(old: ClusterVersion, select: impl Fn(&mut Nodes, u16, Release)) {
     let start = |_| {
         let mut nodes = Nodes::new("last-release-shards", 3).for_shard();
-        select(&mut nodes, Release::Old);
+        (1..=3).for_each(|id| select(&mut nodes, id, Release::Old));
         nodes.started()
     };
     let mut set = ShardSet::of((0..2).map(start).collect());
@@ -129,7 +145,7 @@ fn shards_of_the_last_release_are_upgraded_while_slots_move() {
     });
     let upgrade = |set: &mut ShardSet, at: usize, node: u16| {
         set.0[at].kill(node);
-        select(&mut set.0[at], Release::New);
+        select(&mut set.0[at], node, Release::New);
         set.0[at].restart(node);
         set.client(at).run(&["RAFT.TRANSFER", &node.to_string()]);
     };
@@ -142,13 +158,15 @@ fn shards_of_the_last_release_are_upgraded_while_slots_move() {
             set.settle();
             assert_eq!(set.state(to).directory.owner(0), id(to), "step {step}");
         }
-        wait_until("the new version is active", || set.0[0].info(1, "cluster_version") != "6");
-        // The slot of the key `a` has no tokens of ONCE, which only the new version can store.
+        wait_until("the new version is active", || set.0[0].info(1, "cluster_version") != old.to_string());
+        // The slot of the key `a` has no tokens of ONCE, which version 6 cannot store.
         assert_eq!(set.client(0).run(&["SET", "a", "1"]), Reply::ok());
         set.move_slots(0, 1, "15495");
         assert_eq!(set.client(0).run(&["ONCE", "token", "INCR", "b"]), Reply::Integer(1));
         set.plan(0, 1, "0-12000");
-        wait_until("the move waits", || set.state(0).problem.contains("are upgraded"));
+        if !old.has(Rule::TimedTokens) {
+            wait_until("the move waits", || set.state(0).problem.contains("are upgraded"));
+        }
         [2, 3].into_iter().for_each(|node| upgrade(set, 1, node));
         set.settle();
         assert_eq!(set.client(1).run(&["ONCE", "token", "INCR", "b"]), Reply::Integer(1));

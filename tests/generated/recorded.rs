@@ -4,7 +4,7 @@
 //! keys and the digest of the store. `RECORD_REQUESTS=FOLDER cargo test --test generated` writes such files.
 //! That of a released version never changes. This module also compiles with the crates of that release.
 
-use quorate_commands::{Batch, Update, apply, find};
+use quorate_commands::{Batch, Update, apply, find, read};
 use quorate_store::{ClusterTime, ClusterVersion, Store, Value};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -24,7 +24,10 @@ pub(crate) fn execute(store: &mut Store, entry: u64, words: &[Vec<u8>]) -> (Valu
     let reply = match find(&words).and_then(|command| batch.push(command, command.arguments(&words))) {
         Ok(()) => {
             let bytes = Update::encode(ClusterTime(1_000_000 + INTERVAL * entry), None, &batch);
-            apply(store, &Update::decode(&bytes).expect("it was just encoded")).remove(0)
+            let replies = apply(store, &Update::decode(&bytes).expect("it was just encoded"));
+            // A read that is too large for a log entry is executed alone.
+            let alone = || read(store, &batch.commands().next().expect("one command"));
+            replies.into_iter().next().unwrap_or_else(alone)
         }
         Err(error) => error.into(),
     };

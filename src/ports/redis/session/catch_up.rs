@@ -44,7 +44,9 @@ impl Session {
         let needed = match &self.transaction {
             _ if !self.is_authenticated(node) => None,
             // Then the command need not be rejected.
-            None if node.lacks_users && needs_users(command) => node.status.leader.map(|_| CatchUp::Complete),
+            None if node.lacks_users && node.status.leader.is_some() && needs_users(command) => {
+                Some(CatchUp::Complete)
+            }
             None => self.needed_for(command, words, node),
             Some(transaction) if command.is(Special::Exec) => {
                 transaction.commands.iter().filter_map(|queued| self.needed_for_queued(queued, node)).max()

@@ -114,6 +114,14 @@ impl GrpcConnection {
         self.socket.get_mut().write_all(&bytes).expect("the node reads");
     }
 
+    /// Cancels a call.
+    pub(super) fn cancel(&mut self, stream: u32) {
+        self.socket
+            .get_mut()
+            .write_all(&frame(RST_STREAM, 0, stream, &[0, 0, 0, 8]))
+            .expect("the node reads");
+    }
+
     /// Begins `count` calls with the same long message. Like the client of Go, sends a frame of each in turn,
     /// as far as the node allows. Returns the streams.
     pub(super) fn begin_together(&mut self, path: &str, message: &[u8], count: usize) -> Vec<u32> {

@@ -9,14 +9,29 @@ use super::nodes::{Nodes, wait_until};
 /// Enough clients for the large batches of a busy node.
 const WRITERS: usize = 40;
 
-/// Starts nodes whose syncs hang while the file `hangID` exists. The key `k` has the value `old`.
-fn cluster(name: &str, size: u16) -> Nodes {
-    let mut nodes = Nodes::new(name, size).with_long_timeouts();
-    fs::write(nodes.folder.join("hang.c"), include_str!("hanging_disk.c")).unwrap();
+/// Lets this system call of a node hang while the file `hangID` exists. Test faults work, too.
+pub(super) fn with_hanging(call: &str, mut nodes: Nodes) -> Nodes {
+    fs::write(nodes.folder.join("hang.c"), include_str!("hanging_disk.c").replace("fdatasync", call))
+        .unwrap();
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-o", "hang.so", "hang.c"]).current_dir(&nodes.folder);
     assert!(compiler.status().unwrap().success());
-    nodes.set_prelude("export LD_PRELOAD=./hang.so HANG_FILE=hang$5");
+    nodes.set_prelude("export LD_PRELOAD=./hang.so HANG_FILE=hang$5 TEST_FAULTS=1");
+    nodes
+}
+
+/// Does something while these disks hang.
+pub(super) fn while_hanging<T>(nodes: &Nodes, disks: &[u16], work: impl FnOnce() -> T) -> T {
+    let files = || disks.iter().map(|id| nodes.folder.join(format!("hang{id}")));
+    files().for_each(|file| fs::write(file, "").unwrap());
+    let result = work();
+    files().for_each(|file| fs::remove_file(file).unwrap());
+    result
+}
+
+/// Starts nodes whose syncs can hang. The key `k` has the value `old`.
+fn cluster(name: &str, size: u16) -> Nodes {
+    let mut nodes = with_hanging("fdatasync", Nodes::new(name, size).with_long_timeouts());
     nodes.start_all();
     assert_eq!(nodes.client(1).run(&["SET", "k", "old"]), Reply::ok());
     nodes

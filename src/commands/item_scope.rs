@@ -55,9 +55,9 @@ impl ItemScope {
         self.names.iter().any(|name| matches!(name, ItemName::User(_)))
     }
 
-    /// The same request with an empty scope: `_unchanged` replaces the changes of items. `None` unless they all
-    /// succeed, and only set what all shards are known to have. `configured` counts as the memory limit if the
-    /// cluster has none.
+    /// The same request with an empty scope: `_unchanged` replaces the changes of items. `None` unless they
+    /// all succeed, and only set what all shards are known to have. `configured` counts as the memory limit
+    /// if the cluster has none.
     pub fn without_changes(store: &Store, batch: &Batch, configured: Option<MemoryLimit>) -> Option<Batch> {
         if !store.version().has(Rule::ConfirmedItems) {
             return None;

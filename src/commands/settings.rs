@@ -293,7 +293,8 @@ fn all(node: &NodeInfo) -> Vec<(&'static str, String)> {
     settings
 }
 
-/// The settings that CONFIG REWRITE saves, with their values: those of Redis on which CONFIG SET has an effect.
+/// The settings that CONFIG REWRITE saves, with their values: those of Redis on which CONFIG SET has an
+/// effect.
 pub fn saved_settings(node: &NodeInfo) -> Vec<(String, String)> {
     let others =
         [OUTPUT_LIMITS, "maxmemory", "maxmemory-policy", "notify-keyspace-events", "stream-node-max-entries"];

@@ -58,6 +58,7 @@ impl Volume {
     fn command(&self, name: &str, line: &str) -> Command {
         let mut command = Command::new(program());
         command.arg0(name).current_dir(&self.0.0).env("QUORATE_ELECTION_TIMEOUT", "2000");
+        command.env_remove("QUORATE_PROGRAM");
         for word in line.split_whitespace() {
             match word.split_once('=').filter(|_| word.starts_with("QUORATE_")) {
                 Some((variable, value)) => command.env(variable, value),

@@ -55,7 +55,8 @@ type Pair = (String, String);
 pub struct RedisServer {
     /// All directives, from which [`RedisServer::of_text`] gets the same result.
     pub text: Vec<u8>,
-    /// If it was started with a regular file: an `include` for that, and the other directives in its arguments.
+    /// If it was started with a regular file: an `include` for that, and the other directives in its
+    /// arguments.
     pub arguments: Option<Vec<u8>>,
     /// The file with the users.
     pub aclfile: Option<PathBuf>,

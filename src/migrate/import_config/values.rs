@@ -50,7 +50,7 @@ pub(super) fn check(directive: &Directive) -> Result<(), Failure> {
 /// A directive with its value among the values of another one, also inside quotes.
 fn hidden_restriction(directive: &Directive) -> Option<&'static str> {
     let text = String::from_utf8_lossy(&directive.arguments.join(&b' ')).to_ascii_lowercase();
-    let words = text.rsplit(|letter: char| letter.is_whitespace() || letter == '=').skip(1);
+    let words = text.rsplit([' ', '\t', '=']).skip(1);
     // Paths and titles can contain the short names as ordinary words.
     let is_meant = |word: &str, name: &str| {
         word.trim_start_matches(['-', '\u{2013}', '\u{2014}']) == name && !["user", "bind"].contains(&word)

@@ -54,8 +54,8 @@ impl Declaration {
 }
 
 impl Node {
-    /// Submits commands that declare users, as soon as that is possible. An empty batch gets its reply when this
-    /// node has executed all confirmed writes.
+    /// Submits commands that declare users, as soon as that is possible. An empty batch gets its reply when
+    /// this node has executed all confirmed writes.
     pub fn declare(&mut self, batch: Batch) {
         self.declaration.waiting = Some(batch);
     }

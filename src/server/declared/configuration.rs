@@ -1,8 +1,8 @@
 //! Decides what a configuration of Redis changes in the cluster when its node starts.
 //!
-//! A node that is alone replaces all users and settings, as a restart of Redis does. A member only sets what has
-//! changed in its configuration since its last start, and removes nothing. The passwords of a user, its state
-//! and its permissions count separately, so a new rule in an old file brings back no old password.
+//! A node that is alone replaces all users and settings, as a restart of Redis does. A member only sets what
+//! has changed in its configuration since its last start, and removes nothing. The passwords of a user, its
+//! state and its permissions count separately, so a new rule in an old file brings back no old password.
 
 use std::sync::Arc;
 

@@ -105,7 +105,12 @@ impl Sources {
         let context = Context::new(settings, password, host.has_restarted());
         let redis = match redis {
             // A node that restarts itself has the directives of its first start, without the saved changes.
-            Some((_, files)) if host.has_restarted() => Some((files.read(&[])?, files)),
+            Some((first, files)) if host.has_restarted() => {
+                let again = files
+                    .read(&[])
+                    .inspect_err(|it| warn!("using the earlier configuration: {}", it.message));
+                Some((again.unwrap_or(first), files))
+            }
             redis => redis,
         };
         Ok(Sources {

@@ -1,8 +1,8 @@
 //! What this node has declared before.
 //!
-//! Nodes get a changed file at different times. So a node only declares what differs from its record: a restart
-//! with an old file changes nothing. A file can also change after the cluster has had its new content. So the
-//! cluster remembers the order of the latest declarations.
+//! Nodes get a changed file at different times. So a node only declares what differs from its record: a
+//! restart with an old file changes nothing. A file can also change after the cluster has had its new
+//! content. So the cluster remembers the order of the latest declarations.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};

@@ -4,7 +4,7 @@
 //!
 //! Known limitation: as in Redis, the node handles no other request while it writes the files.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -46,6 +46,8 @@ pub(super) struct Saver {
     files: Box<dyn ConfigurationFiles>,
     context: Context,
     record: PathBuf,
+    /// The record before the first save. It stays valid: the next start may find the unsaved files again.
+    at_start: OnceCell<Digests>,
     /// Until this is set, the thread owns the record, and the cluster may lack changes of the files.
     is_stored: Arc<AtomicBool>,
     /// The values that the settings have by the configuration.
@@ -61,7 +63,15 @@ impl Saver {
         record: PathBuf,
         is_stored: Arc<AtomicBool>,
     ) -> Saver {
-        Saver { files, context, record, is_stored, saved: RefCell::default(), entries: RefCell::default() }
+        Saver {
+            files,
+            context,
+            record,
+            is_stored,
+            at_start: OnceCell::new(),
+            saved: RefCell::default(),
+            entries: RefCell::default(),
+        }
     }
 
     /// Called when the node has its own settings from the configuration, and no clients yet.
@@ -139,18 +149,25 @@ impl Saver {
         let present: Digests =
             user_digests(&node.users).chain(saved_settings(node).iter().map(setting_digest)).collect();
         // The operator's edits since the start stay changes, unless the cluster has them.
-        let edited = &before.digests(&record) - &(&old | &present);
+        let unsaved = before.digests(&record);
+        let edited = &unsaved - &(&old | &present);
         let new = &after.digests(&record) - &edited;
         // After a crash, the files can have either content.
         record.try_write(&old | &new).map_err(|error| cannot_write(&self.record, error))?;
         for (path, bytes) in drafts {
-            replace_file(path, bytes).map_err(|error| cannot_write(path, error))?;
+            if let Err(error) = replace_file(path, bytes) {
+                // The operator may now write the same lines, which are then a change.
+                if *path == drafts[0].0 {
+                    record.write(old);
+                }
+                return Err(cannot_write(path, error));
+            }
             info!("saved {}", path.display());
         }
-        if old != new && node.version.has(Rule::DeclarationHistory) {
-            self.entries.borrow_mut().push(UserDeclaration::succession(combined(&old), combined(&new)));
+        if unsaved != new && node.version.has(Rule::DeclarationHistory) {
+            self.entries.borrow_mut().push(UserDeclaration::succession(combined(&unsaved), combined(&new)));
         }
-        record.write(new);
+        record.write(self.at_start.get_or_init(|| old) | &new);
         Ok(())
     }
 }

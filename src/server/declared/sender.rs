@@ -35,7 +35,11 @@ impl Sender {
         record: &mut Record,
     ) -> Result<(), Gone> {
         let (before, digests, mut logged) = (record.clone(), configuration.digests(record), None);
-        let previous = before.digests.as_ref().map(combined);
+        // After a save, the record has the parts of two configurations, and neither is a change.
+        let previous = before
+            .digests
+            .as_ref()
+            .map(|known| combined(if digests.is_subset(known) { &digests } else { known }));
         loop {
             let sent = self.declare("the configuration", previous, &digests, |cluster| {
                 let plan = configuration.plan(cluster, &before);

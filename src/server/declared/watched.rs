@@ -1,6 +1,7 @@
 //! Reads `password-file` and `users-file` again and again, and decides when they have changed.
 //!
-//! A change affects all clients at once. So a file that may be incomplete, or that has a likely slip, is not sent.
+//! A change affects all clients at once. So a file that may be incomplete, or that has a likely slip, is not
+//! sent.
 
 use std::fs::File;
 use std::io::Read;

@@ -1,8 +1,8 @@
 //! Which items all shards are known to have.
 //!
-//! A shard stores one counter. An item is **confirmed** if the counter of its version is not higher. A command
-//! that leaves confirmed items as they are needs no other shard. One that repeats an unconfirmed change does:
-//! its reply says that all shards have the change.
+//! A shard stores one counter. An item is **confirmed** if the counter of its version is not higher. A
+//! command that leaves confirmed items as they are needs no other shard. One that repeats an unconfirmed
+//! change does: its reply says that all shards have the change.
 
 use super::directory::ShardId;
 use super::items::{Item, ItemName, Version};

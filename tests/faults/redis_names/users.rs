@@ -66,8 +66,8 @@ fn read(volume: &Volume, name: &str) -> String {
     fs::read_to_string(volume.path(name)).expect("a file of this test")
 }
 
-fn check_rewrite(first: Start, second: Start) {
-    let volume = &Volume::new("redis-rewrite");
+fn check_rewrite(name: &str, first: Start, second: Start) {
+    let volume = &Volume::new(name);
     volume.write("redis.conf", "# kept\nmaxmemory 1gb\nuser gone on >g");
     let server = first(volume, "redis.conf");
     let changes = [
@@ -95,8 +95,8 @@ fn check_rewrite(first: Start, second: Start) {
     assert!(read(volume, "redis.conf").starts_with("# kept\n"));
 }
 
-fn check_acl_save(first: Start, second: Start) {
-    let volume = &Volume::new("redis-acl-save");
+fn check_acl_save(name: &str, first: Start, second: Start) {
+    let volume = &Volume::new(name);
     volume.write("users.acl", "user default on >a ~* &* +@all\nuser gone on >g\nuser kept on >k\n");
     let server = first(volume, "--aclfile users.acl");
     let saved = send(volume, &["AUTH a", "ACL DELUSER gone", "ACL SETUSER new on >n (+get ~a)", "ACL SAVE"]);
@@ -109,12 +109,12 @@ fn check_acl_save(first: Start, second: Start) {
 
 #[test]
 fn changes_last_after_config_rewrite() {
-    check_rewrite(start, start);
+    check_rewrite("redis-rewrite", start, start);
 }
 
 #[test]
 fn changes_last_after_acl_save() {
-    check_acl_save(start, start);
+    check_acl_save("redis-acl-save", start, start);
 }
 
 #[test]
@@ -136,8 +136,8 @@ fn redis_does_the_same_and_each_reads_the_files_of_the_other() {
         return eprintln!("skipped: Redis 8.8 is not installed");
     }
     for [first, second] in [[start_redis as Start; 2], [start, start_redis], [start_redis, start]] {
-        check_rewrite(first, second);
-        check_acl_save(first, second);
+        check_rewrite("redis-real", first, second);
+        check_acl_save("redis-real", first, second);
     }
     let volume = Volume::new("redis-real-slip");
     for slip in SLIPS {
@@ -227,5 +227,11 @@ fn a_member_with_an_old_file_reverts_nothing() {
     assert_eq!(send(first, &["AUTH c", "CONFIG SET requirepass f"]), Reply::ok());
     assert_eq!(send(second, &["AUTH f", "CONFIG REWRITE", "CONFIG SET requirepass g"]), Reply::ok());
     drop(server);
+    let (server, template) = (restart_with("g"), read(second, "redis.conf"));
+
+    // A container may get its file from a template at each start.
+    assert_eq!(send(second, &["AUTH g", "CONFIG REWRITE"]), Reply::ok());
+    drop(server);
+    second.write("redis.conf", template);
     restart_with("g");
 }

@@ -159,6 +159,10 @@ fn saving_keeps_links_and_permissions_and_fails_if_it_would_not_last() {
     let saved = read(volume, "real.conf");
     assert!(!saved.contains("requirepass"), "{saved}");
     assert_eq!(volume.path("real.conf").metadata().unwrap().permissions().mode() & 0o777, 0o640);
+    assert!(
+        send(volume, &["AUTH new", "MULTI", "ACL DELUSER odd", "CONFIG REWRITE", "EXEC"])
+            .is_error("EXECABORT")
+    );
     for change in ["ACL SETUSER fixed off", "ACL DELUSER fixed"] {
         assert!(send(volume, &["AUTH new", change, "CONFIG REWRITE"]).is_error("ERR"), "{change}");
     }

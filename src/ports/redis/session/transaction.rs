@@ -88,6 +88,22 @@ const WATCHED_BYTES_MAX: usize = 1 << 20;
 /// The memory that a watched key needs in addition to its name, in bytes.
 const WATCHED_KEY_BYTES: usize = 32;
 
+const SAVES_OWN_CHANGES: &str =
+    "EXECABORT Transaction discarded because of: ERR send CONFIG REWRITE and ACL SAVE after EXEC";
+
+impl Transaction {
+    /// Whether it changes users or settings, and saves them. This node would write the files before the store
+    /// has executed the changes.
+    fn saves_own_changes(&self) -> bool {
+        let saves = |queued: &TransactionCommand| {
+            let TransactionCommand::Local(request) = queued else { return false };
+            let command = commands::find(&Words::new(request.view().iter()));
+            command.is_ok_and(|command| ["config|rewrite", "acl|save"].contains(&command.name))
+        };
+        self.batch.may_change_items() && self.commands.iter().any(saves)
+    }
+}
+
 impl Session {
     /// Removes all watched keys.
     pub(super) fn unwatch(&mut self) {
@@ -208,6 +224,9 @@ impl Session {
         if transaction.has_error {
             let error = "EXECABORT Transaction discarded because of previous errors.";
             return self.reply(output, |writer| writer.error(error));
+        }
+        if node.modes.files.get().is_some() && transaction.saves_own_changes() {
+            return self.reply(output, |writer| writer.error(SAVES_OWN_CHANGES));
         }
         let command = commands::transaction(&watched, &transaction.batch);
         let Some(command) = command.ok().filter(|command| command.size() <= COMMAND_BYTES_MAX) else {

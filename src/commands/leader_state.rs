@@ -30,13 +30,13 @@ pub trait LeaderState: Any + Debug + Send + Sync {
     );
 
     /// Reports that requests may have waited for `delay` until `time`, because of long commands. `unapplied`:
-    /// the commands in the log that the store does not include yet.
+    /// the commands in the log that the store does not include yet, with their timestamps.
     fn record_delay(
         &mut self,
         _store: &Store,
         _time: ClusterTime,
         _delay: Span,
-        _unapplied: &mut dyn Iterator<Item = Invocation<'_>>,
+        _unapplied: &mut dyn Iterator<Item = (ClusterTime, Invocation<'_>)>,
     ) {
     }
 

@@ -35,7 +35,8 @@ impl Replica {
                 Payload::Command(bytes) => Update::decode(bytes).ok(),
                 _ => None,
             });
-            state.record_delay(&self.store, time, delay, &mut entries.flat_map(|entry| entry.commands));
+            let mut commands = entries.flat_map(|entry| std::iter::repeat(entry.stamp).zip(entry.commands));
+            state.record_delay(&self.store, time, delay, &mut commands);
         }
     }
 

@@ -69,7 +69,8 @@ fn check_leases(nodes: &Nodes, at: u16, command: impl Fn(&mut Client, u32) + Syn
         };
         thread::scope(|clients| {
             for (id, is_replaced) in (1..=nodes.size).flat_map(|id| [(id, false), (id, true)]) {
-                clients.spawn(move || keep(id, is_replaced));
+                let builder = thread::Builder::new().name(format!("node {id}, new leases: {is_replaced}"));
+                builder.spawn_scoped(clients, move || keep(id, is_replaced)).unwrap();
             }
         });
     });

@@ -23,7 +23,7 @@ use crate::keyspace::events;
 
 /// The shortest and the longest duration of a lease, in seconds, as in etcd. If a request asks for less, the
 /// lease gets the shortest duration. If it asks for more, it is rejected.
-const LEASE_SECONDS_MIN: u64 = 2;
+pub(super) const LEASE_SECONDS_MIN: u64 = 2;
 const LEASE_SECONDS_MAX: u64 = 9_000_000_000;
 
 /// Executes a request that only reads. `room`: the limit for the response.

@@ -5,6 +5,7 @@ use quorate_store::etcd::{LeaseId, Leases, Renewals};
 use quorate_store::{ClusterTime, Database, Store, Value};
 
 use super::command::{execute_lease_request, renewals_command};
+use super::execute::LEASE_SECONDS_MIN;
 use super::{EtcdRequest, decode};
 use crate::batch::Batch;
 use crate::invocation::Invocation;
@@ -15,14 +16,14 @@ fn leases(store: &Store) -> Option<&Leases> {
     Some(store.databases().get(Database::ETCD).etcd()?.leases())
 }
 
-/// The lease that a command creates.
-fn granted_lease(invocation: &Invocation<'_>) -> Option<LeaseId> {
+/// The id of the lease that a command creates, and its duration in seconds.
+fn granted_lease(invocation: &Invocation<'_>) -> Option<(LeaseId, u64)> {
     /// Longer requests are not decoded, because they are no grants.
     const GRANT_BYTES_MAX: usize = 32;
     let may_grant = invocation.command.name == "_etcd"
         && invocation.arguments().first().is_some_and(|request| request.len() <= GRANT_BYTES_MAX);
     match may_grant.then(|| decode(invocation))? {
-        Ok(EtcdRequest::Grant(id, _)) => id,
+        Ok(EtcdRequest::Grant(id, seconds)) => Some((id?, seconds.max(LEASE_SECONDS_MIN))),
         _ => None,
     }
 }
@@ -46,7 +47,7 @@ impl LeaderState for Renewals {
         let due = match leases(store) {
             Some(leases) => self.due(leases, time),
             // Entries that are not applied yet can create leases.
-            None if is_behind || self.has_delayed_grants() => self.due(&Leases::default(), time),
+            None if is_behind || self.has_unlogged_grants() => self.due(&Leases::default(), time),
             None => None,
         };
         if let Some((stamp, renewals)) = due
@@ -62,13 +63,12 @@ impl LeaderState for Renewals {
         store: &Store,
         time: ClusterTime,
         delay: Span,
-        unapplied: &mut dyn Iterator<Item = Invocation<'_>>,
+        unapplied: &mut dyn Iterator<Item = (ClusterTime, Invocation<'_>)>,
     ) {
-        let no_leases = Leases::default();
-        let leases = leases(store).unwrap_or(&no_leases);
-        self.extend(leases, time, delay);
-        let granted = unapplied.filter_map(|invocation| granted_lease(&invocation));
-        granted.filter(|id| leases.get(*id).is_none()).for_each(|id| self.record_delayed_grant(id, time));
+        let grants = unapplied.filter_map(|(stamp, invocation)| {
+            granted_lease(&invocation).map(|(id, seconds)| (id, seconds, stamp))
+        });
+        self.extend(leases(store).unwrap_or(&Leases::default()), grants, time, delay);
     }
 
     /// The log entry deletes the keys of an ended lease first. So no client reads a lock that already belongs

@@ -38,9 +38,10 @@ pub struct Renewals {
     unlogged: BTreeSet<LeaseId>,
     /// The leases that were extended since their clients have last renewed them.
     extensions: BTreeMap<LeaseId, Extension>,
-    /// Unlogged renewals of leases whose grants have waited in the log. They count only once they are
-    /// applied, because an entry between the two may end the lease.
-    delayed_grants: BTreeMap<LeaseId, ClusterTime>,
+    /// The leases whose grants were in the log at the last delay, but not applied yet.
+    delayed_grants: Leases,
+    /// Whether `unlogged` has one of them. The store does not show when it ends, so it is logged at once.
+    has_unlogged_grants: bool,
     /// The latest timestamp of this leader's entries. The log deletes the leases that have ended by then.
     last_entry: ClusterTime,
 }
@@ -108,13 +109,32 @@ impl Renewals {
 
     /// Called when requests may have waited for `delay` until `now`, and repeatedly while that continues.
     /// Lets each lease last for the same time from now on, but not for more than its duration.
-    pub fn extend(&mut self, leases: &Leases, now: ClusterTime, delay: Span) {
-        if self.is_new_leader() {
-            return;
+    /// `grants`: the ids, durations in seconds and timestamps of the grants that are not applied yet.
+    pub fn extend(
+        &mut self,
+        leases: &Leases,
+        grants: impl IntoIterator<Item = (LeaseId, u64, ClusterTime)>,
+        now: ClusterTime,
+        delay: Span,
+    ) {
+        let mut granted = Leases::default();
+        for (id, seconds, time) in grants.into_iter().filter(|(id, ..)| leases.get(*id).is_none()) {
+            let new = Lease { seconds, expires_at: Lease { seconds, expires_at: time }.end_after(time) };
+            // It is unknown which of several grants with one id succeeds, so assume the shortest lease.
+            let other = granted.get(id).unwrap_or(new);
+            let expires_at = new.expires_at.min(other.expires_at);
+            granted.insert(id, Lease { seconds: seconds.min(other.seconds), expires_at });
         }
+        self.extend_ending(leases, now, delay);
+        self.extend_ending(&granted, now, delay);
+        self.has_unlogged_grants = granted.ids().any(|id| self.unlogged.contains(&id));
+        self.delayed_grants = granted;
         if self.times.len().max(self.extensions.len()) > 2 * leases.ids().len() {
             self.remove_outdated(leases);
         }
+    }
+
+    fn extend_ending(&mut self, leases: &Leases, now: ClusterTime, delay: Span) {
         let delay_ms = delay.max(DELAY_MIN).0 / 1_000;
         let wanted = ClusterTime(now.0.saturating_add(delay_ms));
         for (_, id) in leases.ended(wanted) {
@@ -133,14 +153,9 @@ impl Renewals {
         }
     }
 
-    /// Lets a lease begin at `now` whose grant still waits in the log: its client cannot renew it yet.
-    pub fn record_delayed_grant(&mut self, id: LeaseId, now: ClusterTime) {
-        self.delayed_grants.insert(id, now);
-    }
-
     /// Whether renewals are due for leases that the store may not contain yet.
-    pub fn has_delayed_grants(&self) -> bool {
-        !self.delayed_grants.is_empty()
+    pub fn has_unlogged_grants(&self) -> bool {
+        self.has_unlogged_grants
     }
 
     /// Must be called for each entry that the leader proposes, with its timestamp.
@@ -156,13 +171,9 @@ impl Renewals {
             // With the lowest timestamp, the entry does not advance the clock, so it ends no lease.
             return Some((ClusterTime::default(), LoggedRenewals::All(now)));
         }
-        let renewals = || {
-            let unlogged = self.unlogged.iter().map(|id| (id, &self.times[id]));
-            LoggedRenewals::Some(
-                unlogged.chain(&self.delayed_grants).map(|(id, time)| (*id, *time)).collect(),
-            )
-        };
-        if self.has_delayed_grants() {
+        let renewals =
+            || LoggedRenewals::Some(self.unlogged.iter().map(|id| (*id, self.times[id])).collect());
+        if self.has_unlogged_grants {
             return Some((ClusterTime::default(), renewals()));
         }
         if self.unlogged.is_empty() {
@@ -179,7 +190,7 @@ impl Renewals {
 
     /// Must be called when the log contains the renewals that [`Renewals::due`] has returned.
     pub fn set_logged(&mut self, renewals: &LoggedRenewals) {
-        self.delayed_grants.clear();
+        self.has_unlogged_grants = false;
         match renewals {
             LoggedRenewals::All(time) => self.all = Some(*time),
             LoggedRenewals::Some(_) => self.unlogged.clear(),
@@ -189,9 +200,10 @@ impl Renewals {
     /// Removes the renewals of deleted leases, and those that the store contains.
     fn remove_outdated(&mut self, leases: &Leases) {
         let is_newer = |lease: Lease, time| lease.expires_at < lease.end_after(time);
-        self.times.retain(|id, time| leases.get(*id).is_some_and(|lease| is_newer(lease, *time)));
+        let get = |id| leases.get(id).or_else(|| self.delayed_grants.get(id));
+        self.times.retain(|id, time| get(*id).is_some_and(|lease| is_newer(lease, *time)));
         self.unlogged.retain(|id| self.times.contains_key(id));
-        self.extensions.retain(|id, _| leases.get(*id).is_some());
+        self.extensions.retain(|id, _| get(*id).is_some());
     }
 }
 
@@ -251,7 +263,7 @@ mod tests {
 
     /// Reports a delay, with both times in milliseconds. Returns the end of the lease.
     fn end_after_delay(renewals: &mut Renewals, now: u64, delay: u64) -> u64 {
-        renewals.extend(&leases(), ClusterTime(now), Span::milliseconds(delay));
+        renewals.extend(&leases(), [], ClusterTime(now), Span::milliseconds(delay));
         renewals.find(&leases(), ID, ClusterTime(0)).unwrap().expires_at.0
     }
 
@@ -270,6 +282,17 @@ mod tests {
         let mut renewals = renewals();
         renewals.record_entry(ClusterTime(11_000));
         assert_eq!(end_after_delay(&mut renewals, 12_000, 3_000), 11_000);
+    }
+
+    #[test]
+    fn a_delayed_grant_is_extended_again_before_its_first_extension_is_applied() {
+        let (mut renewals, none, now) = (renewals(), Leases::default(), ClusterTime(12_000));
+        renewals.extend(&none, [(ID, 10, ClusterTime(1_000))], now, Span::milliseconds(3_000));
+        let logged = LoggedRenewals::Some(vec![(ID, ClusterTime(5_000))]);
+        assert_eq!(renewals.due(&none, now), Some((ClusterTime(0), logged.clone())));
+        renewals.set_logged(&logged);
+        renewals.record_entry(now);
+        assert_eq!(end_after_delay(&mut renewals, 16_000, 4_000), 20_000);
     }
 
     #[test]

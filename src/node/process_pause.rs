@@ -119,7 +119,6 @@ impl Node {
     pub(super) fn check_pause(&mut self, now: Now) {
         if self.pause.is_after_pause(now.monotonic) {
             self.group.pending.restart_all_timeouts(now.monotonic);
-            self.group.replica.record_delay(now.monotonic, now.monotonic - self.pause.last_turn);
         }
         let pause = self.pause.begin_turn(now.monotonic);
         self.shared.is_resuming = self.is_resuming();

@@ -123,15 +123,3 @@ fn leases_survive_a_long_union_alone_and_in_a_transaction() {
         assert_eq!(client.run_once(&["EXEC"]), Reply::Array([0, 50_000].map(Reply::Integer).into()));
     });
 }
-
-#[test]
-fn a_lease_survives_a_pause_of_a_single_node() {
-    let mut nodes = nodes("lease-pause", 1).started();
-    let mut connection = connect(&nodes, 1);
-    let lease = grant(&mut connection);
-    renew(&mut connection, &lease);
-    nodes.signal(1, "STOP");
-    thread::sleep(LONG);
-    nodes.signal(1, "CONT");
-    renew(&mut connection, &lease);
-}

@@ -111,6 +111,22 @@ fn a_lease_does_not_end_while_its_grant_waits_in_the_log() {
 }
 
 #[test]
+fn a_read_is_answered_although_every_turn_has_a_long_script() {
+    let mut replicas = Replicas::new(1);
+    let steps = quorate_base::limits::SCRIPT_STEPS_PER_ENTRY;
+    let script = format!("redis.call('incr', 'runs') for i = 1, {steps} do end return 1");
+    let turn = |replicas: &mut Replicas| {
+        replicas.send(Batch::one(&["eval", &script, "0"]));
+        replicas.work(1)
+    };
+    (0..2).for_each(|_| drop(turn(&mut replicas)));
+    replicas.send(Batch::one(&["get", "missing"]));
+    let responses: Vec<Response> = (0..4).flat_map(|_| turn(&mut replicas)).collect();
+    assert!(responses.contains(&Response::Done(vec![Value::Integer(1)])), "{responses:?}");
+    assert!(responses.contains(&Response::Done(vec![Value::Nil])), "{responses:?}");
+}
+
+#[test]
 fn a_leader_hands_over_if_writes_wait_for_a_snapshot_that_hangs() {
     let (mut replicas, value) = (Replicas::new(3), "x".repeat(100_000));
     let write = |replicas: &mut Replicas, number: usize| {

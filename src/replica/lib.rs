@@ -486,7 +486,7 @@ impl Replica {
     pub fn apply(&mut self, now: Now, output: &mut Output) {
         self.finish_transfer();
         let has_committed = !self.effects.committed.is_empty();
-        let steps_before = self.store.interpreter().steps();
+        let mut steps_before = self.store.interpreter().steps();
         self.large.turn_steps = 0;
         // The reads that are ready need all entries that the consensus core has returned.
         let needed = self.raft.status().applied;
@@ -504,6 +504,10 @@ impl Replica {
         self.health.journal.record_executed(self.raft.status().applied, self.store.version());
         self.prepare_restart(now);
         self.update_window();
+        if !self.postponed_reads.is_empty() {
+            // These reads have waited for a turn. Without steps of their own, long entries would starve them.
+            (steps_before, self.large.turn_steps) = (self.store.interpreter().steps(), 0);
+        }
         self.release_overdue_reads(now.monotonic);
         self.take_ready_reads();
         if !self.postponed_reads.is_empty() {

@@ -36,7 +36,7 @@ use super::host::Host;
 use super::host_names::{
     HostNames, {self},
 };
-use super::io_threads::{IoThreads, default_threads};
+use super::io_threads::IoThreads;
 use super::job_threads::JobThreads;
 use super::listeners::{Listeners, clients_max};
 use super::log_handle::LogHandle;
@@ -44,6 +44,7 @@ use super::log_thread::LogThread;
 use super::process_info;
 use super::report::Report;
 use super::settings::Settings;
+use super::settings::threads::default_threads;
 use super::snapshot_thread::SnapshotThread;
 
 /// The settings and open files of a node.

@@ -15,7 +15,7 @@ mod link;
 mod worker;
 
 use std::collections::BTreeSet;
-use std::{io, mem, thread};
+use std::{io, mem};
 
 use departures::Departures;
 pub(super) use link::Batch;
@@ -36,25 +36,11 @@ use super::event_loop::{EventLoop, RETRY};
 use super::host::Host;
 use super::report::Report;
 
-/// With more I/O threads than this, the node thread is the limit even with TLS.
-const DEFAULT_THREADS_MAX: usize = 6;
-
 /// How long a client has to read the rest of its output after the node has closed its connection.
 const LINGER_TIMEOUT: Span = Span::milliseconds(30_000);
 
 /// How long a node that ends waits for I/O threads that only have to close their sockets.
 const END_TIMEOUT: Span = Span::milliseconds(1_000);
-
-/// The default number of I/O threads for the cores that this process may use.
-pub(super) fn default_threads() -> usize {
-    threads_for(thread::available_parallelism().map_or(1, usize::from))
-}
-
-/// The other half of the cores is for the node, the log, snapshots, and the network stack. A single I/O
-/// thread would be almost as busy as the node thread without it.
-fn threads_for(cores: usize) -> usize {
-    if cores < 4 { 0 } else { (cores / 2).min(DEFAULT_THREADS_MAX) }
-}
 
 /// The node thread's access to the I/O threads. They end when this is dropped.
 pub(super) struct IoThreads {
@@ -352,11 +338,6 @@ impl EventLoop {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_default_number_of_threads_follows_the_cores() {
-        assert_eq!([1, 2, 3, 4, 8, 16, 128].map(threads_for), [0, 0, 0, 2, 4, 6, 6]);
-    }
 
     #[test]
     fn connections_that_do_not_read_leave_room_for_others_and_stay_within_the_limit() {

@@ -9,6 +9,7 @@ mod example;
 mod for_redis;
 mod own_names;
 mod sources;
+pub(crate) mod threads;
 mod value;
 
 #[cfg(test)]
@@ -454,7 +455,7 @@ impl Settings {
             self.peers = vec![(NodeId(self.id), self.peer[0].clone())];
         }
         if !given.has("io-threads") {
-            self.io_threads = crate::io_threads::default_threads();
+            self.io_threads = threads::default_threads();
         }
         if !given.has("heartbeat") {
             self.heartbeat = Span::milliseconds(self.election_timeout.0 / 10_000);

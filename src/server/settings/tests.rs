@@ -84,7 +84,7 @@ fn only_the_data_directory_is_required() {
         clients_max: 10_000,
         tcp_keepalive: 300,
         unixsocketperm: 0,
-        io_threads: crate::io_threads::default_threads(),
+        io_threads: super::threads::default_threads(),
         placement: Placement::Split,
         leases: false,
         tls_cert: PathBuf::new(),

@@ -28,7 +28,7 @@ const LOOKUP_STEPS: u64 = 16;
 pub struct Receipt {
     /// The time of its log entry.
     pub logged_at: ClusterTime,
-    /// [`Subscribers::counted_at`] before that entry.
+    /// [`Subscribers::counted_at`] when the report took effect.
     pub counted_at: Option<ClusterTime>,
 }
 
@@ -65,10 +65,9 @@ pub fn may_count(batch: &Batch) -> bool {
 pub(crate) fn report(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let report = codec::decode(args[0]).map_err(|_| CommandError::syntax())?;
     let bytes_max = store.room().subscribers_bytes_max();
-    Ok(match store.subscribers_mut().apply(&report, bytes_max) {
-        true => Value::bytes(&codec::encode(&(store.clock(), store.subscribers().counted_at))),
-        false => Value::Nil,
-    })
+    let is_accepted = store.subscribers_mut().apply(&report, bytes_max);
+    let node = store.subscribers().of_node(report.node).filter(|_| is_accepted);
+    Ok(node.map_or(Value::Nil, |node| Value::bytes(&codec::encode(&(store.clock(), node.counted_before())))))
 }
 
 /// `_forget_subscribers series`

@@ -97,6 +97,8 @@ pub struct NodeSubscribers {
 struct Series {
     id: u64,
     next_report: u64,
+    /// See [`NodeSubscribers::counted_before`].
+    counted_before: Option<ClusterTime>,
     /// See [`NodeSubscribers::unlisted`].
     unlisted: [u32; 3],
 }
@@ -139,6 +141,7 @@ impl Subscribers {
         };
         if report.number == node.series.next_report {
             node.series.next_report = report.number.saturating_add(1);
+            node.series.counted_before = self.counted_at;
             // The names without subscribers make room for the others.
             let ended = report.counts.iter().filter(|count| count.subscribers == 0);
             let others = report.counts.iter().filter(|count| count.subscribers > 0);
@@ -160,6 +163,7 @@ impl Subscribers {
                 id.into(),
                 node.series.id,
                 node.series.next_report,
+                node.series.counted_before.map_or(0, |time| time.0),
                 channels,
                 patterns,
                 sharded,
@@ -203,6 +207,11 @@ impl NodeSubscribers {
     /// The id of the series of its reports.
     pub fn series(&self) -> u64 {
         self.series.id
+    }
+
+    /// [`Subscribers::counted_at`] when its latest report took effect. Repeating the report does not change it.
+    pub fn counted_before(&self) -> Option<ClusterTime> {
+        self.series.counted_before
     }
 
     /// Whether the node has no subscribers.

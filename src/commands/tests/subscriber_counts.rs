@@ -77,6 +77,9 @@ fn late_reports_and_removals_change_nothing() {
     shell.wait(5);
     let (logged_at, counted_at) = (ClusterTime(shell.clock), Some(ClusterTime(shell.clock - 5)));
     assert_eq!(Receipt::of(&shell.apply(&with((9, 0), 1))), Some(Receipt { logged_at, counted_at }));
+    assert_eq!(call(&mut shell, "publish c m"), "1");
+    let repeated = Receipt::of(&shell.apply(&with((9, 0), 1)));
+    assert_eq!(repeated, Some(Receipt { logged_at, counted_at }), "the last script has missed nobody");
 }
 
 #[test]

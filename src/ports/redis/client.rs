@@ -204,8 +204,8 @@ impl Client {
     }
 
     /// Whether a batch could take an element that was added after its client had left, because it has waited
-    /// behind earlier commands. A client that has closed only its sending side looks the same, and still wants
-    /// its reply. So the batch counts as late only if others have written meanwhile.
+    /// behind earlier commands. A client that has closed only its sending side looks the same, and still
+    /// wants its reply. So the batch counts as late only if others have written meanwhile.
     pub(super) fn is_too_late(&self, batch: &ClientBatch, log_end: Index) -> bool {
         let have_others_written = self.own_log_end.is_some_and(|own| own < log_end);
         batch.blocks_until.is_some() && batch.is_write() && self.has_closed() && have_others_written

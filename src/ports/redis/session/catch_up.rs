@@ -90,7 +90,7 @@ fn needed_for_permission(command: &Command, words: &[&[u8]], node: &NodeInfo) ->
         Run::Special(RaftAdd | RaftPromote | RaftRemove | RaftTransfer) => None,
         _ if !needs_users(command) => None,
         // Libraries look for the leader with these, above all during a failure.
-        _ if command.name == "role" || command.name.starts_with("sentinel|") => None,
+        _ if matches!(command.name.split('|').next(), Some("role" | "sentinel" | "cluster")) => None,
         // The first password may just have been set.
         _ if node.users.revision() == 0 => is_admin.then_some(CatchUp::Brief),
         _ => Some(CatchUp::Complete),

@@ -86,7 +86,7 @@ pub struct Group {
     must_report_disk: bool,
     /// The other nodes whose disks are full.
     full_peers: BTreeSet<NodeId>,
-    pub(crate) stalled_disks: StalledDisks,
+    stalled_disks: StalledDisks,
     pub(crate) disk_capacities: DiskCapacities,
     /// Whether clients of this node cache values (CLIENT TRACKING), wait for changes at the etcd port, or
     /// wait until this node has executed their writes.
@@ -309,13 +309,7 @@ impl Group {
                     self.pending.fail(number, DISK_FULL);
                 }
             }
-            PeerMessage::InProgress(attempts) => {
-                for attempt in attempts {
-                    if let Some(number) = self.pending.request_of(attempt, from) {
-                        self.pending.restart_timeout(now.monotonic, number);
-                    }
-                }
-            }
+            PeerMessage::InProgress(attempts) => self.restart_timeouts(now.monotonic, from, attempts),
             PeerMessage::Executing => self.wait_for_busy_node(now.monotonic, from, peers),
             PeerMessage::DiskStalled => self.stalled_disks.record_report(now.monotonic, from),
             PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
@@ -349,6 +343,15 @@ impl Group {
             | PeerMessage::NoLeases(_)
             | PeerMessage::Progress(_)
             | PeerMessage::Raft(..) => {}
+        }
+    }
+
+    /// The leader still works on these attempts, so their timeouts begin again.
+    fn restart_timeouts(&mut self, now: Instant, leader: NodeId, attempts: Vec<RequestNumber>) {
+        for attempt in attempts {
+            if let Some(number) = self.pending.request_of(attempt, leader) {
+                self.pending.restart_timeout(now, number);
+            }
         }
     }
 
@@ -678,6 +681,15 @@ impl Group {
         if self.must_report_disk {
             self.must_report_disk = !peers.send_to_all(&PeerMessage::DiskFull(self.is_disk_full));
         }
+    }
+
+    /// Tells the other nodes if the disk of this one is stalled. Returns all nodes with stalled disks.
+    pub fn report_stalled_disks(&mut self, now: Instant, peers: &mut Peers) -> Vec<NodeId> {
+        // A full disk has its own report.
+        if self.replica.is_disk_stalled(now) && !self.is_disk_full {
+            self.stalled_disks.report(now, self.id, &self.replica.peers(), peers);
+        }
+        self.stalled_disks.nodes(now)
     }
 
     /// Handles a report of the snapshot worker.

@@ -9,7 +9,6 @@ use quorate_base::time::{Instant, Span};
 use quorate_raft::NodeId;
 use quorate_store::Rule;
 
-use crate::group::{Group, send_if_supported};
 use crate::peers::{PeerMessage, Peers};
 
 /// How often a report is repeated before the others would forget it.
@@ -37,20 +36,23 @@ impl StalledDisks {
         let interval = self.timeout.divided(REPORTS_PER_TIMEOUT);
         self.reported_at.get(&node).is_none_or(|at| now - *at >= interval)
     }
-}
 
-impl Group {
-    /// Tells the other nodes if the disk of this one is stalled. Returns all nodes with stalled disks.
-    pub fn report_stalled_disks(&mut self, now: Instant, peers: &mut Peers) -> Vec<NodeId> {
-        let (id, disks) = (self.id(), &mut self.stalled_disks);
-        // A full disk has its own report.
-        if self.replica.is_disk_stalled(now) && !self.is_disk_full && disks.is_report_due(now, id) {
-            disks.record_report(now, id);
-            for peer in self.replica.peers() {
-                send_if_supported(peer, Rule::StalledDiskReports, &PeerMessage::DiskStalled, peers);
+    /// Tells the other nodes that the disk of this one is stalled, unless they were just told.
+    pub(crate) fn report(&mut self, now: Instant, own: NodeId, others: &[NodeId], peers: &mut Peers) {
+        if !self.is_report_due(now, own) {
+            return;
+        }
+        self.record_report(now, own);
+        for other in others {
+            if peers.supports(*other, Rule::StalledDiskReports) {
+                peers.send(*other, &PeerMessage::DiskStalled);
             }
         }
-        disks.reported_at.retain(|_, at| now - *at < disks.timeout);
-        disks.reported_at.keys().copied().collect()
+    }
+
+    /// Forgets old reports, and returns the nodes of the others.
+    pub(crate) fn nodes(&mut self, now: Instant) -> Vec<NodeId> {
+        self.reported_at.retain(|_, at| now - *at < self.timeout);
+        self.reported_at.keys().copied().collect()
     }
 }

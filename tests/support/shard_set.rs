@@ -64,9 +64,11 @@ impl ShardSet {
         }
         wait_until("the shards know each other", || (0..set.0.len()).all(|at| known(at) == set.0.len()));
         if set.0.len() > 2 {
-            // ACL DELUSER succeeds only when all shards have joined. With an unknown user, it has no effect.
-            let delete_user = || set.client(0).run_once(&["ACL", "DELUSER", "unknown-user"]);
-            wait_until("all shards have joined", || delete_user() == Reply::Integer(0));
+            // ACL DELUSER succeeds only in a shard that has joined. With an unknown user, it has no effect.
+            let delete_user = |at| set.client(at).run_once(&["ACL", "DELUSER", "unknown-user"]);
+            wait_until("all shards have joined", || {
+                (1..set.0.len()).all(|at| delete_user(at) == Reply::Integer(0))
+            });
         }
         set
     }

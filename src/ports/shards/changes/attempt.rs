@@ -212,7 +212,7 @@ impl Attempt {
         // Only a majority can know that no access was granted, which the request would have to revoke.
         let is_up_to_date = self.poll.digests.get(&shard.id) == Some(&state.digest)
             && answers.values().all(|other| other == own)
-            && (!self.change.scope.has_users() || self.has_majority(shard));
+            && (!self.change.scope.has_users() || self.has_majority(shard) && !self.poll.has_met_joining);
         if !has_waited || !is_up_to_date || self.last_trial == Some(state) {
             return None;
         }

@@ -37,6 +37,8 @@ pub(super) struct Poll {
     pub(super) answers: BTreeMap<ShardId, ScopedVersions>,
     /// The digests of all versions in the shards that have answered.
     pub(super) digests: BTreeMap<ShardId, u64>,
+    /// Whether a shard has replied that it is joining. It may still have users of its own.
+    pub(super) has_met_joining: bool,
     /// When a shard that was asked may be asked again; `None` until it has responded.
     next_questions: BTreeMap<ShardId, Option<Instant>>,
 }
@@ -49,13 +51,16 @@ impl Poll {
             local,
             answers: BTreeMap::new(),
             digests: BTreeMap::new(),
+            has_met_joining: false,
             next_questions: BTreeMap::new(),
         }
     }
 
     pub(super) fn handle(&mut self, now: Instant, from: ShardId, reply: Option<&Value>, scope: &ItemScope) {
         self.next_questions.insert(from, Some(now + (now - self.began_at).divided(4).min(PAUSE_MAX)));
-        if let Some(Summary { is_joining: false, versions, .. }) = reply.and_then(decode_reply) {
+        let Some(Summary { is_joining, versions, .. }) = reply.and_then(decode_reply) else { return };
+        self.has_met_joining |= is_joining;
+        if !is_joining {
             self.digests.insert(from, versions.as_ref().map_or(self.local.0, Versions::digest));
             self.answers.insert(from, versions.map_or_else(|| self.local.1.clone(), |it| select(&it, scope)));
         }

@@ -1,5 +1,5 @@
-//! PUBLISH and PUBSUB where their replies must be equal on all nodes: in scripts, and with a token. They count
-//! the [`Subscribers`] in the store, which the nodes report through the log.
+//! PUBLISH and PUBSUB where their replies must be equal on all nodes: in scripts, and with a token. They
+//! count the [`Subscribers`] in the store, which the nodes report through the log.
 //!
 //! # Known limitations
 //!
@@ -133,7 +133,8 @@ pub(crate) fn channels(store: &Store, arguments: &[&[u8]], kind: Kind) -> Outcom
     Ok(Value::Array(found.into_iter().map(Value::bytes).collect()))
 }
 
-/// The subscribers of the patterns that match a channel. Patterns beyond the limit for steps count as matches.
+/// The subscribers of the patterns that match a channel. Patterns beyond the limit for steps count as
+/// matches.
 fn count_by_patterns(subscribers: &Subscribers, channel: &[u8]) -> i64 {
     let (mut sum, mut steps) = (unlisted_patterns(subscribers), 0);
     for (pattern, count) in listed(subscribers, Kind::Pattern) {
@@ -149,7 +150,8 @@ fn count_by_patterns(subscribers: &Subscribers, channel: &[u8]) -> i64 {
     sum
 }
 
-/// The steps of [`matches`] in the worst case. `None` if the literal beginning of the pattern excludes a match.
+/// The steps of [`matches`] in the worst case. `None` if the literal beginning of the pattern excludes a
+/// match.
 fn steps_to_match(pattern: &[u8], name: &[u8]) -> Option<u64> {
     let is_literal = |byte: &u8| !matches!(byte, b'*' | b'?' | b'[' | b'\\');
     let equal = pattern.iter().zip(name).take_while(|(one, other)| one == other && is_literal(one)).count();

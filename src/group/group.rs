@@ -24,10 +24,10 @@ use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
 use crate::capacity::Capacity;
 use crate::disk_capacity::DiskCapacities;
 use crate::forwarded_writes::ForwardedWrites;
+use crate::late_reports::LateReports;
 use crate::log_repair::LogRepair;
 use crate::request::{Requester, check_administration};
 use crate::stalled_disks::StalledDisks;
-use crate::subscribers::LateReports;
 use crate::workers::{LogReport, LogRequest, SnapshotReport, SnapshotRequest};
 use crate::{
     BackupRequest, ClientBatch, ConnectionId, FileChecks, FollowerReads, Integrity, Job, Notice, Silence,

@@ -21,6 +21,7 @@ mod group;
 mod info;
 mod integrity;
 mod jobs;
+mod late_reports;
 mod log_repair;
 mod notice;
 mod output;

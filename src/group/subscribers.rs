@@ -6,8 +6,6 @@
 //!
 //! The leader removes the subscribers of a node that stays silent, or is no member any more.
 
-use std::collections::BTreeMap;
-
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Batch, subscriber_counts};
 use quorate_raft::NodeId;
@@ -25,28 +23,6 @@ const CHECKS_WITHOUT_CONNECTION: u32 = 5;
 
 /// A node whose connection is open may be paused, and still have its subscribers. So it gets more checks.
 const CHECKS_WITH_CONNECTION: u32 = 30;
-
-/// The nodes whose subscribers may differ from those in the store.
-#[derive(Debug, Default)]
-pub(crate) struct LateReports {
-    /// The nodes with uncounted subscribers, this one included, each with the time at which the first script
-    /// began to wait for it.
-    uncounted: BTreeMap<NodeId, Option<Instant>>,
-    /// In how many consecutive checks each node was silent. Unlike a time, this does not grow while the leader
-    /// itself is paused.
-    silent_checks: BTreeMap<NodeId, u32>,
-    next_check: Instant,
-}
-
-impl LateReports {
-    /// Records whether a node has uncounted subscribers.
-    pub(crate) fn set_uncounted(&mut self, node: NodeId, has_uncounted: bool) {
-        match has_uncounted {
-            true => self.uncounted.insert(node, None),
-            false => self.uncounted.remove(&node),
-        };
-    }
-}
 
 impl Group {
     /// Tells another node whether this one has uncounted subscribers.

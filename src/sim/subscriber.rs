@@ -2,8 +2,8 @@
 //!
 //! The subscriber connects to a random node, and to another one when the connection ends. As long as a
 //! connection is open, the subscriber must get every message once and in the order of the log (C13).
-//! In runs without lasting faults, its commands must also follow the messages that were committed before, and the
-//! store must count it from its confirmation on.
+//! In runs without lasting faults, its commands must also follow the messages that were committed before, and
+//! the store must count it from its confirmation on.
 
 use std::collections::BTreeMap;
 

@@ -152,8 +152,8 @@ impl Room {
         self.sessions.limit(4, BLOCKED_BYTES_MAX)
     }
 
-    /// The limit for the channels and patterns of one node's subscribers, in bytes. The smallest voter accepts
-    /// fewer from its own clients: its share for them is as large as that for sessions.
+    /// The limit for the channels and patterns of one node's subscribers, in bytes. The smallest voter
+    /// accepts fewer from its own clients: its share for them is as large as that for sessions.
     pub fn subscribers_bytes_max(self) -> usize {
         self.sessions.limit(2, SUBSCRIPTIONS_BYTES_MAX)
     }

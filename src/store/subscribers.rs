@@ -209,7 +209,8 @@ impl NodeSubscribers {
         self.series.id
     }
 
-    /// [`Subscribers::counted_at`] when its latest report took effect. Repeating the report does not change it.
+    /// [`Subscribers::counted_at`] when its latest report took effect. Repeating the report does not change
+    /// it.
     pub fn counted_before(&self) -> Option<ClusterTime> {
         self.series.counted_before
     }

@@ -274,7 +274,8 @@ impl Session {
             _ if self.transaction.is_some() && command.flags.has(Flags::NO_MULTI) => {
                 self.reject(&CommandError::from(ErrorKind::NotInTransaction), output);
             }
-            // A script must count the subscriptions that precede it in a pipeline, so it waits for their report.
+            // A script must count the subscriptions that precede it in a pipeline, so it waits for their
+            // report.
             Run::Script { .. } | Run::Special(Special::Once)
                 if self.state.is_subscriber()
                     && node.subscriptions.borrow().is_new_subscriber(self.state.id) =>

@@ -74,7 +74,8 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     (
         "C13",
-        "While its connection is open, a subscriber gets every message once and in the order of the log.",
+        "While its connection is open, a subscriber gets every message once and in the order of the log. \
+         Scripts count it.",
     ),
     ("C14", "A client that caches values is notified when they are or may be outdated."),
     (

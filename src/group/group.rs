@@ -686,8 +686,12 @@ impl Group {
     /// Tells the other nodes if the disk of this one is stalled. Returns all nodes with stalled disks.
     pub fn report_stalled_disks(&mut self, now: Instant, peers: &mut Peers) -> Vec<NodeId> {
         // A full disk has its own report.
-        if self.replica.is_disk_stalled(now) && !self.is_disk_full {
-            self.stalled_disks.report(now, self.id, &self.replica.peers(), peers);
+        let is_stalled = self.replica.is_disk_stalled(now) && !self.is_disk_full;
+        if is_stalled && self.stalled_disks.is_report_due(now, self.id) {
+            self.stalled_disks.record_report(now, self.id);
+            for peer in self.replica.peers() {
+                send_if_supported(peer, Rule::StalledDiskReports, &PeerMessage::DiskStalled, peers);
+            }
         }
         self.stalled_disks.nodes(now)
     }

@@ -7,9 +7,6 @@ use std::collections::BTreeMap;
 
 use quorate_base::time::{Instant, Span};
 use quorate_raft::NodeId;
-use quorate_store::Rule;
-
-use crate::peers::{PeerMessage, Peers};
 
 /// How often a report is repeated before the others would forget it.
 const REPORTS_PER_TIMEOUT: u64 = 4;
@@ -32,22 +29,9 @@ impl StalledDisks {
         self.reported_at.insert(node, now);
     }
 
-    fn is_report_due(&self, now: Instant, node: NodeId) -> bool {
+    pub(crate) fn is_report_due(&self, now: Instant, node: NodeId) -> bool {
         let interval = self.timeout.divided(REPORTS_PER_TIMEOUT);
         self.reported_at.get(&node).is_none_or(|at| now - *at >= interval)
-    }
-
-    /// Tells the other nodes that the disk of this one is stalled, unless they were just told.
-    pub(crate) fn report(&mut self, now: Instant, own: NodeId, others: &[NodeId], peers: &mut Peers) {
-        if !self.is_report_due(now, own) {
-            return;
-        }
-        self.record_report(now, own);
-        for other in others {
-            if peers.supports(*other, Rule::StalledDiskReports) {
-                peers.send(*other, &PeerMessage::DiskStalled);
-            }
-        }
     }
 
     /// Forgets old reports, and returns the nodes of the others.

@@ -583,7 +583,7 @@ impl Store {
                 (NextPart::Archive, _) => snapshot.next = NextPart::Users,
                 (NextPart::Users, _) => snapshot.next = NextPart::Blocked,
                 (NextPart::Blocked, _) | (NextPart::Subscribers, Some(_)) => {
-                    snapshot.next = NextPart::Subscribers
+                    snapshot.next = NextPart::Subscribers;
                 }
                 (NextPart::Subscribers, None) => snapshot.next = NextPart::Scripts,
                 (NextPart::Scripts, _) => snapshot.next = NextPart::Shard(0),

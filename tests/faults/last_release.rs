@@ -127,7 +127,7 @@ fn shards_of_the_last_release_are_upgraded_while_slots_move() {
 fn tokens_move_only_to_a_shard_with_version_7() {
     let (old, new) = (ClusterVersion::V6, SupportedVersions::default().latest);
     upgrade_shards(old, |nodes, id, release| {
-        nodes.set_release(id, if release == Release::Old { old.0 } else { new.0 })
+        nodes.set_release(id, if release == Release::Old { old.0 } else { new.0 });
     });
 }
 

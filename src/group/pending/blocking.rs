@@ -44,7 +44,7 @@ impl PendingRequests {
     pub(crate) fn unblock(&mut self, number: RequestNumber, end: End) {
         self.update(number, |pending| match pending.state {
             RequestState::Blocked => {
-                (pending.state, pending.timer) = (RequestState::Unblocking(end), AT_ONCE)
+                (pending.state, pending.timer) = (RequestState::Unblocking(end), AT_ONCE);
             }
             RequestState::Unblocking(_) | RequestState::Held(..) => {}
             _ if pending.blocks_until.is_none() || pending.early_end.is_some() => {}

@@ -146,7 +146,8 @@ impl Group {
     /// this node has room for a longer one.
     pub(crate) fn take_back_long_read(&mut self, now: Instant, attempt: RequestNumber, response: &Response) {
         if let Response::Done(values) | Response::Partial(values, _) = response
-            && matches!(values.first(), Some(Value::Error(error)) if ErrorKind::ReplyTooLong.matches(&**error))
+            && let Some(Value::Error(error)) = values.first()
+            && ErrorKind::ReplyTooLong.matches(&**error)
             && let Some(sent) = self.pending.forwarded.get(attempt)
             && sent.batch.request.reply_bytes_max > REPLY_BYTES_MAX
             && !sent.batch.is_write()

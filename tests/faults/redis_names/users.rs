@@ -196,7 +196,7 @@ fn a_member_with_an_old_file_reverts_nothing() {
     let ([first, second], [one, two]) = (&volumes, volumes.each_ref().map(|volume| volume.0.path("p")));
     let member = |id| format!("redis.conf QUORATE_ID={id} QUORATE_PEERS=1=unix:{one},2=unix:{two}");
     let configure = |volume: &Volume, password| {
-        volume.write("redis.conf", format!("requirepass {password}\nuser u on >u"))
+        volume.write("redis.conf", format!("requirepass {password}\nuser u on >u"));
     };
     volumes.iter().for_each(|volume| configure(volume, "a"));
     drop(start(first, "redis.conf"));

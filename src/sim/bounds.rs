@@ -21,6 +21,9 @@ const SNAPSHOTS_MAX: u64 = 2;
 /// entries and snapshots, in bytes.
 const OTHER_BUFFERED_BYTES_MAX: usize = 256 << 10;
 
+/// A new subscriber causes rounds of messages for its login, the barrier, its log entry, and the commit.
+const ROUNDS_PER_SUBSCRIPTION: u64 = 4;
+
 impl World {
     /// B1, C9, L3: after a turn, no queue exceeds its limit, no read waits at a node that is not the leader,
     /// and no request waits for longer than its timeout.
@@ -175,15 +178,17 @@ impl World {
                 store.next_expiry().is_some() || use_etcd && !has_etcd_keys
             })
         };
-        // The leader will remove the subscribers of a lost node.
-        let is_lost = |id| majority.iter().all(|at| self.machines[*at].id() != id);
-        let has_lost_subscribers =
-            self.oracle.committed_store().subscribers().nodes().any(|(id, _)| is_lost(id));
-        if has_lost_subscribers || majority.iter().any(may_write) {
+        if majority.iter().any(may_write) {
             return;
         }
+        // The leader will remove the subscribers of a lost node, and a report may be on its way.
+        let is_lost = |id| majority.iter().all(|at| self.machines[*at].id() != id);
+        let lost = self.oracle.committed_store().subscribers().nodes().filter(|(id, _)| is_lost(*id)).count();
+        let subscriber_changes =
+            lost as u64 + u64::from(!self.has_steady_subscriber(majority, ELECTION_TIMEOUT));
         self.sometimes.idle += 1;
-        self.idle_traffic = Some(IdleTraffic { nodes: majority.to_vec(), ..IdleTraffic::default() });
+        self.idle_traffic =
+            Some(IdleTraffic { nodes: majority.to_vec(), subscriber_changes, ..IdleTraffic::default() });
     }
 
     /// Counts a message if both nodes should be idle.
@@ -207,19 +212,20 @@ impl World {
 
     /// B5: checks the traffic of a cluster that was idle for a time of `span`.
     pub(super) fn check_idle_traffic(&mut self, span: Span) -> Checked {
-        let Some(IdleTraffic { nodes, messages, writes }) = self.idle_traffic.take() else { return Ok(()) };
-        // A client that subscribes or leaves causes log entries, so the cluster was not idle.
-        if !self.has_steady_subscriber(&nodes, span + ELECTION_TIMEOUT) {
+        let Some(IdleTraffic { nodes, messages, writes, subscriber_changes }) = self.idle_traffic.take()
+        else {
             return Ok(());
-        }
+        };
         // The fastest clock may run at one and a half times the true rate.
         let heartbeats = span.0 * 3 / 2 / self.settings.config.heartbeat.0 + 2;
         // If clock rates differ, the leader writes an entry to correct the offset of the wall clocks, but at
         // most once per second.
         let entries = if self.settings.have_equal_clocks() { 0 } else { span.0 / 1_000_000 + 2 };
         // Each heartbeat or entry is sent to every other node, and each of them replies.
-        let messages_max = 2 * (nodes.len() as u64 - 1) * (heartbeats + entries);
-        if messages <= messages_max && writes <= entries * nodes.len() as u64 {
+        let messages_max = 2
+            * (nodes.len() as u64 - 1)
+            * (heartbeats + entries + ROUNDS_PER_SUBSCRIPTION * subscriber_changes);
+        if messages <= messages_max && writes <= (entries + subscriber_changes) * nodes.len() as u64 {
             return Ok(());
         }
         let timeouts = span.0 / ELECTION_TIMEOUT.0;

@@ -120,6 +120,12 @@ impl World {
         Ok(())
     }
 
+    /// The subscriber has subscribed or left, which needs a log entry.
+    fn note_subscriber_change(&mut self) {
+        self.subscriber.changed_at = self.now;
+        self.idle_traffic.iter_mut().for_each(|traffic| traffic.subscriber_changes += 1);
+    }
+
     /// Whether the subscriber has had the same subscription for this time, on one of these nodes.
     pub(super) fn has_steady_subscriber(&self, nodes: &[usize], span: Span) -> bool {
         let Subscriber { node, subscription, changed_at, .. } = self.subscriber;
@@ -130,7 +136,7 @@ impl World {
     pub(super) fn subscriber_disconnected(&mut self, wire: WireId) {
         if self.subscriber.wire == Some(wire) {
             self.subscriber.wire = None;
-            self.subscriber.changed_at = self.now;
+            self.note_subscriber_change();
             self.subscriber.subscription = None;
             self.close_end(wire, 0, End::Closed);
             let wait = up_to(&mut self.prng, Span(200_000));
@@ -159,7 +165,7 @@ impl World {
                         let excluded =
                             if self.must_hide_failures() { self.subscriber.committed_before } else { 0 };
                         self.subscriber.subscription = Some(Subscription { committed, excluded, next: None });
-                        self.subscriber.changed_at = self.now;
+                        self.note_subscriber_change();
                         self.check_counted()?;
                         self.schedule_ping(wire);
                     }

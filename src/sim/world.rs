@@ -41,6 +41,8 @@ pub(super) struct IdleTraffic {
     pub(super) nodes: Vec<usize>,
     pub(super) messages: u64,
     pub(super) writes: u64,
+    /// How often the subscribers in the store may change meanwhile.
+    pub(super) subscriber_changes: u64,
 }
 
 /// The state of a run.

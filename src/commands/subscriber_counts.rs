@@ -11,7 +11,7 @@ use quorate_base::codec;
 use quorate_base::limits::PUBLISH_STEPS_MAX;
 use quorate_store::subscribers::{Kind, Report, Subscribers};
 use quorate_store::{ClusterTime, Rule, Store, Value};
-use quorate_wire::resp::number::matches;
+use quorate_wire::resp::number::{matches, matches_with_work};
 
 use crate::arguments::to_pattern;
 use crate::keyspace::searches;
@@ -141,8 +141,10 @@ fn count_by_patterns(subscribers: &Subscribers, channel: &[u8]) -> i64 {
         steps += 1;
         let Some(more) = steps_to_match(pattern, channel) else { continue };
         let is_compared = steps + more <= PUBLISH_STEPS_MAX;
-        steps += if is_compared { more } else { 0 };
-        if !is_compared || matches(pattern, channel) {
+        let (is_match, work) = if is_compared { matches_with_work(pattern, channel) } else { (true, 0) };
+        // The worst case is rare, and would let the patterns of other clients stop ordinary scripts.
+        steps += more.min(work / COMPARED_BYTES);
+        if is_match {
             sum += i64::from(count);
         }
     }

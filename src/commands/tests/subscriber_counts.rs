@@ -92,12 +92,25 @@ fn beyond_the_limits_no_count_is_too_low() {
     assert_eq!(call(&mut shell, "pubsub numsub a b c"), r#"["a" 1 "b" 3 "c" 3]"#);
     assert_eq!(call(&mut shell, "publish b m"), "5");
     assert!(call(&mut shell, "pubsub channels").starts_with("-ERR nothing was done: too many channels"));
-    let slow = ["x", "y", "z"].map(|end| format!("*{}", end.repeat(1_000)));
+    let slow = ["x", "y", "z"].map(|end| format!("*{}{end}", "b".repeat(999)));
     shell.apply(&reporting(&report(1, (8, 0), &slow.each_ref().map(|pattern| (Pattern, &**pattern, 1)))));
     assert_eq!(call(&mut shell, "publish b m"), "0");
     let before = shell.store.interpreter().steps();
     assert_eq!(call(&mut shell, &format!("publish {} m", "b".repeat(60_000))), "2", "one is compared");
     assert!(shell.store.interpreter().steps() - before > 3_000_000);
+}
+
+#[test]
+fn a_pattern_costs_the_steps_that_its_comparison_has_needed() {
+    let (mut shell, pattern) = (Shell::new(), format!("tenant:*:user:{:036}", 1));
+    let steps = |shell: &mut Shell| {
+        let before = shell.store.interpreter().steps();
+        assert_eq!(call(shell, &format!("publish tenant:acme:order:{:036}:paid m", 1)), "0");
+        shell.store.interpreter().steps() - before
+    };
+    let without = steps(&mut shell);
+    shell.apply(&reporting(&report(1, (1, 0), &[(Pattern, &pattern, 1)])));
+    assert!((5..20).contains(&(steps(&mut shell) - without)));
 }
 
 #[test]

@@ -86,21 +86,35 @@ pub fn format_f64(number: f64) -> String {
 
 /// Whether a glob pattern matches the whole text.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    matches_by(pattern, text, |byte| byte)
+    matches_by(pattern, text, |byte| byte, || ())
+}
+
+/// Like [`matches()`]. Also returns its work: the steps of the search, and the bytes that it has compared.
+/// Scripts are charged for that number, so a change needs a new cluster version.
+pub fn matches_with_work(pattern: &[u8], text: &[u8]) -> (bool, u64) {
+    let work = std::cell::Cell::new(0);
+    let count = || work.set(work.get() + 1);
+    let counted = |byte| {
+        count();
+        byte
+    };
+    (matches_by(pattern, text, counted, count), work.get())
 }
 
 /// Whether a glob pattern matches the whole text if case is ignored.
 pub fn matches_ignoring_case(pattern: &[u8], text: &[u8]) -> bool {
-    matches_by(pattern, text, |byte| byte.to_ascii_lowercase())
+    matches_by(pattern, text, |byte| byte.to_ascii_lowercase(), || ())
 }
 
 /// Whether a pattern matches the whole text, if `fold` is applied to every byte of both before a comparison.
-fn matches_by(pattern: &[u8], text: &[u8], fold: impl Fn(u8) -> u8 + Copy) -> bool {
+/// Calls `on_step` for each step of the search.
+fn matches_by(pattern: &[u8], text: &[u8], fold: impl Fn(u8) -> u8 + Copy, on_step: impl Fn()) -> bool {
     let (mut pattern_index, mut text_index) = (0, 0);
     // The last star that was reached: the index after it in the pattern, and the end of the text that it
     // matches so far. If the rest does not match, the star has to match one byte more.
     let mut star: Option<(usize, usize)> = None;
     while text_index < text.len() {
+        on_step();
         if pattern.get(pattern_index) == Some(&b'*') {
             pattern_index += 1;
             if pattern_index == pattern.len() {

@@ -322,6 +322,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         }
         if outcome.as_ref().is_err_and(is_limit) && self.access.store().version().has(Rule::WholeTransactions)
         {
+            machine.charge(self.work)?;
             // No `pcall` catches this.
             self.limit_error = outcome.err();
             return Err(Error::Limit(LimitError::Memory));

@@ -88,7 +88,7 @@ fn needed_for_permission(command: &Command, words: &[&[u8]], node: &NodeInfo) ->
         Run::Special(Auth | Hello) => (words.len() > 2 && node.needs_no_password()).then_some(CatchUp::Brief),
         // The leader checks these.
         Run::Special(RaftAdd | RaftPromote | RaftRemove | RaftTransfer) => None,
-        _ if !needs_users(command) => None,
+        _ if !needs_users(command) || command.name == "acl|whoami" => None,
         // Libraries look for the leader with these, above all during a failure.
         _ if matches!(command.name.split('|').next(), Some("role" | "sentinel" | "cluster")) => None,
         // The first password may just have been set.

@@ -158,6 +158,10 @@ fn an_empty_node_does_not_replace_a_running_member_or_join_a_strange_cluster() {
 #[test]
 fn the_data_of_an_earlier_cluster_is_neither_added_nor_deleted() {
     let mut nodes = cluster("auto-earlier");
+    // The other two nodes are a majority, so the log of node 3 could still be empty.
+    wait_until("all nodes have the write", || {
+        nodes.client(1).run(&["WAIT", "2", "1000"]) == Reply::Integer(2)
+    });
     (1..=2).for_each(|id| lose_disk(&mut nodes, id));
     nodes.kill(3);
     fs::rename(nodes.data(3), nodes.folder.join("old")).unwrap();

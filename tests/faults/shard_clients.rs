@@ -174,6 +174,9 @@ fn the_keys_of_a_slot_are_counted_among_more_than_a_million() {
 
 #[test]
 fn bench_follows_redirections_and_redis_cli_backs_up_all_shards() {
+    if Command::new("redis-cli").arg("--version").output().is_err() {
+        return println!("skipped: redis-cli is not installed");
+    }
     let set = ShardSet::started("clients-tools", 2, 1);
     set.move_slots(0, 1, "0-4000,9000-12000");
     set.plan(0, 1, "4001-6000");

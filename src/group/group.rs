@@ -312,6 +312,7 @@ impl Group {
             PeerMessage::InProgress(attempts) => self.restart_timeouts(now.monotonic, from, attempts),
             PeerMessage::Executing => self.wait_for_busy_node(now.monotonic, from, peers),
             PeerMessage::DiskStalled => self.stalled_disks.record_report(now.monotonic, from),
+            PeerMessage::Cancelled(it) => self.replica.record_cancellations(now.monotonic, from, &it),
             PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
             PeerMessage::DiskFull(false) => drop(self.full_peers.remove(&from)),
             PeerMessage::DiskCapacity(bytes) => self.disk_capacities.set(from, bytes),

@@ -165,6 +165,7 @@ pub struct Replica {
     /// The last entry that this replica has proposed as leader to remove the blocked clients of a
     /// disconnected node.
     last_unblocking: Option<Index>,
+    cancellations: cancellation::Cancellations,
     /// The last entry with evicted keys that this replica has proposed as leader.
     last_eviction: Option<Index>,
     /// The limits for the log in memory, and for messages.
@@ -275,6 +276,7 @@ impl Replica {
             leader_states: leader_states(),
             last_internal: None,
             last_unblocking: None,
+            cancellations: VecDeque::new(),
             last_eviction: None,
             limits: ReplicationLimits::default(),
             waiting,
@@ -665,6 +667,9 @@ impl Replica {
         }
         if is_write && self.must_wait_for_log() {
             return self.wait_for_log(now, reply_to, request);
+        }
+        if is_write {
+            self.propose_cancellations(now);
         }
         self.return_cancelled(&request.batch);
         self.reject_oversized(&mut request.batch);

@@ -240,5 +240,7 @@ rules! {
         StalledDiskReports,
         /// Nodes report their subscribers through the log, and PUBLISH and PUBSUB count them in scripts.
         SubscriberCounts,
+        /// A node tells all others which of its blocked clients have left.
+        CancellationReports,
     }
 }

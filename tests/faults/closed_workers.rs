@@ -1,11 +1,13 @@
-//! Clients that leave while their blocking command, or their request for a lock, is not committed yet.
+//! Clients that leave during a blocking command or a request for a lock, before that can be committed.
 
-use std::net::Shutdown;
+use std::io::Write;
+use std::net::{Shutdown, TcpStream};
+use std::time::Duration;
 
 use quorate_wire::protobuf::Value::{Bytes, Number};
 use serde_json::json;
 
-use super::client::{Client, Reply};
+use super::client::{Client, Reply, command};
 use super::etcd;
 use super::grpc_client::{GrpcConnection, encode};
 use super::hanging_disk::{while_hanging, with_hanging};
@@ -81,6 +83,76 @@ fn a_worker_that_has_closed_its_connection_takes_no_job() {
                 assert!(!keeps_job(&nodes, id, commands, |_, _| {}), "{commands} of a worker that stays");
             }
         }
+    }
+}
+
+/// Each follower has workers, and a producer for the workers of the other one. So either may win.
+#[test]
+fn a_worker_that_leaves_during_a_failover_takes_no_job() {
+    for is_committed in [true, false] {
+        let mut nodes = cluster("closed-in-failover", "0");
+        let (leader, followers) = nodes.roles();
+        let connect = || [0, 1].map(|at| nodes.client(followers[at]));
+        let (mut leaving, mut staying, mut producers) = (connect(), connect(), connect());
+        for client in leaving.iter_mut().chain(&mut staying).chain(&mut producers) {
+            assert_eq!(run(client, "SET k v|INFO keyspace|GET missing"), Reply::Nil);
+        }
+        let hang = ALL.map(|id| nodes.folder.join(format!("hang{id}")));
+        let hang_disks = || hang.iter().for_each(|file| std::fs::write(file, "").unwrap());
+        if !is_committed {
+            hang_disks();
+        }
+        for (at, id) in followers.iter().enumerate() {
+            for worker in [&mut leaving[at], &mut staying[at]] {
+                append(&nodes, || send(worker, &format!("BLMOVE q{at} taken LEFT LEFT 0")));
+            }
+            wait_until("the workers wait", || !is_committed || nodes.info(*id, "blocked_clients") == "2");
+        }
+        // No election ends while the disks hang.
+        hang_disks();
+        nodes.kill(leader);
+        for id in &followers {
+            wait_until("the leader is missed", || nodes.info(*id, "leader") != leader.to_string());
+        }
+        drop(leaving);
+        // In the first round, each node sees the close. In the second, it has the report of the other.
+        followers.repeat(2).into_iter().for_each(|id| drop(nodes.info(id, "leader")));
+        for (at, producer) in producers.iter_mut().rev().enumerate() {
+            send(producer, &format!("RPUSH q{at} first second"));
+        }
+        hang.iter().for_each(|file| std::fs::remove_file(file).unwrap());
+        for worker in &mut staying {
+            assert_eq!(worker.read_reply().unwrap(), Reply::bulk("first"), "committed: {is_committed}");
+        }
+        assert_eq!(run(&mut staying[0], "LLEN taken"), Reply::Integer(2));
+    }
+}
+
+#[test]
+fn a_close_is_seen_behind_a_long_pipeline() {
+    for io_threads in ["0", "2"] {
+        let nodes =
+            Nodes::new("closed-pipeline", 1).for_shard().with(&["--io-threads", io_threads]).started();
+        let address = nodes.tcp_address(1).unwrap();
+        let pipeline = command(&["APPEND", "k", &"x".repeat(10_000)]).repeat(100);
+        let [leaving, mut staying] = ["1", "2"].map(|count| {
+            let mut worker = TcpStream::connect(&address).unwrap();
+            worker.set_write_timeout(Some(Duration::from_secs(60))).unwrap();
+            worker.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+            worker.write_all(&command(&["BRPOPLPUSH", "q", "taken", "0"])).unwrap();
+            wait_until("the worker waits", || nodes.info(1, "blocked_clients") == count);
+            worker.write_all(&pipeline).unwrap();
+            worker
+        });
+        drop(leaving);
+        wait_until("the close is seen", || nodes.info(1, "blocked_clients") == "1");
+        assert_eq!(run(&mut nodes.client(1), "RPUSH q job"), Reply::Integer(1));
+        staying.write_all(&command(&["QUIT"])).unwrap();
+        let replies = std::io::read_to_string(staying).unwrap();
+        assert!(
+            replies.starts_with("$3\r\njob\r\n") && replies.ends_with(":1000000\r\n+OK\r\n"),
+            "{replies}"
+        );
     }
 }
 

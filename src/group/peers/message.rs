@@ -117,4 +117,7 @@ pub enum PeerMessage {
     UncountedSubscribers(bool),
     /// A write to the sender's log does not end (R8). Repeated during that time. Needs cluster version 8.
     DiskStalled,
+    /// The clients of these blocking commands of the sender have left. Sent to the nodes that could become
+    /// the next leader. Needs cluster version 8.
+    Cancelled(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<u64>),
 }

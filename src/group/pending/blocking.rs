@@ -13,7 +13,8 @@
 //!   process of this node.
 //!
 //! The removal does not wait until the command is committed. It takes the same way to the log, so it precedes
-//! all elements that are added later. An element that the command has taken is never put back.
+//! all elements that are added later. An element that the command has taken is never put back. If the
+//! client has left, the other nodes are told too, because the leader may have failed.
 //!
 //! When the leader loses the connection to a node, or the node is silent for an election timeout or not a
 //! member any more, the leader removes all clients of that node, because they have probably lost their
@@ -25,13 +26,13 @@ use quorate_base::limits::CLIENT_BATCH_OPERATIONS_MAX;
 use quorate_base::time::{Instant, Now};
 use quorate_raft::NodeId;
 use quorate_replica::RequestNumber;
-use quorate_store::{BlockingEvent, Value};
+use quorate_store::{BlockingEvent, Rule, Value};
 
 use super::outcome::{Outcome, UNCERTAIN};
 use super::state::{End, Pending, RequestState};
 use super::table::PendingRequests;
-use crate::group::Group;
-use crate::peers::Peers;
+use crate::group::{Group, send_if_supported};
+use crate::peers::{PeerMessage, Peers};
 use crate::request::{ClientBatch, Requester};
 
 /// A timer that is due.
@@ -67,6 +68,12 @@ impl PendingRequests {
             self.unblock(number, End::Shutdown);
             self.update(number, |it| (it.client, it.early_end) = (Requester::Nobody, Some(End::Shutdown)));
         } else {
+            self.update(number, |pending| {
+                // So far, only the leader was asked for the removal.
+                if pending.is_blocked() && !pending.is_cancelled() {
+                    pending.timer = AT_ONCE;
+                }
+            });
             self.give_up(number);
         }
     }
@@ -157,6 +164,7 @@ impl Group {
         let due = self.pending.run_timers(now.monotonic);
         self.has_stale_caches |= due.has_stale_caches;
         for numbers in due.removals.chunks(CLIENT_BATCH_OPERATIONS_MAX) {
+            self.report_cancellations(now.monotonic, numbers, peers);
             let batch = ClientBatch::new(quorate_commands::unblocking(self.id().0, numbers));
             self.request(now, Requester::Nobody, batch, peers);
         }
@@ -171,6 +179,23 @@ impl Group {
         let lost = self.replica.store().blocked().nodes().map(NodeId).find(is_lost);
         if let Some(node) = lost {
             self.replica.unblock_node(now, node);
+        }
+    }
+
+    /// Tells all replicas but the leader, which gets a request, which of these commands have no client.
+    fn report_cancellations(&mut self, now: Instant, numbers: &[u64], peers: &mut Peers) {
+        let requests = self.pending.requests();
+        let is_cancelled = |it: &u64| requests.get(&RequestNumber(*it)).is_some_and(Pending::is_cancelled);
+        let cancelled: Vec<u64> = numbers.iter().copied().filter(is_cancelled).collect();
+        if cancelled.is_empty() {
+            return;
+        }
+        if !self.leads() {
+            self.replica.record_cancellations(now, self.id(), &cancelled);
+        }
+        let (message, leader) = (PeerMessage::Cancelled(cancelled), self.replica.status().leader);
+        for node in self.replica.peers().into_iter().filter(|node| Some(*node) != leader) {
+            send_if_supported(node, Rule::CancellationReports, &message, peers);
         }
     }
 

@@ -91,6 +91,13 @@ impl Pending {
         matches!(self.state, RequestState::Blocked | RequestState::Unblocking(_))
     }
 
+    /// For a command such as BLPOP: whether its client has left, or is about to be disconnected.
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.client == Requester::Nobody
+            || self.early_end == Some(End::Shutdown)
+            || matches!(self.state, RequestState::Unblocking(End::Shutdown))
+    }
+
     /// Whether it may change something even if there is no reply.
     pub fn may_take_effect(&self) -> bool {
         self.is_write && self.is_sent() || self.is_blocked()

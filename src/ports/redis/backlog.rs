@@ -1,4 +1,4 @@
-//! Requests that were received from a client that does not read its replies yet.
+//! Requests that were received from a client that does not read its replies yet, or waits for an element.
 
 use std::collections::VecDeque;
 

@@ -35,6 +35,10 @@ use super::shared_replies::{ReplyQueue, SharedReplies};
 /// have sent the whole request, so this is the length of a long value.
 const DISCARDED_BYTES_MAX: usize = 16 << 20;
 
+/// How much input is received behind a command such as BLPOP, in bytes. It is more than the socket buffers
+/// hold.
+const BLOCKED_BACKLOG_BYTES_MAX: usize = 16 << 20;
+
 /// The input of a batch with at least this size is freed before the batch is executed.
 const LARGE_INPUT_BYTES: usize = 4 << 20;
 
@@ -277,7 +281,18 @@ impl Client {
         self.is_readable && !self.has_ended && !self.discards_input()
     }
 
-    /// Receives further requests while the connection is stalled.
+    /// Whether a command such as BLPOP is in progress. The input is received meanwhile, because TCP reports a
+    /// close only after all earlier bytes.
+    fn awaits_element(&self) -> bool {
+        self.may_block && self.in_progress.is_some()
+    }
+
+    /// Whether such a command has more input behind it, and no backlog yet.
+    fn needs_backlog(&self) -> bool {
+        self.awaits_element() && self.has_more_input() && self.backlog.is_none()
+    }
+
+    /// Receives further requests while the connection is stalled, or waits for an element.
     pub(super) fn begin_backlog(&mut self) {
         self.backlog.get_or_insert_default().is_growing = true;
     }
@@ -297,11 +312,19 @@ impl Client {
     }
 
     /// Returns how many bytes to read from the socket now. If there is a backlog, takes the next input from
-    /// there instead, or lets it grow by up to `room` bytes, and subtracts these.
-    pub(super) fn prepare_read(&mut self, room: &mut usize) -> usize {
+    /// there instead, or lets it grow by up to `room` bytes, and subtracts these. The last `reserve` bytes
+    /// of the room are for stalled connections, which cannot continue without them.
+    pub(super) fn prepare_read(&mut self, room: &mut usize, reserve: usize) -> usize {
         let budget = self.read_budget();
+        if self.needs_backlog() {
+            self.begin_backlog();
+        }
         let Some(mut backlog) = self.backlog.take() else { return budget };
-        backlog.is_growing &= *room > 0 && self.is_stalled() && !self.discards_input();
+        backlog.is_growing = !self.discards_input()
+            && match self.awaits_element() {
+                true => *room > reserve && backlog.len() < BLOCKED_BACKLOG_BYTES_MAX,
+                false => backlog.is_growing && *room > 0 && self.is_stalled(),
+            };
         if backlog.is_growing {
             let budget = if self.is_readable { self.share.turn_bytes.min(*room) } else { 0 };
             *room -= budget;
@@ -311,7 +334,7 @@ impl Client {
         if budget > 0 {
             self.append_input(&backlog.take(budget));
         }
-        if backlog.len() > 0 {
+        if backlog.len() > 0 || self.awaits_element() {
             self.backlog = Some(backlog);
         } else if backlog.has_ended {
             (self.has_ended, self.needs_input) = (true, false);
@@ -371,12 +394,12 @@ impl Client {
 
     /// Whether there is work for this connection now, even if no event occurs.
     pub(super) fn has_work(&self) -> bool {
+        if self.needs_backlog() || self.is_readable && self.backlog.as_ref().is_some_and(|it| it.is_growing) {
+            return true;
+        }
         if self.is_blocked {
             // Until the wait ends, only a disconnect of the client matters.
             return self.has_left() || self.read_budget() > 0;
-        }
-        if self.is_readable && self.backlog.as_ref().is_some_and(|backlog| backlog.is_growing) {
-            return true;
         }
         let is_readable = self.can_read();
         let has_request = self.remaining.is_some() || !self.needs_input || is_readable;
@@ -392,7 +415,7 @@ impl Client {
         if self.bytes_to_discard.is_some() {
             return READ_BYTES_PER_TURN;
         }
-        if self.is_blocked {
+        if self.is_blocked && !self.awaits_element() {
             // Read a little, because not every event loop reports when a client disconnects.
             return CLIENT_SHARE_BYTES_MIN.saturating_sub(self.buffers.input().len());
         }
@@ -590,6 +613,7 @@ impl Client {
         self.replica_wait = self.session.next_wait.take();
         self.may_block = batch.blocks_until.is_some();
         batch.is_cancelled = self.may_block && self.has_closed();
+        self.backlog.iter_mut().for_each(|backlog| backlog.is_growing |= self.may_block);
         batch.request.reply_bytes_max = self.share.reply_bytes_max(self.permit());
         let reply_bytes = batch.request.reply_bytes_max.min(READ_REPLY_BYTES);
         self.reserved = batch.bytes() + if batch.is_write() { 0 } else { reply_bytes };

@@ -235,6 +235,7 @@ impl Clients {
         self.target_reads(reads);
         self.assign_permits(now);
         let (share, mut room) = (self.memory.share(self.busy.len()), self.unread_room());
+        let reserve = self.stall_reserve();
         for connection in &self.busy {
             let Some(client) = self.connections.get_mut(connection) else { continue };
             client.share = share;
@@ -242,7 +243,7 @@ impl Clients {
                 let is_assigned = self.memory.permits[size as usize].ask(now, *connection);
                 client.permits[size as usize] = if is_assigned { Permit::Assigned } else { Permit::Awaited };
             }
-            let budget = client.prepare_read(&mut room);
+            let budget = client.prepare_read(&mut room, reserve);
             if budget > 0 {
                 reads.push(Read { connection: *connection, budget });
             }

@@ -93,6 +93,11 @@ impl Clients {
         self.unread_limit(0).0.saturating_sub(self.unread_bytes())
     }
 
+    /// How much of that room the backlogs of blocked clients must leave to stalled ones, in bytes.
+    pub(super) fn stall_reserve(&self) -> usize {
+        self.unread_limit(0).0 / 2
+    }
+
     /// The connections with a permit for which another one waits.
     fn awaited_permits(&self) -> impl Iterator<Item = ConnectionId> {
         self.memory.permits.iter().flat_map(Permits::awaited)

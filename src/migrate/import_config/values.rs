@@ -1,7 +1,8 @@
 //! Checks the values of each directive, even of one that has no effect, or that a later one replaces.
 //!
 //! After a slip such as `--save 60 1 requirepass secret`, the password is a value of another directive. Redis
-//! refuses that. A node that ignored the directive would start without the password.
+//! refuses that. A node that ignored the directive would start without the password. Invalid values
+//! that hide no directive pass this check, because earlier releases started with them.
 
 use quorate_console::Failure;
 
@@ -42,9 +43,22 @@ pub(super) fn check(directive: &Directive) -> Result<(), Failure> {
         Some(hidden) => Err(directive.invalid(format_args!(
             "{hidden} is among the values of {name}; it needs a line of its own, or an argument --{hidden}"
         ))),
-        None if is_valid => Ok(()),
+        None if is_valid || !may_hide_directive(directive) => Ok(()),
         None => Err(directive.invalid(format_args!("{name} needs {expected}"))),
     }
+}
+
+/// Whether invalid values look as if they contain a directive, even a misspelled one.
+fn may_hide_directive(directive: &Directive) -> bool {
+    let text = String::from_utf8_lossy(&directive.arguments.join(&b' ')).to_ascii_lowercase();
+    let words: Vec<&str> = text.split([' ', '\t', '=']).take_while(|word| !word.starts_with('#')).collect();
+    words.iter().enumerate().any(|(at, word)| {
+        let name = word.trim_start_matches('-');
+        let is_name =
+            !["", "yes", "no"].contains(&name) && name.chars().all(|it| it.is_alphabetic() || it == '-');
+        let is_own_value = at == 0 && name == *word && directive.name != "save";
+        RESTRICTIONS.contains(&name) || name == "include" || is_name && !is_own_value && at + 1 < words.len()
+    })
 }
 
 /// A directive with its value among the values of another one, also inside quotes.
@@ -77,12 +91,26 @@ mod tests {
                 assert!(!check_line(&format!("{start} {rest}")).unwrap_err().message.contains("secret"));
             }
         }
-        for line in ["hz '10 --requirepass a'", "hz --requirepass=a", "bind * aclfile a", "save 60", "hz"] {
+        for line in [
+            "hz '10 --requirepass a'",
+            "hz --requirepass=a",
+            "bind * aclfile a",
+            "save 60 1 requirpass a",
+            "hz --port 1",
+        ] {
             assert!(check_line(line).is_err(), "{line}");
         }
         for line in [
             "save",
             "save ''",
+            "save '\"\"'",
+            "save \"''\"",
+            "save no",
+            "save 60",
+            "save '900 1' '300 10'",
+            "hz",
+            "hz 10 # as it was",
+            "syslog-ident my shop",
             "save '1 2 3 4'",
             "aclfile aclfile",
             "dir 'a user b'",

@@ -8,6 +8,7 @@ use super::context::NodeInfo;
 use super::error::CommandError;
 use super::spec::{Command, Flags, Keys, Outcome, Run, commands};
 use super::{settings, sharing};
+use crate::parts;
 use crate::properties::Items;
 
 pub(super) const COMMANDS: &[Command] = commands! {
@@ -94,13 +95,16 @@ pub(super) fn check_duplicates(pairs: &[[&[u8]; 2]]) -> Result<(), CommandError>
 /// `_config name value [name value]...`
 fn change_settings(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     sharing::check_joined(store)?;
-    let mut settings = *store.databases().settings();
+    let before = *store.databases().settings();
+    let mut settings = before;
     for pair in args.chunks(2) {
         let [name, value] = pair else { return Err(CommandError::syntax()) };
         let [name, value] = [name, value].map(|word| String::from_utf8_lossy(word));
         settings.set_in(store.version(), &name, &value).map_err(|reason| CommandError::new(&reason))?;
     }
     store.change_settings(settings);
+    let replaced = before.names().filter(|name| before.value(name) != settings.value(name));
+    parts::remember(store, replaced.filter_map(|name| Some(parts::of_setting(name, &before.value(name)?))));
     let changed = args.iter().step_by(2).filter_map(|name| Setting::find(name));
     store.share(changed.map(|setting| ItemName::Setting(setting.name.into())));
     Ok(Value::Okay)

@@ -17,6 +17,7 @@
 //! | `allowance` | how much memory a command may use to build its reply or its value |
 //! | `properties` | the optional parts of a row |
 //! | `context`, `subcommands` | the state of the node and of the connection; HELP |
+//! | [`parts`] | the replaced values of users and settings |
 //! | `syntax`, `tips` | parts of the replies to COMMAND |
 //! | `keyspace` | commands that read and change keys |
 //! | [`etcd`] | requests of the etcd API |
@@ -62,6 +63,7 @@ mod mark;
 mod memory_limit;
 mod migrate;
 mod monitoring;
+pub mod parts;
 mod properties;
 mod pubsub;
 mod reply_room;

@@ -29,14 +29,52 @@ pub struct Settings {
     stream_node_max_entries: Option<u64>,
     declared_password: Option<u64>,
     declared_users: Option<u64>,
-    /// The digests of the latest declarations of any kind, the newest first. Unused places have 0.
-    declarations: [u64; DECLARATIONS_MAX],
+    /// The latest declarations of watched files.
+    declarations: RecentDigests<DECLARATIONS_MAX>,
+    /// The latest values of users and settings that commands have replaced or deleted.
+    replaced: RecentDigests<REPLACED_MAX>,
     /// All shards have the items of this one whose versions have at most this counter.
     pub(crate) confirmed_items: Option<u64>,
 }
 
 /// How many declarations a cluster remembers.
 const DECLARATIONS_MAX: usize = 16;
+
+/// How many replaced values a cluster remembers.
+const REPLACED_MAX: usize = 64;
+
+/// The newest digest comes first. Unused places have 0.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct RecentDigests<const N: usize>([u64; N]);
+
+impl<const N: usize> Default for RecentDigests<N> {
+    fn default() -> Self {
+        RecentDigests([0; N])
+    }
+}
+
+impl<const N: usize> RecentDigests<N> {
+    fn iter(&self) -> impl Iterator<Item = u64> {
+        self.0.iter().copied().take_while(|digest| *digest != 0)
+    }
+
+    fn add(&mut self, digest: u64) {
+        if digest != 0 {
+            let place = self.0.iter().position(|it| *it == digest).unwrap_or(N - 1);
+            self.0[..=place].rotate_right(1);
+            self.0[0] = digest;
+        }
+    }
+
+    fn text(&self) -> Option<String> {
+        let digests: Vec<String> = self.iter().map(|digest| digest.to_string()).collect();
+        (!digests.is_empty()).then(|| digests.join(" "))
+    }
+
+    fn add_text(&mut self, text: &str) -> Result<(), String> {
+        text.rsplit(' ').try_for_each(|word| parse_digest(word).map(|it| self.add(it)))
+    }
+}
 
 /// How much memory the keys may use, and what happens when they need more.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -151,7 +189,7 @@ static SETTINGS: [Setting; 6] = [
 ];
 
 /// Values that are stored like settings, but that clients can neither see nor change.
-static HIDDEN: [Setting; 4] = [
+static HIDDEN: [Setting; 5] = [
     Setting {
         name: Setting::DECLARED_PASSWORD,
         get: |settings| settings.declared_password.map(|digest| digest.to_string()),
@@ -164,13 +202,13 @@ static HIDDEN: [Setting; 4] = [
     },
     Setting {
         name: Setting::DECLARATIONS,
-        get: |settings| {
-            let digests: Vec<String> = settings.declarations().map(|digest| digest.to_string()).collect();
-            (!digests.is_empty()).then(|| digests.join(" "))
-        },
-        set: |settings, value| {
-            value.rsplit(' ').try_for_each(|word| parse_digest(word).map(|it| settings.add_declaration(it)))
-        },
+        get: |settings| settings.declarations.text(),
+        set: |settings, value| settings.declarations.add_text(value),
+    },
+    Setting {
+        name: Setting::REPLACED,
+        get: |settings| settings.replaced.text(),
+        set: |settings, value| settings.replaced.add_text(value),
     },
     Setting {
         name: Setting::CONFIRMED_ITEMS,
@@ -221,6 +259,9 @@ impl Setting {
     /// The name of the list in [`Settings::declarations`]. Each shard has its own.
     pub(crate) const DECLARATIONS: &str = "declarations";
 
+    /// The name of the list for [`Settings::was_replaced`]. Each shard has its own.
+    pub(crate) const REPLACED: &str = "replaced";
+
     /// The name of the counter up to which items are confirmed. Each shard has its own.
     pub(crate) const CONFIRMED_ITEMS: &str = "confirmed-items";
 
@@ -233,7 +274,7 @@ impl Setting {
     pub fn version(&self, value: &str) -> ClusterVersion {
         match self.name {
             Setting::DECLARED_PASSWORD | Setting::DECLARED_USERS => Rule::DeclaredUsers.since(),
-            Setting::DECLARATIONS => Rule::DeclarationHistory.since(),
+            Setting::DECLARATIONS | Setting::REPLACED => Rule::DeclarationHistory.since(),
             Setting::CONFIRMED_ITEMS => Rule::ConfirmedItems.since(),
             Setting::ONCE_BYTES_MAX => Rule::TimedTokens.since(),
             Setting::SCRIPT_STEPS_MAX => Rule::ScriptStepsSetting.since(),
@@ -367,16 +408,28 @@ impl Settings {
 
     /// The digests of the latest declarations of passwords and users, the newest first.
     pub fn declarations(&self) -> impl Iterator<Item = u64> {
-        self.declarations.into_iter().filter(|digest| *digest != 0)
+        self.declarations.iter()
     }
 
     /// Makes a declaration the newest one. The oldest one may be forgotten.
     pub fn add_declaration(&mut self, digest: u64) {
-        if digest != 0 {
-            let place = self.declarations.iter().position(|it| *it == digest).unwrap_or(DECLARATIONS_MAX - 1);
-            self.declarations[..=place].rotate_right(1);
-            self.declarations[0] = digest;
-        }
+        self.declarations.add(digest);
+    }
+
+    /// Whether a command has replaced the value with this digest; `None` if that may have been forgotten.
+    pub fn was_replaced(&self, digest: u64) -> Option<bool> {
+        let is_found = self.replaced.iter().any(|it| it == digest);
+        (is_found || self.replaced.iter().count() < REPLACED_MAX).then_some(is_found)
+    }
+
+    /// Remembers a replaced value. The oldest one may be forgotten.
+    pub fn add_replaced(&mut self, digest: u64) {
+        self.replaced.add(digest);
+    }
+
+    /// The value of a setting, if it was changed.
+    pub fn value(&self, name: &str) -> Option<String> {
+        (Setting::find(name.as_bytes())?.get)(self)
     }
 
     /// These settings, with the defaults in place of those that were not changed. Without `configured`, the

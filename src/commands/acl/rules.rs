@@ -514,6 +514,14 @@ impl UserRules {
         }
     }
 
+    /// The digests of the state, the passwords and the permissions of a user.
+    pub fn digests(name: &str, user: &User) -> [u64; 3] {
+        let UserRules { state, mut passwords, permissions } = UserRules::of(user);
+        passwords.sort();
+        [("state", state), ("passwords", passwords), ("permissions", permissions)]
+            .map(|(kind, rules)| crate::parts::digest(kind, name, &quorate_base::codec::encode(&rules)))
+    }
+
     /// The three parts in one list.
     pub fn all(&self) -> Vec<Vec<u8>> {
         [&self.state[..], &self.passwords, &self.permissions].concat()

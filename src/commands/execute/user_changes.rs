@@ -1,11 +1,15 @@
 //! Executes changes of users, and records them for the other shards.
 
+use std::collections::BTreeSet;
+
 use quorate_store::shards::ItemName;
 use quorate_store::{ClusterVersion, DEFAULT_USER, Rule, Store, Users};
 
+use crate::UserRules;
 use crate::acl;
 use crate::arguments::Arguments;
 use crate::invocation::Invocation;
+use crate::parts;
 use crate::properties::Items;
 use crate::sharing::check_joined;
 use crate::spec::{Flags, Outcome};
@@ -29,16 +33,22 @@ pub(super) fn change_users(
     let receipt = may_repeat.then(|| ItemName::receipt(&String::from_utf8_lossy(args[0]), &args[1..]));
     let is_repeated = receipt.as_ref().is_some_and(|receipt| store.versions().get(receipt).is_some());
     let change = if is_repeated { acl::repetition::set_again } else { change };
-    let reply = change(store.users_mut(), version, args)?;
-    if store.shard().is_none() || store.users().revision() == revision {
-        return Ok(reply);
-    }
     let names = match command.properties.items {
         Some(Items::User) => &args[..1],
         Some(Items::Users) => &args[..],
         _ => &[DEFAULT_USER.as_bytes()],
     };
     let names = || names.iter().filter_map(|name| std::str::from_utf8(name).ok());
+    let existing: BTreeSet<&str> = names().filter(|name| store.users().get(name).is_some()).collect();
+    let digests = |name| Some((name, UserRules::digests(name, store.users().get(name)?)));
+    let before: Vec<_> = existing.into_iter().filter_map(digests).collect();
+    let reply = change(store.users_mut(), version, args)?;
+    for (name, digests) in before {
+        remember_user(store, name, digests);
+    }
+    if store.shard().is_none() || store.users().revision() == revision {
+        return Ok(reply);
+    }
     if let Some(new) = names().find(|name| store.users().get(name).is_some_and(|it| it.created > revision)) {
         store.date_new_user(new);
     }
@@ -47,4 +57,12 @@ pub(super) fn change_users(
         store.share_receipt(receipt);
     }
     Ok(reply)
+}
+
+/// Remembers what a user has lost since it had these digests. The passwords stand for a deleted user.
+fn remember_user(store: &mut Store, name: &str, before @ [_, passwords, _]: [u64; 3]) {
+    match store.users().get(name).map(|user| UserRules::digests(name, user)) {
+        Some(after) => parts::remember(store, before.into_iter().filter(|digest| !after.contains(digest))),
+        None => parts::remember(store, [passwords]),
+    }
 }

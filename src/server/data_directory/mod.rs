@@ -281,7 +281,7 @@ fn protect(data: &Path) -> std::io::Result<()> {
         let name = entry?.file_name().to_string_lossy().into_owned();
         let is_in_use =
             [LOG_DIRECTORY, SNAPSHOT_DIRECTORY, IDENTITY, PEERS, journal::NAME, "lock"].contains(&&*name);
-        if is_in_use || name.starts_with("before-recovery-") {
+        if is_in_use || crate::declared::RECORDS.contains(&&*name) || name.starts_with("before-recovery-") {
             ownership::make_private(&data.join(name))?;
         }
     }

@@ -3,25 +3,25 @@
 //! A node that is alone replaces all users and settings, as a restart of Redis does. A member only sets what
 //! has changed in its configuration since its last start, and removes nothing. The passwords of a user, its
 //! state and its permissions count separately, so a new rule in an old file brings back no old password.
+//!
+//! A member may read a change long after it was made. So it sets a part only if the cluster has the value
+//! that the configuration had before, or has never replaced the new one.
 
 use std::sync::Arc;
 
-use quorate_base::{codec, hexadecimal};
-use quorate_commands::{Batch, Update, UserRules};
+use quorate_base::hexadecimal;
+use quorate_commands::{Batch, Update, UserRules, parts};
+use quorate_store::shards::{ItemName, Versions};
 use quorate_store::stream::BLOCK_ENTRIES;
 use quorate_store::{
     ClusterTime, ClusterVersion, DEFAULT_USER, MemoryLimit, PasswordHash, Setting, Store, User, UserId, Users,
 };
-use xxhash_rust::xxh3::xxh3_64;
 
-use super::record::{Digests, Record};
+use super::record::{Digests, Record, with_earlier};
 use crate::settings::Settings;
 
 /// A hash that matches no known password.
 const UNKNOWN_PASSWORD: PasswordHash = PasswordHash([0; 32]);
-
-/// This bit is set in the digests of settings, and not in those of users.
-const SETTING_BIT: u64 = 1;
 
 /// A name and a value.
 pub(super) type Pair = (String, String);
@@ -70,6 +70,9 @@ pub(super) struct ClusterState {
     pub(super) settings: quorate_store::Settings,
     pub(super) version: ClusterVersion,
     pub(super) has_other_members: bool,
+    has_history: bool,
+    /// A shard knows from these which users were deleted.
+    shared: Versions,
 }
 
 /// The users and settings in a configuration of Redis.
@@ -110,7 +113,14 @@ impl Context {
 impl ClusterState {
     pub(super) fn of(store: &Store, has_other_members: bool) -> ClusterState {
         let (users, settings) = (Arc::clone(store.users()), *store.databases().settings());
-        ClusterState { users, settings, version: store.version(), has_other_members }
+        let has_history = parts::has_history(store);
+        let shared = store.versions().clone();
+        ClusterState { users, settings, version: store.version(), has_other_members, has_history, shared }
+    }
+
+    /// `None` if the cluster cannot tell.
+    fn has_replaced(&self, digest: u64) -> Option<bool> {
+        self.settings.was_replaced(digest).filter(|is_found| *is_found || self.has_history)
     }
 }
 
@@ -144,26 +154,44 @@ impl Configuration {
         self.context.replaces_all || self.users.revision() > 0
     }
 
-    /// The record after this configuration was declared.
-    pub(super) fn digests(&self, record: &Record) -> Digests {
-        let settings = self.replicated.iter().map(setting_digest);
-        match record.digests.as_ref().filter(|_| !self.has_users()) {
-            // Otherwise an old password would look new after one start without it.
-            Some(known) => known.iter().copied().filter(|it| it & SETTING_BIT == 0).chain(settings).collect(),
-            None => user_digests(&self.users).chain(settings).collect(),
-        }
+    /// The digests of all its parts.
+    pub(super) fn digests(&self) -> Digests {
+        let settings = self.replicated.iter().cloned().chain(self.memory_limit());
+        let users = user_digests(&self.users).filter(|_| self.has_users());
+        users.chain(settings.map(|pair| setting_digest(&pair))).collect()
+    }
+
+    /// The record after a start. A part keeps its earlier values until the operator gives it a new one: a
+    /// later start may find the file as it was before CONFIG REWRITE.
+    pub(super) fn next_record(&self, record: &Record) -> Digests {
+        let mut known = record.digests.clone().unwrap_or_else(|| user_digests(&self.users).collect());
+        let present = self.digests();
+        let changed: Digests = present.difference(&known).copied().map(parts::part_of).collect();
+        known.retain(|digest| !changed.contains(&parts::part_of(*digest)));
+        with_earlier(&present, &known)
+    }
+
+    fn memory_limit(&self) -> [Pair; 2] {
+        let MemoryLimit { bytes, policy } = self.context.memory_limit;
+        [("maxmemory".into(), bytes.to_string()), ("maxmemory-policy".into(), policy.name().into())]
     }
 
     /// The values of the settings of the cluster that are not in `replicated`.
     pub(super) fn defaults(&self) -> impl Iterator<Item = Pair> {
-        let defaults = [
-            ("maxmemory", self.context.memory_limit.bytes.to_string()),
-            ("maxmemory-policy", self.context.memory_limit.policy.name().to_owned()),
-            (Setting::EVENTS, String::new()),
-            (Setting::STREAM_NODE_MAX_ENTRIES, BLOCK_ENTRIES.to_string()),
+        let others = [
+            (Setting::EVENTS.into(), String::new()),
+            (Setting::STREAM_NODE_MAX_ENTRIES.into(), BLOCK_ENTRIES.to_string()),
         ];
-        let defaults = defaults.into_iter().map(|(name, value)| (name.to_owned(), value));
+        let defaults = self.memory_limit().into_iter().chain(others);
         defaults.filter(|(name, _)| self.replicated.iter().all(|(other, _)| other != name))
+    }
+
+    /// The settings that it has a say over. Each node has its own memory limit until the cluster has one.
+    pub(super) fn settings_for(&self, cluster: &ClusterState) -> Vec<Pair> {
+        let others =
+            self.defaults().filter(|it| self.context.replaces_all || self.memory_limit().contains(it));
+        let others = others.filter(|(name, _)| cluster.settings.value(name).is_some());
+        self.replicated.iter().cloned().chain(others).collect()
     }
 
     /// Whether clients must not log in with the users of this node, which may not have caught up.
@@ -174,23 +202,34 @@ impl Configuration {
     pub(super) fn plan(&self, cluster: &ClusterState, record: &Record) -> Plan {
         let Context { replaces_all, has_users_file, .. } = self.context;
         // Without a record, a member cannot tell whether its configuration is older than the cluster's users.
-        let is_new = |digest| {
-            replaces_all
-                || record.digests.as_ref().map_or(!cluster.has_other_members, |it| !it.contains(&digest))
+        let applies = |new: u64, present: Option<u64>, is_outdated: bool| match &record.digests {
+            _ if replaces_all => true,
+            None => !cluster.has_other_members,
+            Some(known) => {
+                !known.contains(&new) && (!is_outdated || present.is_some_and(|it| known.contains(&it)))
+            }
         };
         let closes = record.digests.is_none() && self.has_password() && cluster.users.needs_no_password();
-        let sets_all = closes || cluster.users.revision() == 0;
         let users = self.users.iter().filter(|_| self.has_users()).filter_map(|(name, user)| {
-            let rules = self.merge(name, user, &cluster.users, |digest| sets_all || is_new(digest))?;
+            let rules = self.merge(name, user, &cluster.users, |new, present| {
+                // In doubt, a user stays as it is, and one that is unknown is created.
+                let is_known =
+                    present.is_some() || cluster.shared.get(&ItemName::User(name.into())).is_some();
+                let is_outdated = cluster.has_replaced(new).unwrap_or(is_known);
+                cluster.users.revision() == 0
+                    || closes && (name == DEFAULT_USER || !is_outdated)
+                    || applies(new, present, is_outdated)
+            })?;
             Some((name.to_owned(), rules))
         });
         let names = cluster.users.iter().map(|(name, _)| name.to_owned());
         let removed = names.filter(|name| replaces_all && !has_users_file && self.users.get(name).is_none());
-        let is_set = |name: &str| cluster.settings.names().any(|set| set == name);
-        let declared =
-            self.replicated.iter().filter(|pair @ (name, _)| !is_set(name) || is_new(setting_digest(pair)));
-        let defaults = self.defaults().filter(|(name, _)| replaces_all && is_set(name));
-        let settings = declared.cloned().chain(defaults).filter(|(name, value)| {
+        let declared = self.settings_for(cluster).into_iter().filter(|pair @ (name, _)| {
+            let new = setting_digest(pair);
+            let present = cluster.settings.value(name).map(|value| parts::of_setting(name, &value));
+            present.is_none() || applies(new, present, cluster.has_replaced(new) == Some(true))
+        });
+        let settings = declared.filter(|(name, value)| {
             let mut changed = cluster.settings;
             changed.set_in(cluster.version, name, value).is_ok() && changed != cluster.settings
         });
@@ -198,16 +237,25 @@ impl Configuration {
     }
 
     /// The user of the cluster with the new parts of the declared one; `None` if that changes nothing.
+    /// `applies` gets the declared and the present digest of a part.
     fn merge(
         &self,
         name: &str,
         user: &User,
         users: &Users,
-        is_new: impl Fn(u64) -> bool,
+        applies: impl Fn(u64, Option<u64>) -> bool,
     ) -> Option<UserRules> {
         let declared = UserRules::of(user);
-        let [state, mut passwords, permissions] = part_digests(name, &declared).map(is_new);
+        let (new, old) =
+            (UserRules::digests(name, user), users.get(name).map(|it| UserRules::digests(name, it)));
+        let [mut state, mut passwords, permissions] =
+            [0, 1, 2].map(|at| applies(new[at], old.map(|it| it[at])));
         let Some(present) = users.get(name) else { return passwords.then_some(declared) };
+        // A line that is missing on one member must not open the cluster.
+        if !self.context.replaces_all && user.needs_no_password && user.is_enabled {
+            passwords = false;
+            state &= name != DEFAULT_USER;
+        }
         match self.context.password_use {
             PasswordUse::Reset if name == DEFAULT_USER => return None,
             PasswordUse::Watched if name == DEFAULT_USER => passwords &= present.needs_no_password,
@@ -251,17 +299,12 @@ impl Plan {
     }
 }
 
-fn part_digests(name: &str, rules: &UserRules) -> [u64; 3] {
-    [&rules.state, &rules.passwords, &rules.permissions]
-        .map(|it| xxh3_64(&codec::encode(&(name, it))) & !SETTING_BIT)
-}
-
 pub(super) fn user_digests(users: &Users) -> impl Iterator<Item = u64> {
-    users.iter().flat_map(|(name, user)| part_digests(name, &UserRules::of(user)))
+    users.iter().flat_map(|(name, user)| UserRules::digests(name, user))
 }
 
-pub(super) fn setting_digest(pair: &Pair) -> u64 {
-    xxh3_64(&codec::encode(pair)) | SETTING_BIT
+pub(super) fn setting_digest((name, value): &Pair) -> u64 {
+    parts::of_setting(name, value)
 }
 
 fn execute(store: &mut Store, batch: &Batch) {
@@ -289,7 +332,7 @@ mod tests {
         };
         let has_changed = batch(store).inspect(|batch| execute(store, batch)).is_some();
         assert!(batch(store).is_none());
-        record.digests = Some(configuration.digests(record));
+        record.digests = Some(configuration.next_record(record));
         has_changed
     }
 
@@ -325,6 +368,29 @@ mod tests {
         let default = store.users().default_user();
         assert_eq!(default.passwords, [hash_password(b"new")]);
         assert_eq!((&*default.permissions.commands[0].subject, &*store.events().to_string()), ("keys", "AK"));
+    }
+
+    #[test]
+    fn without_a_complete_history_a_member_only_replaces_its_own_password() {
+        for mut store in [Store::with_version(ClusterVersion::V7), Store::latest()] {
+            let (store, record) = (&mut store, &mut Record::default());
+            start(store, Some(record), &["default >first"], None);
+            for number in 0..100 {
+                start(store, None, &[&format!("default >{number}")], None);
+            }
+            for (user, is_set) in [("default >0", false), ("default >99", false), ("default >0", true)] {
+                assert_eq!(start(store, Some(record), &[user], None), is_set, "{user}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_missing_line_does_not_open_the_cluster() {
+        for line in ["default >a", "default off"] {
+            let (store, record) = (&mut Store::latest(), &mut Record::default());
+            start(store, Some(record), &["other on", line], None);
+            assert!(!start(store, Some(record), &["other on"], None), "{line}");
+        }
     }
 
     #[test]

@@ -40,7 +40,8 @@ use quorate_node::Node;
 use quorate_runtime::{Clock, MailboxSender, mailbox};
 use quorate_store::PasswordHash;
 use quorate_wire::resp::{Protocol, ReplyWriter};
-use record::Record;
+pub(super) use record::RECORDS;
+use record::{CONFIGURATION_RECORD, Record};
 use saving::Saver;
 pub use saving::{ConfigurationFiles, Draft, Edits};
 use sender::{Answer, Sender};
@@ -56,9 +57,6 @@ const CHECK_INTERVAL: Span = Span::milliseconds(10);
 /// How long a node that is alone lets clients wait for the last entries of its log, which can change the
 /// users. If one of them cannot be executed, an administrator must be able to connect.
 const LOG_WAIT_MAX: Span = Span::milliseconds(10_000);
-
-/// The name of the record for a configuration of Redis, in the data directory.
-const CONFIGURATION_RECORD: &str = "declared-configuration";
 
 /// Everything that a node declares, as it is read before the start.
 #[derive(Default)]
@@ -177,14 +175,12 @@ impl Declarations {
 
     /// When [`Declarations::before_turn`] has work.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
-        let has_work = self.start.is_some() || self.saver.as_ref().is_some_and(|saver| saver.has_entries());
-        has_work.then(|| now + CHECK_INTERVAL)
+        self.start.is_some().then(|| now + CHECK_INTERVAL)
     }
 
     /// Returns whether the clients that have waited can be accepted now.
     pub(super) fn before_turn(&mut self, now: Now, node: &mut Node) -> bool {
         let Some(saver) = &self.saver else { return false };
-        saver.take_entries().into_iter().for_each(|batch| node.submit(now, batch));
         let Some(start) = &mut self.start else { return false };
         if start.started_at.is_none() {
             start.configuration.local.iter().for_each(|pair| set_on_node(now, node, pair));

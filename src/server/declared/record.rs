@@ -1,8 +1,8 @@
 //! What this node has declared before.
 //!
 //! Nodes get a changed file at different times. So a node only declares what differs from its record: a
-//! restart with an old file changes nothing. A file can also change after the cluster has had its new
-//! content. So the cluster remembers the order of the latest declarations.
+//! restart with an old file changes nothing. A watched file can also change after the cluster has had its
+//! new content. So the cluster remembers the order of the latest declarations.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -11,6 +11,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use log::warn;
+use quorate_commands::parts::part_of;
 use quorate_storage::disk::permissions::file_mode;
 use quorate_store::Settings;
 use tempfile::NamedTempFile;
@@ -18,9 +19,22 @@ use tempfile::NamedTempFile;
 /// A digest for each part of a declaration that can change alone.
 pub(super) type Digests = BTreeSet<u64>;
 
-/// The digest of a whole declaration.
-pub(super) fn combined(digests: &Digests) -> u64 {
-    digests.iter().fold(0, |all, digest| all ^ digest)
+pub(super) const CONFIGURATION_RECORD: &str = "declared-configuration";
+pub(super) const PASSWORD_RECORD: &str = "declared-password";
+pub(super) const USERS_RECORD: &str = "declared-users";
+
+/// The names of the records in the data directory.
+pub(crate) const RECORDS: [&str; 3] = [CONFIGURATION_RECORD, PASSWORD_RECORD, USERS_RECORD];
+
+/// How many values a record keeps that the configuration no longer has.
+const EARLIER_VALUES_MAX: usize = 10_000;
+
+/// The digests of a configuration and earlier ones. Those of parts that it lacks are dropped first.
+pub(super) fn with_earlier(present: &Digests, earlier: &Digests) -> Digests {
+    let parts: Digests = present.iter().copied().map(part_of).collect();
+    let mut earlier: Vec<u64> = earlier.difference(present).copied().collect();
+    earlier.sort_by_key(|digest| !parts.contains(&part_of(*digest)));
+    earlier.iter().take(EARLIER_VALUES_MAX).chain(present).copied().collect()
 }
 
 /// Whether the cluster has had the declaration `new` after `previous`, the last one of this node. Then this

@@ -4,7 +4,7 @@
 //!
 //! Known limitation: as in Redis, the node handles no other request while it writes the files.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use log::{info, warn};
-use quorate_commands::{Batch, NodeInfo, SaveFiles, SavedFile, UserDeclaration, UserRules, saved_settings};
+use quorate_commands::{NodeInfo, SaveFiles, SavedFile, UserRules, saved_settings};
 use quorate_console::Failure;
-use quorate_store::{DEFAULT_USER, Rule, Users};
+use quorate_store::{DEFAULT_USER, Users};
 
 use super::configuration::{Configuration, Context, Declared, Pair, setting_digest, user_digests};
-use super::record::{Digests, Record, combined, replace_file};
+use super::record::{Digests, Record, replace_file, with_earlier};
 
 /// The path and the new content of a file.
 pub type Draft = (PathBuf, Vec<u8>);
@@ -46,14 +46,10 @@ pub(super) struct Saver {
     files: Box<dyn ConfigurationFiles>,
     context: Context,
     record: PathBuf,
-    /// The record before the first save. It stays valid: the next start may find the unsaved files again.
-    at_start: OnceCell<Digests>,
     /// Until this is set, the thread owns the record, and the cluster may lack changes of the files.
     is_stored: Arc<AtomicBool>,
     /// The values that the settings have by the configuration.
     saved: RefCell<BTreeMap<String, String>>,
-    /// Log entries that tell the cluster about saved configurations, until the next turn.
-    entries: RefCell<Vec<Batch>>,
 }
 
 impl Saver {
@@ -63,15 +59,7 @@ impl Saver {
         record: PathBuf,
         is_stored: Arc<AtomicBool>,
     ) -> Saver {
-        Saver {
-            files,
-            context,
-            record,
-            is_stored,
-            at_start: OnceCell::new(),
-            saved: RefCell::default(),
-            entries: RefCell::default(),
-        }
+        Saver { files, context, record, is_stored, saved: RefCell::default() }
     }
 
     /// Called when the node has its own settings from the configuration, and no clients yet.
@@ -79,14 +67,6 @@ impl Saver {
         let of_cluster = configuration.replicated.iter().cloned().chain(configuration.defaults());
         self.saved.borrow_mut().extend(saved_settings(node).into_iter().chain(of_cluster));
         node.modes.files.get_or_init(|| self);
-    }
-
-    pub(super) fn has_entries(&self) -> bool {
-        !self.entries.borrow().is_empty()
-    }
-
-    pub(super) fn take_entries(&self) -> Vec<Batch> {
-        self.entries.take()
     }
 
     fn save_changes(&self, file: SavedFile, node: &NodeInfo) -> Result<(), Failure> {
@@ -130,16 +110,17 @@ impl Saver {
                 "nothing was saved: an option, a variable or an included file declares the user {name:?}"
             )));
         }
-        self.write(&drafts, [&before, &after], node)?;
+        self.write(&drafts, [&before, &after], &edits.settings, node)?;
         self.saved.borrow_mut().extend(edits.settings);
         Ok(())
     }
 
-    /// Writes the files and the record, so that the next start does not take the saved lines for changes.
+    /// Writes the files and the record, so that no start takes the saved or the replaced lines for changes.
     fn write(
         &self,
         drafts: &[Draft],
         [before, after]: [&Configuration; 2],
+        settings: &[Pair],
         node: &NodeInfo,
     ) -> Result<(), Failure> {
         let cannot_write =
@@ -149,11 +130,10 @@ impl Saver {
         let present: Digests =
             user_digests(&node.users).chain(saved_settings(node).iter().map(setting_digest)).collect();
         // The operator's edits since the start stay changes, unless the cluster has them.
-        let unsaved = before.digests(&record);
-        let edited = &unsaved - &(&old | &present);
-        let new = &after.digests(&record) - &edited;
-        // After a crash, the files can have either content.
-        record.try_write(&old | &new).map_err(|error| cannot_write(&self.record, error))?;
+        let edited = &before.digests() - &(&old | &present);
+        let mut new = &after.digests() - &edited;
+        new.extend(settings.iter().map(setting_digest));
+        record.try_write(with_earlier(&new, &old)).map_err(|error| cannot_write(&self.record, error))?;
         for (path, bytes) in drafts {
             if let Err(error) = replace_file(path, bytes) {
                 // The operator may now write the same lines, which are then a change.
@@ -164,10 +144,6 @@ impl Saver {
             }
             info!("saved {}", path.display());
         }
-        if unsaved != new && node.version.has(Rule::DeclarationHistory) {
-            self.entries.borrow_mut().push(UserDeclaration::succession(combined(&unsaved), combined(&new)));
-        }
-        record.write(self.at_start.get_or_init(|| old) | &new);
         Ok(())
     }
 }

@@ -7,7 +7,7 @@ use quorate_runtime::{Clock, Gone, Mailbox, MailboxSender};
 use quorate_store::{Rule, Users, Value};
 
 use super::configuration::{ClusterState, Configuration, Plan};
-use super::record::{Digests, Record, combined, is_outdated};
+use super::record::{Digests, Record, is_outdated};
 use super::watched::{CHECK_INTERVAL, WatchedFile};
 use crate::report::Report;
 
@@ -34,25 +34,20 @@ impl Sender {
         configuration: &Configuration,
         record: &mut Record,
     ) -> Result<(), Gone> {
-        let (before, digests, mut logged) = (record.clone(), configuration.digests(record), None);
-        // After a save, the record has the parts of two configurations, and neither is a change.
-        let previous = before
-            .digests
-            .as_ref()
-            .map(|known| combined(if digests.is_subset(known) { &digests } else { known }));
+        let mut logged = None;
         loop {
-            let sent = self.declare("the configuration", previous, &digests, |cluster| {
-                let plan = configuration.plan(cluster, &before);
-                let batch = plan.batch(&cluster.users)?;
+            let stored = self.catch_up().and_then(|cluster| {
+                let plan = configuration.plan(&cluster, record);
+                let Some(batch) = plan.batch(&cluster.users) else { return Ok(cluster) };
                 if logged.is_none() {
                     log_plan(&plan, configuration, &cluster.users);
                 }
-                record.keep_common(&digests);
-                Some(batch)
+                self.request(batch)?;
+                self.catch_up()
             });
-            match sent.and_then(|_| self.catch_up()) {
+            match stored {
                 Ok(cluster) => {
-                    record.write(digests);
+                    record.write(configuration.next_record(record));
                     warn_of_differences(configuration, &cluster);
                     return Ok(());
                 }
@@ -72,9 +67,8 @@ impl Sender {
         while !files.is_empty() {
             for file in &mut files {
                 let Some(declaration) = file.changed() else { continue };
-                let digests = Digests::from([declaration.digest()]);
-                file.record.keep_common(&digests);
-                let sent = self.declare(file.name(), file.previous, &digests, |_| Some(declaration.batch()));
+                file.record.keep_common(&Digests::from([declaration.digest()]));
+                let sent = self.declare(file.name(), file.previous, &declaration);
                 file.finish(&declaration, sent);
             }
             if self.pause().is_err() {
@@ -83,22 +77,21 @@ impl Sender {
         }
     }
 
-    /// Sends a declaration unless it is outdated. Returns the last reply; nil if nothing was sent.
+    /// Sends a declaration unless it is outdated. Returns the reply; nil if nothing was sent.
     fn declare(
         &self,
         name: &str,
         previous: Option<u64>,
-        digests: &Digests,
-        batch: impl FnOnce(&ClusterState) -> Option<Batch>,
+        declaration: &UserDeclaration,
     ) -> Result<Value, String> {
-        let (cluster, new) = (self.catch_up()?, combined(digests));
+        let (cluster, new) = (self.catch_up()?, declaration.digest());
         if cluster.has_other_members && is_outdated(previous, new, &cluster.settings) {
             if cluster.settings.declarations().next() != Some(new) {
                 warn!("ignored {name}: the cluster has had that content, and has got later declarations");
             }
             return Ok(Value::Nil);
         }
-        let reply = batch(&cluster).map_or(Ok(Value::Nil), |batch| self.request(batch).map(|it| it.reply))?;
+        let reply = self.request(declaration.batch())?.reply;
         if let Some(previous) =
             previous.filter(|it| *it != new && cluster.version.has(Rule::DeclarationHistory))
         {
@@ -156,17 +149,18 @@ fn warn_of_differences(configuration: &Configuration, cluster: &ClusterState) {
     for (name, user) in configuration.users.iter().filter(|_| configuration.has_users()) {
         if cluster.users.get(name).map(UserRules::of) != Some(UserRules::of(user)) {
             warn!(
-                "the user {name:?} stays as it is in the cluster, and differs from the configuration; update \
-                 that, or use ACL SETUSER"
+                "the user {name:?} stays as it is in the cluster, and differs from the configuration; to \
+                 change it, use ACL SETUSER. If that is forbidden, start this node once with the password \
+                 and rules that the cluster has, and then with the new ones"
             );
         }
     }
-    for (name, value) in &configuration.replicated {
+    for (name, value) in &configuration.settings_for(cluster) {
         let mut changed = cluster.settings;
         if let Err(error) = changed.set_in(cluster.version, name, value) {
             warn!("{name} has no effect before all nodes are upgraded: {error}");
         } else if changed != cluster.settings {
-            warn!("{name} stays as it is in the cluster; update the configuration, or use CONFIG SET");
+            warn!("{name} stays as it is in the cluster, and differs from the configuration; use CONFIG SET");
         }
     }
 }

@@ -15,7 +15,7 @@ use quorate_commands::{UserDeclaration, hash_password};
 use quorate_console::{Failure, password};
 use quorate_store::Value;
 
-use super::record::{Record, combined};
+use super::record::{PASSWORD_RECORD, Record, USERS_RECORD};
 use crate::settings::Settings;
 
 /// How often the files are read.
@@ -63,11 +63,11 @@ impl WatchedFile {
 
     fn new(source: Source, data: &Path) -> Result<WatchedFile, Failure> {
         let record = Record::open(data.join(match source {
-            Source::Password(_) => "declared-password",
-            Source::Users(_) => "declared-users",
+            Source::Password(_) => PASSWORD_RECORD,
+            Source::Users(_) => USERS_RECORD,
         }));
         Ok(WatchedFile {
-            previous: record.digests.as_ref().map(combined),
+            previous: record.digests.as_ref().map(|known| known.first().copied().unwrap_or_default()),
             last: Some(source.read()?),
             source,
             record,

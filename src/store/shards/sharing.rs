@@ -134,8 +134,8 @@ impl Store {
     pub(super) fn share_all(&mut self) {
         let settings = self.databases().settings().encode();
         let settings = settings.lines().filter_map(|line| line.split_once(' '));
-        let settings =
-            settings.filter(|(name, _)| ![Setting::DECLARATIONS, Setting::CONFIRMED_ITEMS].contains(name));
+        let own = [Setting::DECLARATIONS, Setting::REPLACED, Setting::CONFIRMED_ITEMS];
+        let settings = settings.filter(|(name, _)| !own.contains(name));
         let settings = settings.map(|(name, _)| ItemName::Setting(name.into()));
         let users = self.users().iter().map(|(name, _)| ItemName::User(name.into()));
         let libraries = self.scripts().libraries().keys().cloned().map(ItemName::Library);

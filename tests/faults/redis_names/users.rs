@@ -239,3 +239,79 @@ fn a_member_with_an_old_file_reverts_nothing() {
     second.write("redis.conf", template);
     restart_with("g");
 }
+
+/// Starts a node with peers, after it has created its cluster alone.
+fn start_member(volume: &Volume, configuration: &str) -> Server {
+    volume.write("redis.conf", configuration);
+    if !volume.path("quorate").exists() {
+        drop(start(volume, "redis.conf"));
+    }
+    let [one, two] = ["p1", "p2"].map(|name| volume.0.path(name));
+    start(volume, &format!("redis.conf QUORATE_ID=1 QUORATE_PEERS=1=unix:{one},2=unix:{two}"))
+}
+
+fn check_maxmemory(volume: &Volume, password: &str, bytes: &str) {
+    let found = send(volume, &[&format!("AUTH {password}"), "CONFIG GET maxmemory"]);
+    assert_eq!(found, Reply::Array(vec![Reply::bulk("maxmemory"), Reply::bulk(bytes)]));
+}
+
+#[test]
+fn a_member_sets_new_values_but_none_that_a_command_has_replaced() {
+    let volume = &Volume::new("redis-replaced");
+    let server = start_member(volume, "requirepass a\nmaxmemory 30m");
+    let changes = [
+        "AUTH a",
+        "ACL SETUSER u on >u",
+        "ACL DELUSER u",
+        "CONFIG SET requirepass b",
+        "CONFIG SET requirepass c",
+        "CONFIG SET maxmemory 40m",
+        "CONFIG SET maxmemory 50m",
+    ];
+    assert_eq!(send(volume, &changes), Reply::ok());
+    drop(server);
+    let server = start_member(volume, "requirepass b\nmaxmemory 40m\nuser u on >u\nuser v on >v");
+    assert_eq!(["b", "u u", "v v"].map(|it| accepts(volume, it)), [false, false, true]);
+    check_maxmemory(volume, "c", "50000000");
+    assert!(volume.log().contains("maxmemory stays as it is"), "{}", volume.log());
+    drop(server);
+    let _server = start_member(volume, "requirepass d\nmaxmemory 60m\nuser u on >new");
+    assert!(accepts(volume, "u new"));
+    check_maxmemory(volume, "d", "60000000");
+}
+
+#[test]
+fn the_file_from_before_a_save_reverts_nothing_at_any_later_start() {
+    for original in ["requirepass a\nuser u on >u\nmaxmemory 30m", "user u on >u"] {
+        let volume = &Volume::new("redis-recreated");
+        let mut server = start_member(volume, original);
+        let changes = [
+            "AUTH default a",
+            "ACL DELUSER u",
+            "CONFIG SET requirepass b",
+            "CONFIG SET maxmemory 50m",
+            "CONFIG REWRITE",
+        ];
+        assert_eq!(send(volume, &changes), Reply::ok());
+        for file in [&read(volume, "redis.conf"), original, original] {
+            drop(server);
+            server = start_member(volume, file);
+            assert!(!accepts(volume, "default a") && !accepts(volume, "u u"), "{file}");
+            check_maxmemory(volume, "b", "50000000");
+        }
+    }
+}
+
+#[test]
+fn a_start_makes_the_records_private() {
+    let volume = &Volume::new("redis-records");
+    drop(start(volume, "--requirepass a"));
+    let records =
+        ["configuration", "password", "users"].map(|it| volume.path(&format!("quorate/declared-{it}")));
+    for path in &records {
+        fs::write(path, "1\n").unwrap();
+        fs::set_permissions(path, fs::Permissions::from_mode(0o644)).unwrap();
+    }
+    let _server = start(volume, "--requirepass a");
+    assert_eq!(records.map(|path| path.metadata().unwrap().permissions().mode() & 0o007), [0; 3]);
+}

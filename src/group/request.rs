@@ -56,6 +56,8 @@ pub struct ClientBatch {
     /// Whether it changes users although further commands may follow. The next batch of its client must find
     /// the change on this node.
     pub changes_users: bool,
+    /// Whether it has come back, because its first reply was too large for its log entry.
+    pub has_large_reply: bool,
 }
 
 /// How long a client waits until its node has executed all confirmed writes.

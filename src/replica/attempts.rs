@@ -27,6 +27,8 @@ pub struct OwnEntry {
     pub values: Vec<Value>,
     /// Whether freeing the replies can take long.
     pub is_large: bool,
+    /// Whether nothing was executed, because a slot of the request is sealed.
+    pub is_sealed: bool,
 }
 
 /// What a replica knows about forwarded writes.

@@ -84,6 +84,7 @@ pub struct Request {
     /// in [`Response::Partial`], to be sent again. If this is `READ_REPLY_BYTES` or more, the last value
     /// may exceed `READ_REPLY_BYTES`, so that values of any size can be read. A higher number is then the
     /// limit for a reply with several elements, which is otherwise `REPLY_BYTES_MAX`.
+    /// Below `READ_REPLY_BYTES`, a write can get [`Response::LargeReply`].
     pub reply_bytes_max: usize,
 }
 
@@ -169,6 +170,9 @@ pub enum Response {
     /// Nothing was executed, because a command needs a later version of the cluster. Contains the version
     /// that is active.
     TooNew(ClusterVersion),
+    /// Nothing was executed, because the first reply is too large for its log entry. Send the request again
+    /// with a higher [`Request::reply_bytes_max`], or else its first reads alone. Needs cluster version 8.
+    LargeReply(#[serde(with = "without_limit")] Request),
 }
 
 impl Response {

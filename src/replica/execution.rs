@@ -197,7 +197,7 @@ impl Replica {
             self.attempts.has_gap = true;
         } else if let Some(attempt) = own.filter(|_| !is_blocked) {
             let (attempt, values) = (RequestNumber(attempt.number), std::mem::take(&mut values));
-            self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: had_job });
+            self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: had_job, is_sealed });
         }
         if had_job {
             let unused = if reply_to.is_none() { std::mem::take(&mut values) } else { Vec::new() };
@@ -209,6 +209,9 @@ impl Replica {
             (whole, rest) if is_sealed => {
                 let batch = whole.map_or(rest, |whole| *whole);
                 Response::NotLeader(Request { once: update.once.clone(), ..Request::new(batch) })
+            }
+            (whole, rest) if values.is_empty() && !rest.is_empty() => {
+                Response::LargeReply(Request::new(whole.map_or(rest, |whole| *whole)))
             }
             (Some(whole), _) => Response::to_first(values, &whole),
             (None, rest) if rest.is_empty() => Response::Done(values),

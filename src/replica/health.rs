@@ -295,7 +295,7 @@ impl Replica {
         let values = errors(commands, &format!("no node could execute log entry {} ({request})", index.0));
         if let Some(own) = Attempt::of_entry(&bytes).filter(|attempt| attempt.node == self.raft.id().0) {
             let (attempt, values) = (RequestNumber(own.number), values.clone());
-            self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: false });
+            self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: false, is_sealed: false });
         }
         if let Some(write) = self.complete(index, term) {
             let response = match write.whole {

@@ -4,10 +4,11 @@
 //! fill it themselves, so it lies above both.
 
 use quorate_base::budget::Budget;
+use quorate_base::limits::READ_REPLY_BYTES;
 use quorate_commands::Batch;
 use quorate_store::{Room, Rule};
 
-use crate::Replica;
+use crate::{Replica, Request};
 
 /// A script or a transaction may exceed `maxmemory` by a quarter, or by this many bytes if that is more.
 const EXCESS_BYTES_MIN: u64 = 16 << 20;
@@ -28,10 +29,16 @@ impl Replica {
         self.store.replace_room(self.room(0));
     }
 
-    /// The room for the log entry with these commands. `None` if it needs none.
-    pub(super) fn room_for(&self, batch: &Batch) -> Option<Room> {
+    /// The room for the log entry with these commands of a request. `None` if it needs none.
+    pub(super) fn room_for(&self, batch: &Batch, request: &Request) -> Option<Room> {
         let needs_room = batch.needs_room() && self.version().has(Rule::EntryRooms);
-        needs_room.then(|| self.room(batch.size())).filter(|room| room.is_limited())
+        let mut room = needs_room.then(|| self.room(batch.size())).filter(|room| room.is_limited())?;
+        // A request with an id is never divided, and other shards wait for one that changes users.
+        room.lacks_permit = request.reply_bytes_max < READ_REPLY_BYTES
+            && request.once.is_none()
+            && !request.batch.may_change_items()
+            && self.version().has(Rule::WholeTransactions);
+        Some(room)
     }
 
     /// The room for a request of this size, in bytes.

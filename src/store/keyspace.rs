@@ -972,7 +972,10 @@ impl Keyspace {
             return;
         }
         if let Some(entry) = self.old_entries.is_recording().then(|| self.entries.get(&key)).flatten() {
-            self.old_entries.save_parts(&key, entry, &[]);
+            match entry.value().is_collection() && self.version.has(Rule::WholeTransactions) {
+                true => self.old_entries.save_shared(&key, Some(entry)),
+                false => self.old_entries.save_parts(&key, entry, &[]),
+            }
         }
         self.old_entries.set_paused(true);
         // Uses `remove`, because `take` would record a deletion for WATCH, although the key continues to

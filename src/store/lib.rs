@@ -107,6 +107,7 @@ pub use snapshot::{KeyReader, Restorer, find_shard};
 pub use state_machine::Store;
 pub use tokens::{Fingerprint, TokenId, TokenRecord, Tokens};
 pub use types::{ClientId, ClusterTime, Database, Origin, RequestId, Token, WallOffset};
+pub use undo::MovedBytes;
 pub use unique_id::UniqueId;
 pub use users::{
     CommandRule, DEFAULT_USER, DatabaseSet, KeyPattern, PasswordHash, Permissions, TooManyUsers, User,

@@ -59,13 +59,23 @@ pub struct Room {
     execution: Units,
     etcd_history: Units,
     sessions: Units,
+    /// Whether the node of the client has yet to reserve memory for a large reply. Needs
+    /// [`Rule::WholeTransactions`], and is no part of [`Room::encode`].
+    pub lacks_permit: bool,
 }
 
 impl Default for Room {
     #[inline]
     fn default() -> Room {
         let most = Units(u32::MAX);
-        Room { keys_allowed: most, keys_max: most, execution: most, etcd_history: most, sessions: most }
+        Room {
+            keys_allowed: most,
+            keys_max: most,
+            execution: most,
+            etcd_history: most,
+            sessions: most,
+            lacks_permit: false,
+        }
     }
 }
 
@@ -83,6 +93,7 @@ impl Room {
             execution: Units::of(share(Consumer::Execution)),
             etcd_history: Units::of(share(Consumer::EtcdHistory)),
             sessions: Units::of(share(Consumer::Sessions)),
+            lacks_permit: false,
         }
     }
 
@@ -96,7 +107,7 @@ impl Room {
     pub fn decode(bytes: [u8; Room::ENCODED_BYTES]) -> Room {
         let [keys_allowed, keys_max, execution, etcd_history, sessions] =
             std::array::from_fn(|at| Units(u32::from_le_bytes(bytes.as_chunks().0[at])));
-        Room { keys_allowed, keys_max, execution, etcd_history, sessions }
+        Room { keys_allowed, keys_max, execution, etcd_history, sessions, lacks_permit: false }
     }
 
     /// Whether anything has to be checked.
@@ -123,6 +134,11 @@ impl Room {
     /// The limit for the replies to a log entry, in bytes.
     pub fn reply_bytes_max(self) -> usize {
         self.execution.limit(2, REPLY_BYTES_MAX)
+    }
+
+    /// The size of a reply above which its command must wait for a permit, in bytes.
+    pub fn unpermitted_bytes_max(self) -> usize {
+        if self.lacks_permit { self.execution.limit(16, usize::MAX) } else { usize::MAX }
     }
 
     /// The limit for the memory in which a command sorts or combines values, in bytes.

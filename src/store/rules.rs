@@ -230,11 +230,11 @@ rules! {
         ShortRevisions,
     }
     V8 {
-        /// The cluster remembers the order of the latest declarations of passwords and users.
+        /// The cluster remembers the latest declarations, and the users and settings that were replaced.
         DeclarationHistory,
         /// A shard knows which items all shards have, and can set them to the same values without the others.
         ConfirmedItems,
-        /// A transaction or a script that reaches a limit is undone as a whole.
+        /// A transaction or a script that reaches a limit is undone as a whole. Large replies need a permit.
         WholeTransactions,
         /// A node tells the others that a write to its log does not end.
         StalledDiskReports,

@@ -18,6 +18,7 @@ use super::entry::{Entry, EntryRef};
 use super::key::Key;
 use super::object::{Object, ObjectRef};
 use super::types::ClusterTime;
+use crate::{Keyspace, Rule};
 
 /// Up to this number of entries are stored in a list, which keeps its memory for the next script. Most
 /// scripts change no more keys.
@@ -236,10 +237,34 @@ impl OldEntries {
     }
 }
 
+/// The bytes that a collection shares with its old entry, while it moves to another key. It needs no more
+/// memory there, so they only count when it changes.
+#[derive(Debug)]
+pub struct MovedBytes(usize);
+
+impl MovedBytes {
+    /// Must be called before the value is taken from its key.
+    pub fn take(space: &mut Keyspace, key: &Key) -> MovedBytes {
+        let is_shared =
+            space.old_entries.recording == Recording::On && space.version().has(Rule::WholeTransactions);
+        let entry = is_shared.then(|| space.entries.get(key)).flatten();
+        let Some(entry) = entry.filter(|entry| entry.value().is_collection()) else { return MovedBytes(0) };
+        MovedBytes(mem::take(&mut space.old_entries.with_copy(key, Some(entry)).shared_bytes))
+    }
+
+    /// Must be called after the value was put at its new key.
+    pub fn put(self, space: &mut Keyspace, key: &Key) {
+        match space.old_entries.recording {
+            Recording::On if self.0 > 0 => space.old_entries.of(key).shared_bytes += self.0,
+            _ => space.old_entries.bytes += self.0 as u64,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Expiry, Keyspace};
+    use crate::Expiry;
 
     #[test]
     fn a_long_string_is_only_copied_when_its_saved_parts_would_be_larger() {

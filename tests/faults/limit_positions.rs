@@ -280,6 +280,28 @@ fn a_full_queue_is_drained_in_batches_in_256_mib() {
     assert_eq!(nodes.client(leader).run(&["lindex", "queue", "0"]), Reply::bulk(job(taken)));
 }
 
+/// All workers send their request before the first one reads, and the replies do not fit together.
+#[test]
+#[ignore = "slow"]
+fn workers_that_drain_a_queue_at_once_lose_no_job() {
+    let _turn = heavy_test();
+    let (nodes, ids) = start("limits-workers", "256m");
+    let lines = ["multi", "lrange queue 0 699", "ltrim queue 700 -1", "exec"];
+    for id in ids {
+        assert_eq!(push_jobs(&mut nodes.client(id), 14_000), 14_000);
+        let mut workers: Vec<Client> = (0..20).map(|_| nodes.client(id)).collect();
+        workers.iter_mut().for_each(|it| it.send(&lines.map(|line| command(&words(line))).concat()).unwrap());
+        let count_jobs = move |mut worker: Client| match &lines.map(|_| worker.read_reply()) {
+            [.., Ok(Reply::Array(replies))] if let Reply::Array(jobs) = &replies[0] => jobs.len(),
+            _ => 0,
+        };
+        assert_eq!(nodes.client(id).run(&["set", "later", "1"]), Reply::ok());
+        let readers: Vec<_> =
+            workers.into_iter().map(|it| std::thread::spawn(move || count_jobs(it))).collect();
+        assert_eq!(readers.into_iter().map(|it| it.join().unwrap()).sum::<usize>(), 14_000, "node {id}");
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_read_of_90_mb_works_in_a_pipeline() {

@@ -113,6 +113,8 @@ pub struct Commands<'a> {
     is_memory_full: bool,
     /// The encoded room, if these are the commands of a log entry that has one.
     room: Option<&'a [u8; Room::ENCODED_BYTES]>,
+    /// See [`Room::lacks_permit`].
+    lacks_permit: bool,
     /// The encoded mark of the command that is being read.
     mark: &'a [u8],
     bytes: &'a [u8],
@@ -474,7 +476,9 @@ impl<'a> Commands<'a> {
 
     /// How much memory their log entry may use.
     pub fn room(&self) -> Room {
-        self.room.copied().map(Room::decode).unwrap_or_default()
+        let mut room = self.room.copied().map(Room::decode).unwrap_or_default();
+        room.lacks_permit = self.lacks_permit;
+        room
     }
 
     /// Looks up the first command and returns it, so that copies of this iterator need not look it up again.

@@ -33,6 +33,9 @@ const FORWARDED: u8 = 3;
 /// Precedes a [`Room`]. Together they look like a command with one word, and no name begins with 4.
 const ROOM: &[u8] = &[1, 21, 4];
 
+/// Precedes a [`Room`] that lacks a permit, from cluster version 8 on.
+const ROOM_WITHOUT_PERMIT: &[u8] = &[1, 21, 5];
+
 /// The size of an encoded [`Attempt`].
 const ATTEMPT_BYTES: usize = 10;
 
@@ -118,8 +121,9 @@ impl Update<'_> {
             id.extend_from_slice(token.0.as_bytes());
             id
         });
+        let prefix = if room.is_some_and(|room| room.lacks_permit) { ROOM_WITHOUT_PERMIT } else { ROOM };
         let room = room.map(Room::encode);
-        let (prefix, room): (&[u8], &[u8]) = room.as_ref().map_or((&[], &[]), |room| (ROOM, room));
+        let (prefix, room): (&[u8], &[u8]) = room.as_ref().map_or((&[], &[]), |room| (prefix, room));
         let parts = [&head[..], attempt, id.as_deref().unwrap_or(&[0]), prefix, room, &batch.bytes];
         // Write directly into the allocation that is returned, because a batch can be large.
         let mut entry: Arc<[u8]> =
@@ -155,11 +159,18 @@ impl Update<'_> {
                 Some(RequestId { client, token: Token(token.into()) })
             }
         };
-        let (room, rest) = match rest.strip_prefix(ROOM).and_then(<[u8]>::split_first_chunk) {
+        let lacks_permit = rest.starts_with(ROOM_WITHOUT_PERMIT);
+        let prefix = if lacks_permit { ROOM_WITHOUT_PERMIT } else { ROOM };
+        let (room, rest) = match rest.strip_prefix(prefix).and_then(<[u8]>::split_first_chunk) {
             Some((room, batch)) => (Some(room), batch),
             None => (None, rest),
         };
-        Ok(Update { stamp, once, commands: Commands { room, ..Commands::read(rest)? }, is_converted })
+        Ok(Update {
+            stamp,
+            once,
+            commands: Commands { room, lacks_permit, ..Commands::read(rest)? },
+            is_converted,
+        })
     }
 
     /// Converts a log entry that was written by build b60ec73 to the present format. Other entries, and

@@ -72,6 +72,7 @@ pub fn leading_reads(batch: &Batch) -> usize {
     batch.commands().take_while(is_read_of_client).count()
 }
 
-fn is_read_of_client(invocation: &Invocation<'_>) -> bool {
+/// Whether a command only reads keys, and does not stand for a write that the leader has rejected.
+pub(super) fn is_read_of_client(invocation: &Invocation<'_>) -> bool {
     matches!(invocation.command.run, Run::Read(_)) && !invocation.command.flags.has(Flags::INTERNAL)
 }

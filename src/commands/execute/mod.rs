@@ -5,6 +5,7 @@
 //! | `checks` | whether a command may run: cluster version, permission and memory |
 //! | `room` | refuses or undoes what needs too much memory |
 //! | `limits` | which commands can reach a limit, and which errors report one |
+//! | `permits` | writes that wait for memory for their reply |
 //! | `once` | commands with a token |
 //! | `cached_scripts` | the keys that scripts read, for CLIENT TRACKING |
 //! | `routing` | whether a shard serves the keys of a command |
@@ -27,6 +28,7 @@ pub(crate) mod limits;
 mod lookups;
 mod notifications;
 mod once;
+mod permits;
 mod room;
 mod routing;
 mod scripts;
@@ -70,7 +72,7 @@ pub fn apply(store: &mut Store, update: &Update<'_>) -> Vec<Value> {
 ///
 /// If an update with the same request id was applied before, this one only advances the clock, and returns
 /// the replies of the first one. No command is executed if it has keys of sealed slots ([`must_wait`]), or
-/// begins with a read whose reply is too large for a log entry ([`leading_reads`]).
+/// its first reply needs a permit, or is that of a read and too large for a log entry ([`leading_reads`]).
 pub fn apply_some<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Commands<'a>) {
     let room_of_node = store.replace_room(update.commands.room());
     let result = apply_in_room(store, update);
@@ -177,16 +179,9 @@ fn execute_some<'a>(
             replies.push(reply);
             continue;
         }
-        let mut reply = reply(execute(store, &invocation));
-        let rule =
-            if invocation.command.is_write() { Rule::ReplyRoomChecks } else { Rule::WholeTransactions };
-        if !is_first && is_too_long(&reply) && version.has(rule)
-            || limits::must_be_read_alone(store, &invocation, &reply)
-        {
-            // The command had no effect, and is sent again. Its reply has more room at the start of the next
-            // log entry, or as a read.
+        let Some(mut reply) = execute_or_postpone(store, &mut invocation, is_first) else {
             return (replies, rest);
-        }
+        };
         blocked_clients::serve(store);
         let mut size = reply.size();
         if size > room && !invocation.command.is_write() {
@@ -204,6 +199,19 @@ fn execute_some<'a>(
     // All commands were executed. Malformed bytes after them are ignored: no correct leader writes them (rule
     // R27 in docs/internals/raft.md).
     (replies, commands)
+}
+
+/// Executes a command of a log entry. `None` if it had no effect and must be sent again, because its reply
+/// has more room at the start of an entry, with a permit, or as a read.
+#[inline]
+fn execute_or_postpone(store: &mut Store, invocation: &mut Invocation<'_>, is_first: bool) -> Option<Value> {
+    let can_get_room = permits::limit_reply(store, invocation) || !is_first;
+    let reply = reply(execute(store, invocation));
+    let rule = || if invocation.command.is_write() { Rule::ReplyRoomChecks } else { Rule::WholeTransactions };
+    let is_postponed = can_get_room && is_too_long(&reply) && store.version().has(rule())
+        || permits::is_needed_for_read(store, invocation, &reply)
+        || limits::must_be_read_alone(store, invocation, &reply);
+    (!is_postponed).then_some(reply)
 }
 
 /// The limit for the reply to a command of a log entry, if `room` bytes are left for the replies. A message

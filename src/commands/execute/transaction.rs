@@ -30,9 +30,9 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
         return Err(CommandError::new("MULTI calls can not be nested"));
     }
     if !is_open(store, invocation.user)
-        && let Some(CommandError(error)) = commands.clone().find_map(|inner| check(store, &inner).err())
+        && let Some(error) = commands.clone().find_map(|inner| check(store, &inner).err())
     {
-        return Err(CommandError(format!("{DISCARDED}{error}").into()));
+        return Err(discarded(error));
     }
     for watched in args[1..].chunks(2) {
         let watched = watched.get(1).and_then(|revision| WatchedKey::decode(watched[0], revision));
@@ -50,21 +50,25 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     }
     store.interpreter().begin_transaction();
     let replies = match store.version().has(Rule::WholeTransactions) {
-        true => execute_all_or_none(store, commands, count),
+        true => execute_all_or_none(store, invocation, commands, count),
         false => Ok(execute_all(store, commands, count.saturating_sub(KEYS_PER_COMMAND_MAX))),
     };
     store.interpreter().end_transaction();
-    replies
-        .map(Value::Array)
-        .map_err(|CommandError(error)| CommandError(format!("{DISCARDED}{error}").into()))
+    replies.map(Value::Array)
 }
 
-/// Executes `count` commands, or returns the error of the first one that reaches a limit.
+/// The reply to EXEC if this error has prevented or undone the transaction.
+fn discarded(CommandError(error): CommandError) -> CommandError {
+    CommandError(format!("{DISCARDED}{error}").into())
+}
+
+/// Executes the `count` commands of `exec`, unless one reaches a limit, or the replies need a permit.
 ///
 /// An undo needs time and memory. So the attempt ends with the last command that may reach a limit, and most
 /// transactions need none.
 fn execute_all_or_none(
     store: &mut Store,
+    exec: &Invocation<'_>,
     mut commands: Commands<'_>,
     count: usize,
 ) -> Result<Vec<Value>, CommandError> {
@@ -76,8 +80,15 @@ fn execute_all_or_none(
     let mut replies = Replies { values: Vec::with_capacity(count), room };
     if attempted > 0 {
         let old_items = commands.take(attempted).any(|it| changes_items(&it)).then(|| OldItems::of(store));
+        // An undo changes the revisions of keys, so WATCH would abort the repetition.
+        let is_repeatable =
+            exec.words.len() == 1 || commands.take(attempted).all(|it| !it.command.is_write());
+        let permitted = if is_repeatable { exec.reply_bytes_max + count * SHORT_REPLY_BYTES } else { room };
         let (outcome, _) = store.attempt(|store| {
-            commands.by_ref().take(attempted).try_for_each(|invocation| replies.attempt(store, invocation))
+            commands.by_ref().take(attempted).try_for_each(|invocation| {
+                replies.attempt(store, invocation).map_err(discarded)?;
+                if room - replies.room > permitted { Err(CommandError::reply_too_long()) } else { Ok(()) }
+            })
         });
         outcome.inspect_err(|_| old_items.into_iter().for_each(|items| items.restore(store)))?;
     }

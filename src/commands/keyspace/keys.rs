@@ -1,6 +1,8 @@
 //! Commands for keys with values of any type: DEL, EXISTS, SCAN, RENAME, COPY and others.
 
-use quorate_store::{ClusterVersion, Database, Databases, EntryRef, Expiry, Key, Keyspace, Value};
+use quorate_store::{
+    ClusterVersion, Database, Databases, EntryRef, Expiry, Key, Keyspace, MovedBytes, Value,
+};
 use quorate_wire::resp::hash_slot::SLOTS;
 
 use super::cluster_scan::cluster_scan;
@@ -170,12 +172,14 @@ fn random_key(store: &Keyspace, _: &Arguments<'_>) -> Outcome {
 
 /// Moves a value to another key, with its expiry time.
 fn move_value(store: &mut Keyspace, from: &Key, to: &Key) {
+    let moved = MovedBytes::take(store, from);
     if let Some(entry) = store.take(from) {
         let expiry = entry.expires_at().map_or(Expiry::Never, Expiry::At);
         events::put_new(store, to, entry.into_value(), expiry, |store| {
             store.notify(from, "rename_from");
             store.notify(to, "rename_to");
         });
+        moved.put(store, to);
     }
 }
 
@@ -252,9 +256,11 @@ fn move_to_database(databases: &mut Databases, database: Database, args: &Argume
     if !databases.get(database).contains(&key) || databases.get(target).contains(&key) {
         return Ok(Value::flag(false));
     }
+    let moved = databases.change(database, |store| MovedBytes::take(store, &key));
     let entry = databases.change(database, |store| store.take(&key)).expect("it was found above");
     let expiry = entry.expires_at().map_or(Expiry::Never, Expiry::At);
     databases.change(target, |store| store.put(key.clone(), entry.into_value(), expiry));
+    databases.change(target, |store| moved.put(store, &key));
     databases.notify(database, &key, "move_from");
     databases.notify(target, &key, "move_to");
     Ok(Value::flag(true))

@@ -129,6 +129,38 @@ fn only_the_changed_parts_of_a_collection_count_for_its_undo() {
 }
 
 #[test]
+fn a_collection_does_not_count_twice_if_only_its_name_or_expiry_changes() {
+    let mut machine = SmallMachine::new();
+    machine.prepare(&repeated(5_000, &format!("rpush l {}", "x".repeat(1_000))));
+    for line in ["expire l 99", "persist l", "rename l m", "move m 1"] {
+        let mut commands = repeated(1, line);
+        commands.add(&["get", "none"]);
+        assert!(machine.transaction(&commands).ends_with(" nil]"), "{line}");
+    }
+    let rotating = "for i = 1, 4000 do redis.call('lset', 'l', i, ('y'):rep(1000)) end";
+    assert_oom(&machine.eval(&format!("redis.call('select', 1) redis.call('rename', 'm', 'l') {rotating}")));
+}
+
+#[test]
+fn a_write_with_a_large_reply_has_no_effect_without_a_permit() {
+    let mut pipeline = repeated(1, "lrange l 0 -1");
+    pipeline.add(&["del", "l"]);
+    let [together, pops] =
+        [&pipeline, &repeated(30, "lpop l")].map(|it| transaction(&[], it).expect("it is short"));
+    let script = of_words(&["eval", "return redis.call('lpop', 'l', 30)", "0"]);
+    for batch in [pipeline, together, pops, script, repeated(1, "lpop l 30")] {
+        let mut machine = SmallMachine::new();
+        machine.room = Room::new(Budget::new(128 * MIB), 64 * MIB, 64 * MIB);
+        machine.prepare(&repeated(30, &format!("rpush l {}", "x".repeat(100_000))));
+        for (lacks_permit, replies, length) in [(true, 0, 30), (false, batch.len(), 0)] {
+            machine.room.lacks_permit = lacks_permit;
+            assert_eq!(machine.apply(&batch).len(), replies, "{batch:?}");
+            assert_eq!(machine.prepare(&repeated(1, "llen l")), [Value::Integer(length)], "{batch:?}");
+        }
+    }
+}
+
+#[test]
 fn the_commands_of_a_pipeline_are_refused_once_the_memory_is_full() {
     for command in ["copy a k#", "bitop not k# a", "setrange k# 999999 x", "setbit k# 7999999 1"] {
         let mut machine = SmallMachine::new();

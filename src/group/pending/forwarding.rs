@@ -3,7 +3,6 @@
 
 use quorate_base::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
 use quorate_base::time::{Instant, Now};
-use quorate_commands::leading_reads;
 use quorate_raft::{NodeId, Term};
 use quorate_replica::{Event, Job, OwnEntry, Reply, ReplyTo, Request, RequestNumber, Response};
 use quorate_store::Rule;
@@ -90,18 +89,18 @@ impl Group {
     /// leader has arrived before.
     pub(crate) fn answer_from_log(&mut self, now: Instant) {
         let executed = Some(self.replica.status().applied);
-        for OwnEntry { attempt, values, is_large } in self.replica.attempts.own_entries.drain(..) {
+        for OwnEntry { attempt, values, is_large, is_sealed } in self.replica.attempts.own_entries.drain(..) {
             match self.pending.forwarded.get(attempt) {
-                // A slot of the request was sealed. If it begins with a read, that may have been too large
-                // instead, so the port gets the request back.
-                Some(it) if values.is_empty() && leading_reads(&it.batch.request.batch) == 0 => {
+                Some(_) if is_sealed => {
                     self.pending.repeat(now, attempt);
                     self.has_new_requests = true;
                 }
                 Some(attempt) => {
-                    let (request, response) =
-                        (attempt.request, Response::to_first(values, &attempt.batch.request.batch));
-                    self.pending.respond_after(now, request, response, executed);
+                    let response = match values.is_empty() {
+                        true => Response::LargeReply(attempt.batch.request.clone()),
+                        false => Response::to_first(values, &attempt.batch.request.batch),
+                    };
+                    self.pending.respond_after(now, attempt.request, response, executed);
                 }
                 None if is_large => self.output.jobs.push(Job::Free(Vec::new(), values)),
                 None => {}

@@ -113,6 +113,11 @@ impl PendingRequests {
                 let outcome = Outcome::Partial(values, Box::new(rest.into()));
                 self.end_executed(now, number, outcome, executed);
             }
+            Response::LargeReply(request) if request.batch.is_empty() => self.fail(number, BUSY),
+            Response::LargeReply(request) => {
+                let rest = Box::new(ClientBatch { has_large_reply: true, ..request.into() });
+                self.end_executed(now, number, Outcome::Partial(Vec::new(), rest), executed);
+            }
             Response::NotLeader(request) => self.take_back(now, number, request.into()),
             Response::Overwritten => self.fail(number, OVERWRITTEN),
             Response::Rejected(refusal) => {

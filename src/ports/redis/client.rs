@@ -1006,8 +1006,11 @@ impl Client {
     /// not even the first value of a read fits the share, the connection needs a permit.
     pub(super) fn reply_in_part(&mut self, values: Vec<Value>, mut remaining: Box<ClientBatch>) {
         self.end();
+        let needs_permit =
+            remaining.has_large_reply && self.share.reply_bytes_max(self.permit()) < READ_REPLY_BYTES;
         let batch = &remaining.request.batch;
         if values.is_empty()
+            && !needs_permit
             && remaining.is_write()
             && let count @ 1.. = leading_reads(batch)
         {
@@ -1015,8 +1018,11 @@ impl Client {
             self.after_reads = Some(Box::new(ClientBatch::new(batch.without_first(count))));
             *remaining = ClientBatch::new(batch.first(count));
         }
-        // A write without a value was not too large: it only has to be sent again.
-        self.reply_permit = (values.is_empty() && !remaining.is_write()).then(|| self.next_permit());
+        self.reply_permit = match needs_permit {
+            true => Some(PermitSize::Large),
+            // Any other write without a value only has to be sent again.
+            false => (values.is_empty() && !remaining.is_write()).then(|| self.next_permit()),
+        };
         let write = |session: &mut Session, output: &mut Vec<u8>| session.write_some(values, output);
         self.session.write_wanted(self.buffers.output(), write);
         self.remaining = Some(remaining);

@@ -9,8 +9,8 @@
 //! size of a reply is unknown until the read is executed. So a read is tried with the share, then with a
 //! medium permit, and then with a large one.
 //!
-//! The reply to a write is made when the write is applied, whatever its size. If that is large, the
-//! connection counts as one that does not read (`clients::stalls`).
+//! A write with a very large reply is repeated with a large permit, too. If another reply to a write exceeds
+//! the share, the connection counts as one that does not read (`clients::stalls`).
 
 use quorate_base::limits::{
     CLIENT_BATCH_BYTES, CLIENT_BATCH_OPERATIONS_MAX, CLIENT_OPERATIONS_MIN, CLIENT_PERMITS_MAX,

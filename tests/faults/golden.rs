@@ -91,6 +91,18 @@ fn a_cluster_with_version_7_opens_with_its_tokens_and_the_order_of_its_jobs() {
     assert!(client.run(&["INFO", "persistence"]).text().contains("archive_age_seconds"));
 }
 
+/// The subscriber is in the snapshot. The log has a script that counts it, and a flush that is undone.
+#[test]
+fn a_cluster_with_version_8_replays_its_scripts_with_the_same_results() {
+    let nodes = check_streams("version-8");
+    for id in 1..=3 {
+        let mut client = nodes.client(id);
+        assert_eq!(client.run(&["GET", "receivers"]), Reply::bulk("1"));
+        assert_eq!(client.run(&["GET", "after-snapshot"]), Reply::bulk("yes"));
+        assert_eq!(client.run(&["AUTH", "chooser", "changed"]), Reply::ok());
+    }
+}
+
 #[test]
 fn two_shards_with_version_6_open_and_finish_their_move() {
     check_shards("version-6-shards.tar.gz");
@@ -99,6 +111,11 @@ fn two_shards_with_version_6_open_and_finish_their_move() {
 #[test]
 fn two_shards_with_version_7_open_and_finish_their_move() {
     check_shards("version-7-shards.tar.gz");
+}
+
+#[test]
+fn two_shards_with_version_8_open_and_finish_their_move() {
+    check_shards("version-8-shards.tar.gz");
 }
 
 fn check_shards(archive: &str) {

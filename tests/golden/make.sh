@@ -39,12 +39,18 @@ for id in 2 1; do ask xnack jobs workers fail ids 1 $id; done
 archiver=$!
 until "$program" cli --connect unix:c1 info persistence | grep -q archive_age; do sleep 0.1; done
 kill $archiver
+ask acl setuser chooser resetpass '>changed'
+"$program" cli --connect unix:c2 subscribe news >subscribed 2>&1 &
+pids="$pids $!"
+until grep -q news subscribed; do sleep 0.1; done
 value=$(printf '%0500d' 0)
 for key in $(seq 1 200); do ask set "key:$key" "$value$key"; done
 until ls n1/snapshots n2/snapshots n3/snapshots | grep -c snapshot$ | grep -q '[3-9]'; do sleep 0.1; done
 # Through every node, because the entries of forwarded writes have a format of their own.
 for id in 1 2 3; do "$program" cli --connect unix:c$id append after-snapshot "$(echo yes | cut -c $id)" >/dev/null; done
 ask once token-2 incr visits
+ask eval "redis.call('set', 'receivers', redis.call('publish', 'news', 'hello'))" 0
+if ask eval "redis.call('flushall') redis.call('get', ('x'):rep(70000))" 0 2>/dev/null; then exit 1; fi
 kill -9 $pids
 wait || true
 tar czf "$archive" n1 n2 n3

@@ -225,7 +225,8 @@ impl World {
         let messages_max = 2
             * (nodes.len() as u64 - 1)
             * (heartbeats + entries + ROUNDS_PER_SUBSCRIPTION * subscriber_changes);
-        if messages <= messages_max && writes <= (entries + subscriber_changes) * nodes.len() as u64 {
+        // The entry for a subscriber can cause a snapshot, after which the log gets a new start.
+        if messages <= messages_max && writes <= (entries + 2 * subscriber_changes) * nodes.len() as u64 {
             return Ok(());
         }
         let timeouts = span.0 / ELECTION_TIMEOUT.0;

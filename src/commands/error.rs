@@ -1,10 +1,8 @@
 //! The error replies of commands. If Redis has the same error, the text is that of Redis.
 
 use quorate_store::{Value, WrongType};
+pub(crate) use quorate_wire::resp::errors::DISCARDED;
 use quorate_wire::resp::errors::ErrorKind;
-
-/// What precedes an error for which a whole transaction is discarded.
-pub(crate) const DISCARDED: &str = "EXECABORT Transaction discarded because of: ";
 
 /// The text of an error reply: a code, a space, and a sentence.
 #[derive(Clone, PartialEq, Eq, Debug)]

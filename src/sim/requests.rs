@@ -4,6 +4,7 @@ use quorate_base::lower_limits;
 use quorate_commands::{Batch, Invocation, Mark, Update};
 use quorate_replica::Request;
 use quorate_store::{ClientId, DEFAULT_USER, RequestId, Token, UserId, Value};
+use quorate_wire::resp::errors::UndoneTransaction;
 
 /// The first letter of keys with an expiry time. Their values are only checked with digests.
 pub(super) const EXPIRING: u8 = b'f';
@@ -28,9 +29,6 @@ pub(super) fn is_cut(reply: &Value) -> bool {
     lower_limits::are_active() && matches!(reply, Value::Error(text) if **text == *TOO_LONG)
 }
 
-/// What precedes the error for which a transaction was not executed.
-pub(super) const DISCARDED: &str = "EXECABORT Transaction discarded because of: ";
-
 /// Whether a command has failed at a limit.
 pub(super) fn is_limit(reply: &Value) -> bool {
     is_cut(reply) || matches!(reply, Value::Error(text) if text.contains("the script was stopped"))
@@ -39,7 +37,7 @@ pub(super) fn is_limit(reply: &Value) -> bool {
 /// The error of the command for which a transaction was undone, if that has reached a limit.
 pub(super) fn reached_limit(reply: &Value) -> Option<Value> {
     let Value::Error(text) = reply else { return None };
-    Some(Value::Error(text.strip_prefix(DISCARDED)?.into())).filter(is_limit)
+    Some(Value::Error(UndoneTransaction::parse(text)?.error.into())).filter(is_limit)
 }
 
 /// The name and the arguments of a command.

@@ -211,6 +211,17 @@ fn commands_that_exceed_a_limit_together_abort_their_transaction() {
 }
 
 #[test]
+fn the_error_names_the_command_that_has_reached_a_limit() {
+    let nodes = Nodes::for_clients("limits-position").started();
+    let mut client = nodes.client(1);
+    assert_eq!(client.run(&["set", "a", "1"]), Reply::ok());
+    let reply =
+        transaction(&mut client, &["ping", "del a", "select 1", "setrange b 100000000 x", "ping"].map(words));
+    assert!(matches!(&reply, Reply::Error(text) if text.ends_with("(command 4)")), "{reply:?}");
+    assert_eq!(client.run(&["get", "a"]), Reply::bulk("1"));
+}
+
+#[test]
 fn nothing_runs_after_a_request_that_disconnects_its_client() {
     let nodes = Nodes::for_clients("limits-disconnect").started();
     for head in ["*2\r\n$3\r\nget\r\n$600000000\r\n".into(), format!("*{}\r\n", 2 * RESP_ARGUMENTS_MAX)] {

@@ -2,6 +2,7 @@
 
 use quorate_base::limits::{EXPIRED_FIELDS_PER_COMMAND_MAX, KEYS_PER_COMMAND_MAX, TRANSACTION_COMMANDS_MAX};
 use quorate_store::{Keyspace, OldItems, Rule, Store, Value};
+use quorate_wire::resp::errors::UndoneTransaction;
 
 use super::checks::{check, is_open};
 use super::limits::{SHORT_REPLY_BYTES, aborts_transaction, may_reach_limit};
@@ -30,9 +31,9 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
         return Err(CommandError::new("MULTI calls can not be nested"));
     }
     if !is_open(store, invocation.user)
-        && let Some(error) = commands.clone().find_map(|inner| check(store, &inner).err())
+        && let Some(CommandError(error)) = commands.clone().find_map(|inner| check(store, &inner).err())
     {
-        return Err(discarded(error));
+        return Err(CommandError(format!("{DISCARDED}{error}").into()));
     }
     for watched in args[1..].chunks(2) {
         let watched = watched.get(1).and_then(|revision| WatchedKey::decode(watched[0], revision));
@@ -55,11 +56,6 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome
     };
     store.interpreter().end_transaction();
     replies.map(Value::Array)
-}
-
-/// The reply to EXEC if this error has prevented or undone the transaction.
-fn discarded(CommandError(error): CommandError) -> CommandError {
-    CommandError(format!("{DISCARDED}{error}").into())
 }
 
 /// Executes the `count` commands of `exec`, unless one reaches a limit, or the replies need a permit.
@@ -86,7 +82,9 @@ fn execute_all_or_none(
         let permitted = if is_repeatable { exec.reply_bytes_max + count * SHORT_REPLY_BYTES } else { room };
         let (outcome, _) = store.attempt(|store| {
             commands.by_ref().take(attempted).try_for_each(|invocation| {
-                replies.attempt(store, invocation).map_err(discarded)?;
+                replies.attempt(store, invocation).map_err(|CommandError(error)| {
+                    CommandError(UndoneTransaction { error: &error, position: replies.values.len() }.text())
+                })?;
                 if room - replies.room > permitted { Err(CommandError::reply_too_long()) } else { Ok(()) }
             })
         });

@@ -630,7 +630,8 @@ impl Follower {
                 Err(reason) => self.note_loss(origin, reason),
             }
         }
-        for _ in 0..ATTEMPTS_MAX {
+        let mut attempts = 0..ATTEMPTS_MAX;
+        while attempts.next().is_some() {
             let is_unconfirmed = !commands.iter().all(|(_, words)| always_succeeds(words));
             let losses = self.details.losses.losses(STORED_NAMES_MAX);
             let details = Details { losses, is_unconfirmed, ..self.details.clone() };
@@ -662,6 +663,8 @@ impl Follower {
                     self.note_errors(&commands, replies);
                     let mut replies = replies.iter();
                     commands.retain(|_| replies.next().is_some_and(|reply| !reply.is_error()));
+                    // Each attempt finds only one command that reaches a limit.
+                    attempts = 0..ATTEMPTS_MAX;
                     continue;
                 }
             };

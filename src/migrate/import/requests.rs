@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use quorate_client::Reply;
 use quorate_console::Failure;
 use quorate_net::Address;
-use quorate_wire::resp::errors::ErrorKind;
+use quorate_wire::resp::errors::{ErrorKind, UndoneTransaction};
 use quorate_wire::resp::hash_slot::{SLOTS, hash_slot};
 use ring::digest;
 
@@ -100,6 +100,25 @@ pub(super) fn tag_of_slot(slot: u16) -> String {
         tags
     });
     format!("{{{}}}", TAGS[usize::from(slot)])
+}
+
+/// If a command has reached a limit and undone its transaction, replaces its `QUEUED` by its error. The
+/// caller then repeats the others, as after a command that was refused at once. A lack of memory is not the
+/// fault of one command.
+pub(super) fn mark_refused_commands(replies: &mut [Reply]) {
+    let mut first_queued = 0;
+    for at in 0..replies.len() {
+        let text = replies[at].error().and_then(|text| str::from_utf8(text).ok());
+        if let Some(UndoneTransaction { error, position }) = text.and_then(UndoneTransaction::parse)
+            && position < at - first_queued
+            && !ErrorKind::OutOfMemory.matches(error)
+        {
+            replies[first_queued + position] = Reply::Error(error.into());
+        }
+        if !matches!(&replies[at], Reply::Status(status) if status == b"QUEUED") {
+            first_queued = at + 1;
+        }
+    }
 }
 
 /// Whether a reply is an error after which the request can be repeated.

@@ -81,13 +81,13 @@ impl Marks {
         let mut pending = sort(target, (database, changes), first, &mut outcome)?;
         let mut attempts = 0;
         while !pending.is_empty() {
-            let (count, slots) = (pending.len(), pending.keys().copied().take(TRANSACTIONS_MAX));
-            let slots: Vec<u16> = slots.collect();
+            let before = (pending.len(), outcome.losses.len());
+            let slots: Vec<u16> = pending.keys().copied().take(TRANSACTIONS_MAX).collect();
             if self.read_missing(target, &slots)? {
                 condition.check(target)?;
             }
             self.write(target, &slots, &mut pending, &mut outcome)?;
-            if pending.len() == count {
+            if (pending.len(), outcome.losses.len()) == before {
                 attempts += 1;
                 if attempts == ATTEMPTS_MAX {
                     return Err(write_failure(target.address(), b"temporary errors"));

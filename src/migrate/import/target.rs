@@ -9,7 +9,7 @@ use quorate_store::Database;
 use quorate_store::shards::ShardId;
 
 use super::nodes::{Nodes, until_accepted};
-use super::requests::{ATTEMPTS_MAX, RETRY_INTERVAL, Words, may_repeat, unexpected};
+use super::requests::{ATTEMPTS_MAX, RETRY_INTERVAL, Words, mark_refused_commands, may_repeat, unexpected};
 use super::router::{Layout, ONLY_DATABASE_0, Router};
 
 /// The failure when the condition of a connection is not met.
@@ -188,13 +188,15 @@ impl Target {
         requests: &[u8],
         count: usize,
     ) -> Result<Vec<Reply>, Failure> {
-        match &mut self.router {
+        let mut replies = match &mut self.router {
             Some(router) => {
                 assert_eq!(database, 0, "the caller has asked for the databases");
                 router.exchange(requests, ATTEMPTS_MAX)
             }
             None => self.nodes.exchange(database, (requests, count), ATTEMPTS_MAX),
-        }
+        }?;
+        mark_refused_commands(&mut replies);
+        Ok(replies)
     }
 
     /// Executes a command. Repeats it after a lost connection or a temporary error.

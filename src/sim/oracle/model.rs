@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_commands::{Batch, Invocation, Update};
 use quorate_raft::{Entry, Payload};
 use quorate_store::{Bytes, Database, MemoryLimit, Rule, Store, Value};
+use quorate_wire::resp::errors::UndoneTransaction;
 use quorate_wire::resp::number::format_f64;
 
 use super::blocked::Waiting;
@@ -29,7 +30,7 @@ use super::streams;
 use super::violation::{Checked, Violation, fail};
 use crate::bug::Bug;
 use crate::command_bugs::apply_with_bug;
-use crate::requests::{DISCARDED, is_checked, is_cut, is_limit, reached_limit, token_of};
+use crate::requests::{is_checked, is_cut, is_limit, reached_limit, token_of};
 
 /// A client request.
 #[derive(Clone, Debug)]
@@ -509,20 +510,23 @@ impl ReferenceModel {
     /// Like `execute`, for a transaction. From cluster version 8 on, a limit undoes all of its commands.
     fn execute_transaction(&mut self, invocation: &Invocation<'_>, actual: &Value) -> Option<Value> {
         let (commands, limit) = (invocation.transaction()?, reached_limit(actual));
-        let replies = match &limit {
+        let replies: Vec<Value> = match &limit {
             // The model does not know the sizes of replies.
-            Some(error) if is_cut(error) => vec![error.clone()],
+            Some(error) if is_cut(error) => {
+                commands.for_each(|inner| self.note_stored_script(&inner, true));
+                return Some(actual.clone());
+            }
             Some(error) => commands.map(|inner| self.execute(&inner, error)).collect::<Option<_>>()?,
             None => {
                 let pairs = commands.zip(actual.elements().unwrap_or_default());
                 pairs.map(|(inner, reply)| self.execute(&inner, reply)).collect::<Option<_>>()?
             }
         };
-        match replies.iter().find(|reply| is_limit(reply)) {
-            Some(Value::Error(error)) if self.store.version().has(Rule::WholeTransactions) => {
+        match replies.iter().enumerate().find(|(_, reply)| is_limit(reply)) {
+            Some((position, Value::Error(error))) if self.store.version().has(Rule::WholeTransactions) => {
                 self.keys.values_mut().for_each(|values| values.retain(|(since, _)| *since < self.state));
                 commands.for_each(|inner| self.note_stored_script(&inner, true));
-                Some(Value::Error(format!("{DISCARDED}{error}").into()))
+                Some(Value::Error(UndoneTransaction { error, position }.text()))
             }
             _ => Some(Value::Array(replies)),
         }

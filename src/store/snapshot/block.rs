@@ -399,7 +399,7 @@ pub(super) enum Content<'a> {
     Version(ClusterVersion),
     UniqueId(UniqueId),
     Archive(ArchiveState),
-    Settings(Settings),
+    Settings(Box<Settings>),
     Extension(&'a [u8]),
     Deleted(Database, DeletedKeys),
     RecentDeletions(&'a [u8]),
@@ -460,7 +460,7 @@ impl<'a> Content<'a> {
             KIND_UNIQUE_ID => UniqueId::decode(rest).map(Content::UniqueId).ok_or(DecodeError),
             KIND_ARCHIVE => ArchiveState::decode(rest).map(Content::Archive).ok_or(DecodeError),
             KIND_PIECE => Ok(Content::Piece(rest)),
-            KIND_SETTINGS => Settings::decode(rest).map(Content::Settings),
+            KIND_SETTINGS => Settings::decode(rest).map(Box::new).map(Content::Settings),
             KIND_EXTENSION => Ok(Content::Extension(rest)),
             KIND_RECENT_DELETIONS => Ok(Content::RecentDeletions(rest)),
             KIND_DELETED => {

@@ -103,7 +103,7 @@ impl Restorer {
                 Ok(())
             }
             (Content::Settings(settings), Some(_)) if *self.databases.settings() == Settings::default() => {
-                self.databases.set_settings(settings);
+                self.databases.set_settings(*settings);
                 Ok(())
             }
             (Content::Extension(part), Some(_)) => self.databases.restore_extension(part).ok_or(DecodeError),

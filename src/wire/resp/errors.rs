@@ -11,6 +11,31 @@ pub const REMOVED: &str =
 pub const NO_LEADER: &str =
     "CLUSTERDOWN nothing was done: no leader is known; an election is in progress, or a majority is down";
 
+/// What precedes an error for which a whole transaction is discarded.
+pub const DISCARDED: &str = "EXECABORT Transaction discarded because of: ";
+
+/// The reply to EXEC after a command has reached a limit, and its transaction was undone.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct UndoneTransaction<'a> {
+    /// The error of the command.
+    pub error: &'a str,
+    /// The number of commands before it in the transaction.
+    pub position: usize,
+}
+
+impl UndoneTransaction<'_> {
+    /// The text of the reply, which counts commands from 1.
+    pub fn text(self) -> Box<str> {
+        format!("{DISCARDED}{} (command {})", self.error, self.position + 1).into()
+    }
+
+    /// The reverse of [`UndoneTransaction::text`]. `None` for other errors.
+    pub fn parse(text: &str) -> Option<UndoneTransaction<'_>> {
+        let (error, number) = text.strip_prefix(DISCARDED)?.strip_suffix(')')?.rsplit_once(" (command ")?;
+        Some(UndoneTransaction { error, position: number.parse::<usize>().ok()?.checked_sub(1)? })
+    }
+}
+
 /// Which part of an error identifies its kind.
 #[derive(Clone, Copy)]
 enum Place {

@@ -2,7 +2,7 @@
 
 use quorate_commands::{Command, CommandError};
 use quorate_store::{Database, Value};
-use quorate_wire::resp::errors::ErrorKind;
+use quorate_wire::resp::errors::{ErrorKind, UndoneTransaction};
 use quorate_wire::resp::{Bounds, Oversized, ProtocolError, ReplyWriter};
 
 use crate::client;
@@ -235,6 +235,14 @@ impl Session {
     /// itself.
     fn write_transaction(&mut self, value: Value, replies: Vec<ExecReply>, output: &mut Vec<u8>) {
         let mut writer = ReplyWriter::new(output, self.state.protocol);
+        // The store does not count the commands that this node answers by itself.
+        let mut stored = (0..replies.len()).filter(|at| !matches!(replies[*at], ExecReply::Encoded(_)));
+        if let Value::Error(text) = &value
+            && let Some(undone) = UndoneTransaction::parse(text)
+            && let Some(position) = stored.nth(undone.position)
+        {
+            return write_value(&mut writer, &Value::Error(UndoneTransaction { position, ..undone }.text()));
+        }
         let Value::Array(values) = value else {
             return if value == Value::Nil { writer.null_array() } else { write_value(&mut writer, &value) };
         };

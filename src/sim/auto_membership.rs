@@ -187,6 +187,7 @@ impl World {
         }
         self.lifecycle.processes.remove(&at);
         self.oracle.replace_node(at);
+        self.note_empty_log(at);
         self.sometimes.disks_replaced += u64::from(count > 0);
         self.trace_line(|| format!("node {at} formats its disk: founders {founders:?}, {identities:?}"));
         let machine = &mut self.machines[at];

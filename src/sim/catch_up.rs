@@ -145,6 +145,12 @@ impl World {
         self.enqueue(span, Event::RestorePath(path));
     }
 
+    /// A node has formatted an empty disk. So it lacks all entries, also those that its lost disk had.
+    pub(super) fn note_empty_log(&mut self, at: usize) {
+        let to_node = self.transfers.after_faults.iter_mut().filter(|(((_, to), _), _)| *to == at);
+        to_node.for_each(|(_, sent)| sent.equal_to = Default::default());
+    }
+
     /// L5: a follower whose log was shorter when the faults stopped has received at most twice the data that
     /// it lacked, and one more message. Not checked for datagrams, which a leader repeats if a reply is late.
     pub(super) fn check_transferred_bytes(&self, majority: &[usize]) -> Checked {

@@ -236,6 +236,8 @@ rules! {
         ConfirmedItems,
         /// A transaction or a script that reaches a limit is undone as a whole. Large replies need a permit.
         WholeTransactions,
+        /// A key that a command names several times counts once for the size of its result.
+        DistinctSourceKeys,
         /// A node tells the others that a write to its log does not end.
         StalledDiskReports,
         /// Nodes report their subscribers through the log, and PUBLISH and PUBSUB count them in scripts.

@@ -117,8 +117,12 @@ pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
     }
     let (command, space) = (invocation.command, store.databases().get(invocation.database));
     let sizes = || {
-        let keys = work::keys(command, &invocation.words).into_iter();
-        keys.map(|key| space.peek(&key).map_or(0, |entry| entry.counted_bytes(&key)))
+        let mut keys = work::keys(command, &invocation.words);
+        if store.version().has(Rule::DistinctSourceKeys) {
+            keys.sort_unstable();
+            keys.dedup();
+        }
+        keys.into_iter().map(|key| space.peek(&key).map_or(0, |entry| entry.counted_bytes(&key)))
     };
     if let Some(length) = padded_length(invocation).filter(|length| *length <= space.value_bytes_max()) {
         let keys = store.databases().counted_bytes() as u64;

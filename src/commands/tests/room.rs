@@ -189,6 +189,16 @@ fn a_transaction_is_undone_as_a_whole() {
 }
 
 #[test]
+fn a_key_counts_once_for_the_size_of_a_union() {
+    for (version, reply) in [(ClusterVersion::V7, "-OOM"), (ClusterVersion::V8, "1000")] {
+        let mut machine = SmallMachine { store: Store::with_version(version), ..SmallMachine::new() };
+        machine.prepare(&repeated(1_000, &format!("zadd z # #{}", "x".repeat(400))));
+        let union = repeated(1, &format!("zunionstore k 100{}", " z".repeat(100)));
+        assert!(format_reply(&machine.apply(&union)[0]).starts_with(reply), "version {version}");
+    }
+}
+
+#[test]
 fn commands_stop_while_they_build_a_large_result() {
     let mut machine = SmallMachine::new();
     machine.prepare(&repeated(1, "setrange a 99999 x"));

@@ -95,7 +95,8 @@ impl Replica {
         }
         read.time = read.time.or_else(|| self.time_for_reads(now));
         if cannot_wait {
-            let time = *read.time.get_or_insert(clock);
+            // If cluster time is still unknown after a restart, this is its lower bound.
+            let time = *read.time.get_or_insert(self.clock.time(now));
             self.store.databases_mut().set_clock_for_reads(time.max(clock));
         }
         // Reads do not change the store, so it can be used after a panic.

@@ -106,7 +106,7 @@ fn leases_survive_a_script_that_reads_at_a_follower() {
 fn leases_survive_a_long_union_alone_and_in_a_transaction() {
     let _alone = heavy_test();
     let nodes = cluster("lease-union", 3);
-    let fill = "for member = 1, 50000 do redis.call('zadd', 'z', member, member) end";
+    let fill = "for member = 1, 300000 do redis.call('zadd', 'z', member, member) end";
     assert_eq!(nodes.client(1).run(&["EVAL", fill, "0"]), Reply::Nil);
     let union = |client: &mut Client, work: u32| {
         let count = work.to_string();
@@ -114,12 +114,12 @@ fn leases_survive_a_long_union_alone_and_in_a_transaction() {
         client.run_once(&words.collect::<Vec<_>>())
     };
     check_leases(&nodes, nodes.leader(), |client, work| {
-        assert_eq!(union(client, work), Reply::Integer(50_000));
+        assert_eq!(union(client, work), Reply::Integer(300_000));
     });
     check_leases(&nodes, nodes.leader(), |client, work| {
         client.run_once(&["MULTI"]);
         client.run_once(&["ZADD", "z", &format!("-{work}"), "1"]);
         union(client, work);
-        assert_eq!(client.run_once(&["EXEC"]), Reply::Array([0, 50_000].map(Reply::Integer).into()));
+        assert_eq!(client.run_once(&["EXEC"]), Reply::Array([0, 300_000].map(Reply::Integer).into()));
     });
 }

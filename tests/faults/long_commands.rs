@@ -70,12 +70,13 @@ fn check_workers(nodes: &Nodes, command: impl Fn(&mut Client, u32)) {
 fn workers_lose_no_job_during_a_long_union() {
     let _alone = heavy_test();
     let nodes = Nodes::new("long-union", 3).with_election_timeout(1_000).started();
-    let fill = "for member = 1, 50000 do redis.call('zadd', 'z', member, member) end";
+    // With fewer members, a fast machine needs more keys than a command may have.
+    let fill = "for member = 1, 300000 do redis.call('zadd', 'z', member, member) end";
     assert_eq!(nodes.client(1).run(&["EVAL", fill, "0"]), Reply::Nil);
     check_workers(&nodes, |client, work| {
         let count = (8 * work).to_string();
         let words = ["ZUNIONSTORE", "sum", &count].into_iter().chain((0..8 * work).map(|_| "z"));
-        assert_eq!(client.run_once(&words.collect::<Vec<_>>()), Reply::Integer(50_000));
+        assert_eq!(client.run_once(&words.collect::<Vec<_>>()), Reply::Integer(300_000));
     });
 }
 

@@ -82,7 +82,7 @@ fn check_leases(nodes: &Nodes, at: u16, command: impl Fn(&mut Client, u32) + Syn
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn leases_survive_a_script_that_all_nodes_execute() {
     let _alone = heavy_test();
     let (nodes, script) = (cluster("lease-script", 3), format!("redis.call('incr', 'runs') {LOOP}"));
@@ -92,7 +92,7 @@ fn leases_survive_a_script_that_all_nodes_execute() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn leases_survive_a_script_that_reads_at_a_follower() {
     let _alone = heavy_test();
     let nodes = cluster("lease-read", 3);
@@ -102,7 +102,7 @@ fn leases_survive_a_script_that_reads_at_a_follower() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn leases_survive_a_long_union_alone_and_in_a_transaction() {
     let _alone = heavy_test();
     let nodes = cluster("lease-union", 3);

@@ -123,7 +123,7 @@ fn shards_of_the_last_release_are_upgraded_while_slots_move() {
 
 /// This build imitates the older release.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn tokens_move_only_to_a_shard_with_version_7() {
     let (old, new) = (ClusterVersion::V6, SupportedVersions::default().latest);
     upgrade_shards(old, |nodes, id, release| {

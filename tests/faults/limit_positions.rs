@@ -165,13 +165,13 @@ fn try_all_positions(name: &str, is_small: bool) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn replies_and_data_agree_at_every_limit_of_a_small_node() {
     try_all_positions("limits-small", true);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn replies_and_data_agree_at_every_limit_of_a_large_node() {
     try_all_positions("limits-large", false);
 }
@@ -187,7 +187,7 @@ fn every_documented_limit_of_the_redis_protocol_is_tried() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn commands_that_exceed_a_limit_together_abort_their_transaction() {
     let _turn = heavy_test();
     let copies = (0..80).map(|number| words(&format!("copy string {number}")));
@@ -272,7 +272,7 @@ fn take_jobs(client: &mut Client, first: usize, count: usize, form: &str) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_full_queue_is_drained_in_batches_in_256_mib() {
     let _turn = heavy_test();
     let (nodes, [leader, follower]) = start("limits-queue", "256m");
@@ -293,7 +293,7 @@ fn a_full_queue_is_drained_in_batches_in_256_mib() {
 
 /// All workers send their request before the first one reads, and the replies do not fit together.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn workers_that_drain_a_queue_at_once_lose_no_job() {
     let _turn = heavy_test();
     let (nodes, ids) = start("limits-workers", "256m");
@@ -314,7 +314,7 @@ fn workers_that_drain_a_queue_at_once_lose_no_job() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_read_of_90_mb_works_in_a_pipeline() {
     let _turn = heavy_test();
     let (nodes, ids) = start("limits-pipeline", "4g");

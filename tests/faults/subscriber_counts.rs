@@ -7,7 +7,7 @@ use super::shard_set::ShardSet;
 /// Executes the command in its arguments.
 const CALL: &str = "return redis.call(unpack(ARGV))";
 
-/// Deletes the overdue entries of a cache, and announces them for as long as somebody listens. The eviction
+/// Deletes the overdue entries of a cache, and announces them while there is a subscriber. The eviction
 /// tasks of Redisson work like this.
 const SWEEP: &str = "
     local entries, deadlines, channel = unpack(KEYS)

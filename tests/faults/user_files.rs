@@ -130,7 +130,7 @@ fn an_empty_file_removes_no_users() {
 }
 
 #[test]
-fn spaces_after_a_changed_password_lock_nobody_out() {
+fn spaces_after_a_changed_password_do_not_lock_clients_out() {
     let mut nodes = Nodes::new("password-spaces", 1);
     start(&mut nodes, 1, "first");
     let first = await_record(&nodes, 1, "");

@@ -79,7 +79,7 @@ fn late_reports_and_removals_change_nothing() {
     assert_eq!(Receipt::of(&shell.apply(&with((9, 0), 1))), Some(Receipt { logged_at, counted_at }));
     assert_eq!(call(&mut shell, "publish c m"), "1");
     let repeated = Receipt::of(&shell.apply(&with((9, 0), 1)));
-    assert_eq!(repeated, Some(Receipt { logged_at, counted_at }), "the last script has missed nobody");
+    assert_eq!(repeated, Some(Receipt { logged_at, counted_at }), "no subscriber was missed");
 }
 
 #[test]

@@ -38,11 +38,12 @@ impl World {
         }
         self.choose_peers(at);
         let listed = self.machines.iter().take(self.listed_peers(at).unwrap_or_default());
+        let shard = self.settings.shard;
         let settings = InquirySettings {
             id: NodeId(self.machines[at].id()),
             incarnation: self.lifecycle.empty[&at],
             name: CLUSTER_NAME.into(),
-            peers: listed.map(|it| (NodeId(it.id()), address_of(None, it.id().into()))).collect(),
+            peers: listed.map(|it| (NodeId(it.id()), address_of(shard, it.id().into()))).collect(),
             key: ClusterKey::new(INQUIRIES, SECRET),
             election_timeout: ELECTION_TIMEOUT,
         };

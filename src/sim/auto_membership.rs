@@ -54,8 +54,7 @@ impl Settings {
 
     /// Adds lost disks to some ordinary runs. No administrator changes their members.
     pub(super) fn choose_auto_membership(&mut self, options: &RunOptions) {
-        let is_ordinary = !(self.is_fast || self.hides_failures || self.has_long_commands)
-            && self.injected_faults.iter().all(|fault| *fault < Fault::ChangeRelease);
+        let is_ordinary = !(self.is_fast || self.hides_failures || self.has_long_commands);
         let is_open = options.bug.is_none() && options.faults.is_none() && options.shards.is_none();
         if is_open && is_ordinary && self.nodes >= 3 && Prng::new(options.seed ^ SEED).chance(400) {
             self.injected_faults.extend([Fault::LoseDisk; 6]);

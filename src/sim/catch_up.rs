@@ -140,6 +140,7 @@ impl World {
 
     /// Interrupts a path for long enough that the leader needs a new connection and takes newer snapshots.
     fn interrupt_transfer(&mut self, path: Path) {
+        self.coverage.note(crate::Fault::InterruptSnapshot);
         self.network.cut.insert(path);
         let span = ELECTION_TIMEOUT + up_to(&mut self.prng, ELECTION_TIMEOUT.times(6));
         self.enqueue(span, Event::RestorePath(path));

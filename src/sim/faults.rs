@@ -53,6 +53,11 @@ impl World {
         let name = fault.map_or("heal", Fault::name);
         self.trace_line(|| format!("-- fault {number}: {name}, node {at}"));
         self.outside.extend(self.settings.shard.and(fault).map(OutsideEvent::Fault));
+        // The other faults can have no effect, so their own code notes them.
+        let is_certain = |fault: &Fault| {
+            *fault == Fault::Crash || self.has_peers() && (Fault::Partition..=Fault::Refuse).contains(fault)
+        };
+        fault.filter(is_certain).into_iter().for_each(|fault| self.coverage.note(fault));
         match fault {
             None => self.heal(),
             Some(Fault::Crash) => self.crash(at)?,
@@ -254,6 +259,7 @@ impl World {
     }
 
     fn crash_all(&mut self) -> Checked {
+        self.coverage.note(Fault::CrashAll);
         let survival = self.random_survival();
         for at in 0..self.machines.len() {
             self.kill(at, Some(survival))?;

@@ -32,8 +32,8 @@
 //! Two things show that the checks are effective: each injected [`Bug`] must be found, and [`Sometimes`]
 //! counts how often the runs reach each rare situation. [`shrink()`] reduces a failing run.
 //!
-//! Known limitation: nodes cannot repair a damaged disk from other nodes, so bits flip only on a minority of
-//! the disks.
+//! A [`CoverageReport`] shows which faults and features have met, each [`Excuse`] for a check that was left
+//! out, and each [`KnownFailure`].
 
 mod abandoned;
 mod aimed_faults;
@@ -51,20 +51,25 @@ mod clients;
 mod collections;
 mod command_bugs;
 pub mod command_line;
+mod coverage;
 mod damage;
 mod data_directory;
 mod deaths;
+mod diagnosis;
 mod disk_work;
 mod etcd_clients;
 mod events;
+mod excuse;
 mod expiry;
 mod failover;
 mod fault;
 mod faults;
+mod feature;
 mod generated;
 mod hidden_failures;
 mod history;
 mod jobs;
+mod known_failure;
 pub mod latency;
 mod latency_bugs;
 mod log_image;
@@ -107,13 +112,17 @@ mod wires;
 mod world;
 
 pub use bug::Bug;
+pub use coverage::{Coverage, CoverageReport, Factor, Occurrences};
 pub use data_directory::{DataDirectory, NodeSettings, Workers, with_whole_log};
+pub use excuse::Excuse;
 pub use fault::Fault;
+pub use feature::Feature;
 pub use generated::has_generated_requests;
+pub use known_failure::KnownFailure;
 pub use options::RunOptions;
 pub use oracle::{INVARIANTS, Violation};
 pub use random_scripts::{RANDOM_FUNCTION, random_library, random_script};
-pub use run::{run, run_with_coverage};
+pub use run::{run, run_and_diagnose, run_with_coverage};
 pub use shard_counters::ShardCounters;
 pub use shrink::{FailingRun, RunFailure, shrink};
 pub use sometimes::Sometimes;

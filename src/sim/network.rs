@@ -65,6 +65,9 @@ impl World {
         let path = ends.and_then(|(from, to)| from.machine().zip(to.machine()));
         let latency = path.and_then(|path| self.network.latencies.get(&path).copied()).unwrap_or_default();
         let congestion = if self.prng.chance(delayed) { ELECTION_TIMEOUT.times(3) } else { Span(0) };
+        if congestion > Span(0) {
+            self.coverage.note(crate::Fault::Delay);
+        }
         let retransmission = if self.prng.chance(lost) { ELECTION_TIMEOUT.divided(4) } else { Span(0) };
         delay_min
             + latency

@@ -13,6 +13,7 @@ use quorate_raft::{NodeId, Status, Term};
 use quorate_storage::disk::SimDisk;
 
 use super::bug::Bug;
+use super::coverage::Coverage;
 use super::events::Event;
 use super::options::RunOptions;
 use super::oracle::{Checked, Violation, fail};
@@ -44,13 +45,20 @@ const CACHE_PHASE: Span = Span(2_000_000);
 ///
 /// When an assertion in a node fails.
 pub fn run(options: &RunOptions) -> RunResult {
-    run_with_coverage(options, &mut BTreeSet::new())
+    run_and_diagnose(options).0
 }
 
 /// Like [`run`]. Also adds the names of the commands that have succeeded in a committed entry.
 pub fn run_with_coverage(options: &RunOptions, commands: &mut BTreeSet<&'static str>) -> RunResult {
+    let (result, coverage) = run_and_diagnose(options);
+    commands.extend(coverage.commands);
+    result
+}
+
+/// Like [`run`]. Also returns what the run has covered, and whether its violation is a known failure.
+pub fn run_and_diagnose(options: &RunOptions) -> (RunResult, Coverage) {
     if options.shards.is_some() || options.bug.is_some_and(Bug::is_about_shards) {
-        return super::shards::run(options, commands);
+        return super::shards::run(options);
     }
     let with_lost_disks = super::lost_disks::world(options);
     let has_lost_disks = with_lost_disks.is_some();
@@ -67,7 +75,9 @@ pub fn run_with_coverage(options: &RunOptions, commands: &mut BTreeSet<&'static 
     lower_limits::set(None, None);
     lower_limits::set_script_steps(None);
     lower_limits::set_expired_fields(None);
-    commands.extend(world.oracle.successful_commands());
+    let known_failure = violation.as_ref().and_then(|violation| world.known_failure(violation));
+    let mut coverage = world.final_coverage();
+    coverage.known_failure = known_failure;
     let summary = RunStatistics {
         runs: 1,
         events: world.events,
@@ -80,7 +90,7 @@ pub fn run_with_coverage(options: &RunOptions, commands: &mut BTreeSet<&'static 
     if let Some(violation) = &violation {
         world.trace_line(|| format!("!! {violation}"));
     }
-    RunResult { violation, size: world.size(), summary, trace: world.trace.hash() }
+    (RunResult { violation, size: world.size(), summary, trace: world.trace.hash() }, coverage)
 }
 
 /// Runs all phases. Stores in `recovery_time` how long the cluster needed to recover after the last fault.

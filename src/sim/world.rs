@@ -19,6 +19,7 @@ use crate::bug::Bug;
 use crate::caching_client::CachingClient;
 use crate::catch_up::Transfers;
 use crate::clients::Client;
+use crate::coverage::Coverage;
 use crate::data_directory::with_whole_log;
 use crate::deaths::Deaths;
 use crate::etcd_clients::{ETCD_CLIENTS, EtcdClient};
@@ -89,6 +90,7 @@ pub(super) struct World {
     /// The number of events so far.
     pub(super) events: u64,
     pub(super) sometimes: Sometimes,
+    pub(super) coverage: Coverage,
     pub(super) transfers: Transfers,
     pub(super) trace: Trace,
     /// Counted only at the end of the run, while the cluster must be idle. `None` before.
@@ -181,6 +183,7 @@ impl World {
             deaths: Deaths::default(),
             events: 0,
             sometimes: Sometimes::default(),
+            coverage: Coverage::default(),
             transfers: Transfers::default(),
             trace,
             idle_traffic: None,

@@ -6,6 +6,7 @@
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
 
+mod coverage;
 mod options;
 mod report;
 mod shrink;
@@ -25,9 +26,9 @@ use options::SimOptions;
 use quorate_console::arguments::{asks_for_help, help};
 use quorate_console::{EXIT_FAILED, EXIT_INTERNAL, EXIT_USAGE, Failure, show, show_progress, to_utf8};
 use quorate_runtime::Clock;
-use report::{Failed, hours};
+use report::{Failed, Totals, hours};
 
-use crate::{RunResult, RunStatistics, TraceBuffer, run as run_seed};
+use crate::{RunResult, TraceBuffer, run as run_seed, run_and_diagnose};
 
 /// Default number of trace lines to print.
 const LINES: usize = 60;
@@ -48,7 +49,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     }
     let (first, seeds) = options.seeds();
     let clock = Clock::start();
-    let (mut sum, mut repeated) = (RunStatistics::default(), 0);
+    let mut totals = Totals::default();
     let hook_options = options.clone();
     panic::set_hook(Box::new(move |panic| {
         // The node reports such a panic, and the oracle checks whether it was injected.
@@ -58,15 +59,15 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     }));
     for seed in first..first.saturating_add(seeds) {
         SEED.store(seed, Ordering::Relaxed);
-        let outcome = run_seed(&options.run(seed));
-        sum += outcome.summary;
-        let is_repeated = seed.is_multiple_of(REPEAT_INTERVAL) && outcome.violation.is_none();
-        repeated += u64::from(is_repeated);
-        let traces_differ = is_repeated && run_seed(&options.run(seed)).trace != outcome.trace;
-        if let Some(failed) = failure(&options, seed, outcome, traces_differ) {
+        if let Some(failed) = run_and_count(&options, seed, &mut totals) {
             show_progress("");
+            totals.failed += 1;
+            if options.keeps_going {
+                show(&failed.line())?;
+                continue;
+            }
             let text = if options.is_json {
-                report::json(&sum, repeated, clock.now().0.max(1), Some(&failed))
+                report::json(&totals, clock.now().0.max(1), Some(&failed))
             } else {
                 failed.text(&trace_of(&options, seed).lines())
             };
@@ -74,17 +75,32 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
             write_picture(&options, seed, Some(&failed), || trace_of(&options, seed))?;
             return Ok(ExitCode::from(EXIT_FAILED));
         }
-        let hours = hours(sum.time.0);
-        let (runs, events) = (sum.runs, sum.events);
+        let (runs, events, hours) = (totals.sum.runs, totals.sum.events, hours(totals.sum.time.0));
         show_progress(&format!("{runs} of {seeds} seeds, {events} events, {hours:.2} simulated hours"));
     }
     show_progress("");
     let real_micros = clock.now().0.max(1);
     write_picture(&options, first, None, || trace_of(&options, first))?;
     show(&match options.is_json {
-        true => report::json(&sum, repeated, real_micros, None),
-        false => report::table(&sum, repeated, real_micros),
-    })
+        true => report::json(&totals, real_micros, None),
+        false => report::table(&totals, real_micros),
+    })?;
+    if options.shows_pairs {
+        show(&coverage::pairs(&totals.coverage))?;
+    }
+    Ok(if totals.failed == 0 { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
+}
+
+/// Runs a seed, and adds it to the totals. Returns its failure, unless that is a known one.
+fn run_and_count(options: &SimOptions, seed: u64, totals: &mut Totals) -> Option<Failed> {
+    let (outcome, mut coverage) = run_and_diagnose(&options.run(seed));
+    coverage.known_failure = coverage.known_failure.filter(|_| !options.is_strict);
+    totals.sum += outcome.summary;
+    totals.coverage.add(seed, &coverage);
+    let is_repeated = seed.is_multiple_of(REPEAT_INTERVAL) && outcome.violation.is_none();
+    totals.repeated += u64::from(is_repeated);
+    let traces_differ = is_repeated && run_seed(&options.run(seed)).trace != outcome.trace;
+    failure(options, seed, outcome, traces_differ).filter(|_| coverage.known_failure.is_none())
 }
 
 /// The failure of a run, if there is one: a violated invariant, or a different trace when the seed was run
@@ -145,7 +161,7 @@ fn report_panic(options: &SimOptions, panic: &PanicHookInfo<'_>) {
         detail: format!("panic{location}: {reason}"),
     };
     let text = if options.is_json {
-        report::json(&RunStatistics::default(), 0, 1, Some(&failed))
+        report::json(&Totals::default(), 1, Some(&failed))
     } else {
         failed.text(&trace.as_ref().map_or_else(Vec::new, TraceBuffer::lines))
     };

@@ -2,8 +2,19 @@
 
 use serde_json::{Value, json};
 
-use super::options;
-use crate::{RunOptions, RunSize, RunStatistics};
+use super::{coverage, options};
+use crate::{CoverageReport, RunOptions, RunSize, RunStatistics};
+
+/// The totals of a series of runs.
+#[derive(Default)]
+pub(super) struct Totals {
+    pub(super) sum: RunStatistics,
+    pub(super) coverage: CoverageReport,
+    /// The number of seeds that were run twice.
+    pub(super) repeated: u64,
+    /// The number of seeds that have failed, except at known failures.
+    pub(super) failed: u64,
+}
 
 /// A run that failed.
 pub(super) struct Failed {
@@ -20,6 +31,11 @@ impl Failed {
     /// The command that reproduces the run.
     fn command(&self) -> String {
         format!("quorate-sim {}", options::arguments(&self.run).join(" "))
+    }
+
+    /// The command, and the first line of the violation.
+    pub(super) fn line(&self) -> String {
+        format!("{}: {}: {}\n", self.command(), self.id, self.detail.lines().next().unwrap_or_default())
     }
 
     /// The end of the trace, followed by a summary.
@@ -72,8 +88,9 @@ pub(super) fn describe(size: &RunSize) -> String {
     )
 }
 
-/// The statistics and the failure as one line of JSON. `repeated` is the number of seeds that were run twice.
-pub(super) fn json(sum: &RunStatistics, repeated: u64, real_micros: u64, failed: Option<&Failed>) -> String {
+/// The statistics and the failure as one line of JSON.
+pub(super) fn json(totals: &Totals, real_micros: u64, failed: Option<&Failed>) -> String {
+    let Totals { sum, repeated, .. } = totals;
     let sometimes: serde_json::Map<String, Value> =
         sum.situations().into_iter().map(|(text, count)| (text, count.into())).collect();
     let document = json!({
@@ -85,6 +102,7 @@ pub(super) fn json(sum: &RunStatistics, repeated: u64, real_micros: u64, failed:
         "committed": sum.committed,
         "recovery_max_us": sum.recovery_max.0,
         "sometimes": sometimes,
+        "coverage": coverage::json(&totals.coverage),
         "failure": failed.map(Failed::json),
     });
     format!("{document}\n")
@@ -95,12 +113,17 @@ pub(super) fn hours(micros: u64) -> f64 {
     micros as f64 / 3.6e9
 }
 
-/// The statistics of all runs, including how often each rare situation occurred. `repeated` is the number of
-/// seeds that were run twice.
-pub(super) fn table(sum: &RunStatistics, repeated: u64, real_micros: u64) -> String {
+/// The statistics of all runs, including how often each rare situation occurred.
+pub(super) fn table(totals: &Totals, real_micros: u64) -> String {
+    let Totals { sum, repeated, .. } = totals;
+    let known: u64 = totals.coverage.known_failures().map(|(_, found)| found.runs).sum();
+    let result = match (totals.failed, known) {
+        (0, 0) => "without a violation".to_owned(),
+        (failed, known) => format!("{known} with a known failure, {failed} with another violation"),
+    };
     let speed = sum.time.0 / real_micros;
     let mut text = format!(
-        "seeds        {:>12}   without a violation\nrepeated     {:>12}   with equal traces\n\
+        "seeds        {:>12}   {result}\nrepeated     {:>12}   with equal traces\n\
          events       {:>12}   {} per second\n\
          virtual time {:>10.2} h   {speed} times real time\n\
          committed    {:>12}   entries\n\
@@ -116,7 +139,7 @@ pub(super) fn table(sum: &RunStatistics, repeated: u64, real_micros: u64) -> Str
     for (situation, count) in sum.situations() {
         text.push_str(&format!("{count:>12}  {situation}\n"));
     }
-    text
+    text + &coverage::table(&totals.coverage)
 }
 
 #[cfg(test)]
@@ -142,7 +165,7 @@ mod tests {
 
     #[test]
     fn json_is_one_line() {
-        let line = json(&RunStatistics::default(), 0, 1, Some(&failed()));
+        let line = json(&Totals::default(), 1, Some(&failed()));
         assert_eq!(line.matches('\n').count(), 1);
         let document: Value = serde_json::from_str(&line).expect("it is JSON");
         assert_eq!(document["failure"]["command"], "quorate-sim --seed 42 --nodes 3");

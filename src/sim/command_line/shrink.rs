@@ -19,7 +19,7 @@ const ATTEMPTS: u64 = 600;
 /// Finds the first seed that fails, and then a smaller run with the same failure.
 pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
     let (first, seeds) = options.seeds();
-    let Some((seed, failure)) = attempt(&options.run(first), seeds)? else {
+    let Some((seed, failure)) = attempt(options, &options.run(first), seeds)? else {
         return show(&format!("no violation in {seeds} seeds from {first}\n"));
     };
     let attempts = options.attempts.unwrap_or(ATTEMPTS);
@@ -29,7 +29,7 @@ pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
         show_progress(&format!(
             "attempt {done} of at most {attempts}, smallest run so far: {fewest_events} events"
         ));
-        let found = match attempt(run, 1) {
+        let found = match attempt(options, run, 1) {
             Ok(found) => found.map(|(_, failure)| failure),
             Err(error) => {
                 first_error.get_or_insert(error);
@@ -58,15 +58,15 @@ pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
     // Print the trace of the small run.
     let mut arguments = options::arguments(&small_run);
     arguments.extend(options.lines.iter().flat_map(|lines| ["--lines".to_owned(), lines.to_string()]));
-    command(&arguments)?.status().map_err(|error| cannot_run(&error))?;
+    command(options, &arguments)?.status().map_err(|error| cannot_run(&error))?;
     Ok(ExitCode::from(EXIT_FAILED))
 }
 
 /// The command that runs this program, `quorate-sim`, again with other arguments.
-fn command(arguments: &[String]) -> Result<Command, Failure> {
+fn command(options: &SimOptions, arguments: &[String]) -> Result<Command, Failure> {
     let program = std::env::current_exe().map_err(|error| cannot_run(&error))?;
     let mut command = Command::new(program);
-    command.args(arguments);
+    command.args(arguments).args(options.is_strict.then_some("--strict"));
     Ok(command)
 }
 
@@ -75,10 +75,11 @@ fn cannot_run(error: &std::io::Error) -> Failure {
 }
 
 /// Runs seeds in another process. Returns the first seed that fails, and its failure.
-fn attempt(run: &RunOptions, seeds: u64) -> Result<Option<(u64, RunFailure)>, Failure> {
+fn attempt(options: &SimOptions, run: &RunOptions, seeds: u64) -> Result<Option<(u64, RunFailure)>, Failure> {
     let mut arguments = options::arguments(run);
     arguments.extend(["--json".to_owned(), "--seeds".to_owned(), seeds.to_string()]);
-    let output = command(&arguments)?.stderr(Stdio::null()).output().map_err(|error| cannot_run(&error))?;
+    let output =
+        command(options, &arguments)?.stderr(Stdio::null()).output().map_err(|error| cannot_run(&error))?;
     let document: Value = serde_json::from_slice(&output.stdout)
         .map_err(|error| Failure::io(format!("a simulation printed invalid JSON: {error}")))?;
     Ok(parse_failure(&document["failure"]))

@@ -3,7 +3,6 @@
 //! In the first phase, slots move while faults are injected. Then the operator stops, and the faults stop on
 //! a majority of each shard. The shards must complete their plans, and then send each other nothing.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use quorate_base::lower_limits;
@@ -13,6 +12,7 @@ use quorate_wire::resp::hash_slot::hash_slot;
 
 use super::set::ShardSet;
 use super::workload::read_request;
+use crate::coverage::Coverage;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, Violation, fail};
 use crate::settings::ELECTION_TIMEOUT;
@@ -30,8 +30,8 @@ const CHECK_INTERVAL: Span = ELECTION_TIMEOUT.divided(3);
 /// More events than this after the last fault are an endless loop.
 const RECOVERY_EVENTS_MAX: u64 = 500_000;
 
-/// Runs the simulation of a set of shards. Adds the names of the commands that have succeeded.
-pub(crate) fn run(options: &RunOptions, commands: &mut BTreeSet<&'static str>) -> RunResult {
+/// Runs the simulation of a set of shards.
+pub(crate) fn run(options: &RunOptions) -> (RunResult, Coverage) {
     let mut set = ShardSet::new(options);
     let mut summary = RunStatistics { runs: 1, ..RunStatistics::default() };
     lower_limits::set(None, Some(set.settings.work_max));
@@ -42,13 +42,14 @@ pub(crate) fn run(options: &RunOptions, commands: &mut BTreeSet<&'static str>) -
     }
     (summary.events, summary.time, summary.shards) = (set.events, Span(set.now.0), set.checker.counters);
     summary.sometimes.requests = set.last_request;
+    let mut coverage = Coverage::default();
     for world in &set.worlds {
-        commands.extend(world.oracle.successful_commands());
+        coverage += world.final_coverage();
         summary.committed += world.oracle.committed();
         summary.sometimes += world.sometimes;
     }
     let trace = set.worlds.iter().fold(set.events, |hash, world| mix(hash, world.trace.hash()));
-    RunResult { violation, size: set.size(), summary, trace }
+    (RunResult { violation, size: set.size(), summary, trace }, coverage)
 }
 
 impl ShardSet {

@@ -1,0 +1,38 @@
+//! What the clients and the cluster of a run use.
+
+use crate::named::named;
+
+named! {
+    /// A feature that some runs have. Each must meet all others, and all faults.
+    Feature:
+    /// The cluster is one of several shards.
+    Shards = "shards",
+    /// The leader answers reads with a lease.
+    Leases = "leases",
+    /// A follower has received a snapshot.
+    SnapshotTransfer = "snapshot-transfer",
+    /// A command has taken longer than the timeout of a request.
+    VeryLongCommand = "very-long-command",
+    /// Another thread has executed a large command.
+    Jobs = "jobs",
+    /// The permissions of the clients change.
+    Users = "users",
+    /// Lists, hashes, sets and sorted sets.
+    Collections = "collections",
+    /// A blocking command has ended.
+    Blocking = "blocking",
+    /// Streams and consumer groups.
+    Streams = "streams",
+    /// Scripts and functions.
+    Scripts = "scripts",
+    /// Requests for all commands of the table.
+    AllCommands = "all-commands",
+    /// A value in the cache of a client was invalidated.
+    ClientCache = "client-cache",
+    /// Clients of the etcd port.
+    Etcd = "etcd",
+    /// A value of more than a mebibyte was written.
+    LargeValues = "large-values",
+    /// A write was refused, or a key evicted, because of the memory limit.
+    FullMemory = "full-memory",
+}

@@ -1,0 +1,8 @@
+//! Faults of the nodes that are not fixed yet. docs/internals/known-failures.md describes them.
+
+use crate::named::named;
+
+named! {
+    /// The cause of a violation that is counted, but does not end a series of runs.
+    KnownFailure:
+}

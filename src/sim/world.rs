@@ -31,6 +31,7 @@ use crate::machine::Machine;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, Oracle, fail};
 use crate::settings::{ELECTION_TIMEOUT, Settings, up_to};
+use crate::shards::Lender;
 use crate::sometimes::Sometimes;
 use crate::subscriber::Subscriber;
 use crate::trace::{RunSize, Trace};
@@ -105,6 +106,8 @@ pub(super) struct World {
     pub(super) lifecycle: Lifecycle,
     /// In a run with shards: what the set has not handled yet.
     pub(super) outside: Vec<OutsideEvent>,
+    /// The other shards, while this one waits for something.
+    pub(super) lender: Option<Box<Lender>>,
 }
 
 /// The maximum additional delay of a turn on a slow node.
@@ -192,6 +195,7 @@ impl World {
             told_of_loss: BTreeSet::new(),
             lifecycle: Lifecycle::default(),
             outside: Vec::new(),
+            lender: None,
         };
         world.sometimes.clocks_drifting = world.settings.drifting_clocks();
         world.trace_line(|| format!("{:#?}", world.settings).replace("\n", "\n               "));
@@ -221,6 +225,9 @@ impl World {
 
     /// Handles the next event if it is due by `end`. Returns whether there was one.
     pub(super) fn step(&mut self, end: Instant) -> Result<bool, super::Violation> {
+        if let Some(lender) = self.lender.take() {
+            return lender.step(self, end);
+        }
         let Some(next) = self.queue.peek_mut().filter(|next| next.0.0 <= end) else {
             self.now = self.now.max(end);
             return Ok(false);

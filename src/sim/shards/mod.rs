@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `settings` | the parameters of the run and of its shards |
 //! | `set` | the worlds, and the order of their events |
+//! | `lending` | lets one world wait while the others go on |
 //! | `faults` | injects faults, often right after a step of a move |
 //! | `links` | the connections between shards |
 //! | `workload` | the requests of the clients |
@@ -26,6 +27,7 @@ mod checker;
 mod clients;
 mod contents;
 mod faults;
+mod lending;
 mod links;
 mod operator;
 mod phases;
@@ -38,4 +40,5 @@ mod subscribers;
 mod users;
 mod workload;
 
+pub(crate) use lending::Lender;
 pub(crate) use phases::run;

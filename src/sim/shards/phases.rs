@@ -48,6 +48,8 @@ pub(crate) fn run(options: &RunOptions) -> (RunResult, Coverage) {
         summary.committed += world.oracle.committed();
         summary.sometimes += world.sometimes;
     }
+    let cause = violation.as_ref().zip(set.culprit.get());
+    coverage.known_failure = cause.and_then(|(violation, at)| set.worlds[at].known_failure(violation));
     let trace = set.worlds.iter().fold(set.events, |hash, world| mix(hash, world.trace.hash()));
     (RunResult { violation, size: set.size(), summary, trace }, coverage)
 }
@@ -59,7 +61,7 @@ impl ShardSet {
         while self.events < self.settings.events && self.step(Instant(u64::MAX / 4))? {}
         self.faults_stopped = true;
         self.settings.client_timeout = ELECTION_TIMEOUT.times(3);
-        let majorities = self.worlds.iter_mut().map(World::stop_faults);
+        let majorities = (0..self.worlds.len()).map(|at| self.lend(at, World::stop_faults));
         let majorities: Vec<Vec<usize>> = majorities.collect::<Result<_, _>>()?;
         let stopped_at = self.now;
         self.settle(&majorities, Span(0))?;

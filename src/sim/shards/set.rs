@@ -1,5 +1,6 @@
 //! The worlds of all shards on one clock, and the events that belong to none of them.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use quorate_base::prng::Prng;
@@ -18,7 +19,7 @@ use crate::fault::Fault;
 use crate::generated::{CommandMix, has_generated_requests};
 use crate::history::History;
 use crate::options::RunOptions;
-use crate::oracle::Checked;
+use crate::oracle::{Checked, Violation};
 use crate::settings::up_to;
 use crate::shard_counters::Situation;
 use crate::trace::{RunSize, Trace};
@@ -58,6 +59,8 @@ pub(super) struct ShardSet {
     pub(super) prng: Prng,
     pub(super) now: Instant,
     pub(super) worlds: Vec<World>,
+    /// The world in which a check has failed.
+    pub(super) culprit: Cell<Option<usize>>,
     /// The future events by their time, and by the value of `queued` when they were added.
     queue: BTreeMap<(Instant, u64), SetEvent>,
     queued: u64,
@@ -82,41 +85,35 @@ pub(super) struct ShardSet {
 
 impl ShardSet {
     pub(super) fn new(options: &RunOptions) -> ShardSet {
+        let mut set = ShardSet::without_worlds(options);
+        (0..set.settings.nodes.len()).for_each(|shard| set.add_world(shard));
+        let is_used = |fault: &Fault| set.worlds.iter().any(|world| world.size().faults.contains(fault));
+        set.faults = Fault::ALL.iter().copied().filter(is_used).collect();
+        (0..set.clients.len()).for_each(|client| set.schedule_attempt(client, Span(100_000)));
+        set.enqueue_within(set.settings.fault_gap, SetEvent::RandomFault);
+        set.start_subscribers();
+        set
+    }
+
+    pub(super) fn without_worlds(options: &RunOptions) -> ShardSet {
         let mut prng = Prng::new(options.seed);
         let settings = SetSettings::random(&mut prng, options);
-        let tested_bug = options.bug;
-        let bug = tested_bug.filter(|_| !options.is_bug_disabled);
+        let bug = options.bug.filter(|_| !options.is_bug_disabled);
         let trace = Trace::new(options.trace.clone());
         trace.trace_line(Instant(0), || format!("{settings:#?}").replace("\n", "\n               "));
-        let create = |(shard, nodes): (usize, &u16)| {
-            let faults = options.faults.clone().or(tested_bug.map(|bug| bug.faults().to_vec()));
-            let options = RunOptions {
-                seed: prng.next_u64(),
-                nodes: Some(*nodes),
-                bug: None,
-                faults,
-                ..options.clone()
-            };
-            let trace = Trace::new(options.trace.clone()).of_shard(shard);
-            let mut world = World::adjusted(&options, trace, |own| own.adjust_for_shard(shard, &settings));
-            world.bug = bug.filter(|bug| matches!(bug, Bug::ForgetChangedKeys | Bug::OmitMoveFromSnapshots));
-            world.settings.tested_bug = tested_bug;
-            world
-        };
-        let worlds: Vec<World> = settings.nodes.iter().enumerate().map(create).collect();
-        let is_used = |fault: &Fault| worlds.iter().any(|world| world.size().faults.contains(fault));
         let has_generated = options.bug.is_none() && has_generated_requests(options.seed);
-        let mut set = ShardSet {
-            faults: Fault::ALL.iter().copied().filter(is_used).collect(),
+        ShardSet {
+            faults: Vec::new(),
             clients: (0..=settings.clients).map(|_| Client::default()).collect(),
             command_mix: has_generated.then(|| CommandMix::new(options.seed)),
-            checker: Checker::new(worlds.len(), bug),
+            checker: Checker::new(settings.nodes.len(), bug),
             options: options.clone(),
             settings,
             bug,
             prng,
             now: Instant(0),
-            worlds,
+            worlds: Vec::new(),
+            culprit: Cell::new(None),
             queue: BTreeMap::new(),
             queued: 0,
             events: 0,
@@ -128,11 +125,35 @@ impl ShardSet {
             cut_off: None,
             faults_stopped: false,
             trace,
+        }
+    }
+
+    /// Adds the machines of a cluster for this shard.
+    pub(super) fn add_world(&mut self, shard: usize) {
+        let (at, tested_bug) = (self.worlds.len(), self.options.bug);
+        let options = RunOptions {
+            seed: self.prng.next_u64(),
+            nodes: Some(self.settings.nodes[shard]),
+            bug: None,
+            faults: self.options.faults.clone().or(tested_bug.map(|bug| bug.faults().to_vec())),
+            ..self.options.clone()
         };
-        (0..set.clients.len()).for_each(|client| set.schedule_attempt(client, Span(100_000)));
-        set.enqueue_within(set.settings.fault_gap, SetEvent::RandomFault);
-        set.start_subscribers();
-        set
+        let trace = Trace::new(options.trace.clone()).of_shard(at);
+        let mut world = World::adjusted(&options, trace, |own| own.adjust_for_shard(shard, &self.settings));
+        world.bug = self.bug.filter(|bug| matches!(bug, Bug::ForgetChangedKeys | Bug::OmitMoveFromSnapshots));
+        world.settings.tested_bug = tested_bug;
+        self.worlds.push(world);
+    }
+
+    /// Names the world in which a check has failed, unless that is known already.
+    pub(super) fn blame<T>(&self, at: usize, outcome: Result<T, Violation>) -> Result<T, Violation> {
+        outcome.map_err(|mut violation| {
+            if self.culprit.get().is_none() {
+                self.culprit.set(Some(at));
+                violation.detail += &format!(" (in shard {at})");
+            }
+            violation
+        })
     }
 
     pub(super) fn enqueue(&mut self, delay: Span, event: SetEvent) {
@@ -162,7 +183,7 @@ impl ShardSet {
     }
 
     /// Handles the next event if it is due by `end`. Returns whether there was one.
-    pub(super) fn step(&mut self, end: Instant) -> Result<bool, crate::Violation> {
+    pub(super) fn step(&mut self, end: Instant) -> Result<bool, Violation> {
         let own = self.queue.first_key_value().map(|((at, _), _)| (*at, None));
         let others =
             self.worlds.iter().enumerate().filter_map(|(at, it)| Some((it.next_event_at()?, Some(at))));
@@ -172,7 +193,10 @@ impl ShardSet {
         let Some((_, shard)) = next else { return Ok(false) };
         self.events += 1;
         match shard {
-            Some(shard) => self.step_in(shard)?,
+            Some(shard) => {
+                let outcome = self.step_in(shard);
+                self.blame(shard, outcome)?;
+            }
             None => {
                 let (_, event) = self.queue.pop_first().expect("it was found above");
                 self.handle_event(event)?;

@@ -1,0 +1,48 @@
+//! Lets a shard use the code of a single cluster that waits for something, such as its repairs.
+//!
+//! That code calls [`World::step`], and the other shards must go on meanwhile. So the set lends the world
+//! out, and is kept in it for that time.
+
+use std::mem::{replace, swap};
+
+use quorate_base::time::Instant;
+
+use super::set::ShardSet;
+use crate::options::RunOptions;
+use crate::oracle::Violation;
+use crate::trace::Trace;
+use crate::world::World;
+
+/// The set of a world that is lent out. It has an unused world in that place.
+pub(crate) struct Lender {
+    set: ShardSet,
+    at: usize,
+}
+
+impl Lender {
+    /// Handles the next event of any shard.
+    pub(crate) fn step(mut self: Box<Lender>, world: &mut World, end: Instant) -> Result<bool, Violation> {
+        swap(world, &mut self.set.worlds[self.at]);
+        let outcome = self.set.step(end);
+        swap(world, &mut self.set.worlds[self.at]);
+        world.lender = Some(self);
+        outcome
+    }
+}
+
+impl ShardSet {
+    /// Calls `wait` with a world whose steps are those of the whole set.
+    pub(super) fn lend<T>(
+        &mut self,
+        at: usize,
+        wait: impl FnOnce(&mut World) -> Result<T, Violation>,
+    ) -> Result<T, Violation> {
+        let plain = RunOptions { nodes: Some(1), faults: Some(Vec::new()), ..RunOptions::default() };
+        let mut world = replace(&mut self.worlds[at], World::adjusted(&plain, Trace::new(None), |_| {}));
+        world.lender = Some(Box::new(Lender { set: replace(self, ShardSet::without_worlds(&plain)), at }));
+        let outcome = wait(&mut world);
+        *self = world.lender.take().expect("each step puts it back").set;
+        self.worlds[at] = world;
+        self.blame(at, outcome)
+    }
+}

@@ -39,7 +39,7 @@ jobs:
           apt-get update
           apt-get install --yes --no-install-recommends nodejs npm python3-venv
       - run: .ci/run
-      - run: ./run.py test --peers last_release every_injected_bug every_write_of_keys
+      - run: ./run.py test --peers every_injected_bug
 
   advisories:
     runs-on: ubuntu-24.04

@@ -13,6 +13,7 @@ from typing import Callable, NamedTuple
 from . import build, interruption
 
 CORES = len(os.sched_getaffinity(0))
+LATEST_BYTES = 16384
 
 
 class Queue(NamedTuple):
@@ -36,6 +37,8 @@ class Job:
     needs: Sequence[str] = ()
     # Returns further jobs for the output of a success, such as the tests that were built.
     then: Callable[[str], Iterable["Job"]] = lambda output: ()
+    # Why the job does not run, and counts as skipped.
+    left_out: str = ""
 
 
 class Result(NamedTuple):
@@ -71,6 +74,12 @@ class Running:
         flags = os.WEXITED | os.WNOHANG | os.WNOWAIT
         return os.waitid(os.P_PID, self.process.pid, flags) is not None
 
+    def latest_output(self) -> str:
+        """Does not move the position in the file, at which the job writes."""
+        file = self.output.fileno()
+        start = max(0, os.fstat(file).st_size - LATEST_BYTES)
+        return os.pread(file, LATEST_BYTES, start).decode("utf-8", "replace")
+
     def stop(self) -> None:
         """Gives the job a moment to end the servers that it has started in other groups."""
         self._signal(signal.SIGTERM)
@@ -97,6 +106,10 @@ class Running:
             os.killpg(self.process.pid, number)
 
 
+# Is called often while jobs run, with the oldest one first.
+Watcher = Callable[[Sequence[Running]], None]
+
+
 class Scheduler:
     def __init__(self, jobs: Iterable[Job]) -> None:
         self.waiting = list(jobs)
@@ -104,10 +117,13 @@ class Scheduler:
         self.succeeded: set[str] = set()
 
     def start(self) -> Iterator[Result]:
-        """Starts the jobs that are ready. Yields those whose program cannot be started."""
+        """Starts the jobs that are ready. Yields those that are left out or cannot be started."""
         used = [each.job.queue for each in self.running]
         candidates, self.waiting = self.waiting, []
         for job in candidates:
+            if job.left_out:
+                yield Result(job, "")
+                continue
             if used.count(job.queue) >= job.queue.width or not self.succeeded.issuperset(job.needs):
                 self.waiting.append(job)
                 continue
@@ -118,7 +134,7 @@ class Scheduler:
             except OSError as error:
                 yield Result(job, str(error))
 
-    def wait(self) -> Result:
+    def wait(self, watch: Watcher) -> Result:
         """Waits until a job has ended."""
         while True:
             for each in self.running:
@@ -129,10 +145,12 @@ class Scheduler:
                     each.stop()
                 self.running.remove(each)
                 return each.finish()
+            watch(self.running)
             time.sleep(0.01)
 
 
-def run(jobs: Iterable[Job], report: Callable[[Result], None]) -> None:
+def run(jobs: Iterable[Job], report: Callable[[Result], None],
+        watch: Watcher = lambda running: None) -> None:
     """Reports one result for every job, also for those that could not run."""
     scheduler = Scheduler(jobs)
     try:
@@ -141,7 +159,7 @@ def run(jobs: Iterable[Job], report: Callable[[Result], None]) -> None:
                 report(result)
             if not scheduler.running:
                 break
-            result = scheduler.wait()
+            result = scheduler.wait(watch)
             report(result)
             if not result.failure:
                 scheduler.succeeded.add(result.job.name)

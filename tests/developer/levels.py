@@ -7,8 +7,9 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Optional
 
-from . import build, python_tests, rust_tests
+from . import build, injected_bugs, python_tests, rust_tests
 from .jobs import CORES, Job, Queue
+from .progress import CARGO_PROGRESS
 from .rust_tests import Test
 
 COMPILER = Queue("compiler", 1, niceness=10)
@@ -33,9 +34,6 @@ QUICK_SUITES = ["paper", "scripts", "tidy", "documentation"]
 # Texts of the attribute `ignore`.
 SLOW = "slow"
 NO_TEST = "is no test"
-# The second level runs the tests with these texts in their names only if they are chosen by name.
-# They take minutes of CPU time, and .ci/run must end within 50 minutes on two cores.
-LONG_TESTS = ["every_injected_bug_is_found", "every_write_of_keys"]
 
 PYTHON = [sys.executable, "-B"]
 # The profile is described in Cargo.toml.
@@ -63,7 +61,7 @@ ON_REQUEST = [
 EXAMPLES = Job("examples in the documentation", [*CARGO_TEST, "--doc"], COMPILER, TEST_SECONDS,
                WRAPPER)
 
-Filter = Callable[[str], bool]
+Filter = Callable[[Job], bool]
 
 
 def _programs(folder: str) -> dict[str, str]:
@@ -88,13 +86,13 @@ def _build(cargo: Sequence[str], is_chosen: Filter,
     def after_build(output: str) -> list[Job]:
         # Unit tests are the shortest, so they fill the gaps at the end.
         tests = sorted(rust_tests.find(output), key=lambda test: test.is_unit_test)
-        chosen = [job for job in then(tests) if is_chosen(job.name)]
-        if any(LAST_RELEASE in job.needs for job in chosen):
+        chosen = [job for job in then(tests) if is_chosen(job)]
+        if any(LAST_RELEASE in job.needs for job in chosen if not job.left_out):
             chosen.append(_module(LAST_RELEASE, "-m developer.last_release", COMPILER))
         return chosen
 
     command = [*cargo, "--no-run", "--message-format", "json-render-diagnostics"]
-    return Job(BUILD, command, COMPILER, STEP_SECONDS, WRAPPER, then=after_build)
+    return Job(BUILD, command, COMPILER, STEP_SECONDS, WRAPPER | CARGO_PROGRESS, then=after_build)
 
 
 def _rust(test: Test, *needs: str) -> Job:
@@ -119,59 +117,84 @@ def _first_tests(tests: list[Test], *needs: str) -> list[Job]:
             *(_rust(test, *needs) for test in tests if test.ignored is None)]
 
 
+SERVERS = _module("installing the servers", "-m developer.servers", INSTALLER)
+CLIENT_LIBRARIES = _module("installing the clients", f"run.py {CLIENTS} --install", INSTALLER)
+CHROMIUM = _module("installing Chromium",
+                   "-c 'from monitoring import browser; browser.install()'", INSTALLER)
+RELEASE = _run_py("build", COMPILER, "release")
+FORMAT = _step("cargo fmt --all --check", LINTER)
+# The jobs of the second level that need no build of the tests.
+CHECKS = [
+    _module("lint and types of Python files", "-m developer.python_checks", INSTALLER),
+    _module("cargo-deny", "-m developer.dependencies", INSTALLER),
+    _module("actionlint", "-m developer.workflows", INSTALLER),
+    FORMAT,
+    _step("cargo clippy --locked --all-targets --all-features -- -Dwarnings", LINTER,
+          CARGO_TARGET_DIR="target", CARGO_INCREMENTAL="0"),
+    _module("compiling the fuzz targets", "-m developer.fuzz_targets", LINTER),
+]
+
+
+def _second_tests(tests: list[Test], bug_seed: str = "") -> Iterator[Job]:
+    for test in tests:
+        if test.path == injected_bugs.TEST:
+            yield from injected_bugs.split(_rust(test), bug_seed)
+        elif test.ignored == SLOW:
+            yield _rust(test, SERVERS.name)
+    yield _run_py("sim --seeds 100 --first 1000 --jobs 1", COMPUTING, "checked")
+    yield _run_py("sim --seeds 50 --first 1000 --jobs 1 -- --shards 2-5", COMPUTING, "checked")
+    yield _run_py(CLIENTS, DEFAULT_PORTS, "checked", CLIENT_LIBRARIES.name)
+    yield from _python("bench/**/test_*.py", CLIENT_LIBRARIES.name)
+    yield from _python("**/browser_test_*.py", CHROMIUM.name)
+
+
+def _third_tests(tests: list[Test]) -> Iterator[Job]:
+    program = {"QUORATE_PROGRAM": os.path.join(build.REPOSITORY, "target", "release", "quorate")}
+    for test in tests:
+        if test.ignored is not None and not test.ignored.startswith((SLOW, NO_TEST)):
+            yield dataclasses.replace(_rust(test, RELEASE.name), queue=WHOLE_MACHINE,
+                                      seconds_max=STEP_SECONDS, environment=program)
+    yield from (_run_py(line, WHOLE_MACHINE, "release", RELEASE.name) for line in ON_REQUEST)
+    yield _module("known vulnerabilities", "-m developer.dependencies --advisories", INSTALLER)
+    yield _step("cargo doc --locked --no-deps --lib", LINTER, RUSTDOCFLAGS="-Dwarnings")
+
+
+def _left_to(option: str, jobs: Iterable[Job]) -> Iterator[Job]:
+    return (dataclasses.replace(job, left_out=f"runs with {option}") for job in jobs)
+
+
 def quick(is_chosen: Filter) -> list[Job]:
-    """Without optimization, because that compiles faster."""
+    """Without optimization, because that compiles faster. It knows only the suites it builds."""
+    def after_build(tests: list[Test]) -> Iterator[Job]:
+        yield from (_rust(test) for test in tests if test.ignored is None)
+        yield from _left_to("--all", (_rust(test) for test in tests if test.ignored is not None
+                                      and not test.ignored.startswith(NO_TEST)))
+
     cargo = ["cargo", "test", "--profile", "dev", "--locked", "--lib", "--examples",
              *(f"--test={suite}" for suite in QUICK_SUITES)]
-    return [_step("cargo fmt --all --check", LINTER), _build(
-        cargo, is_chosen, lambda tests: (_rust(test) for test in tests if test.ignored is None))]
+    return [FORMAT, _build(cargo, is_chosen, after_build)]
 
 
 def first(is_chosen: Filter) -> list[Job]:
-    return [_build(CARGO_TEST, is_chosen, _first_tests)]
-
-
-def second(is_chosen: Filter, skipped: Optional[Collection[str]]) -> list[Job]:
-    """`skipped`: the jobs that the first level could not run. With `None`, it runs again."""
-    servers = _module("installing the servers", "-m developer.servers", INSTALLER)
-    clients = _module("installing the clients", f"run.py {CLIENTS} --install", INSTALLER)
-    chromium = _module("installing Chromium",
-                       "-c 'from monitoring import browser; browser.install()'", INSTALLER)
-
     def after_build(tests: list[Test]) -> Iterator[Job]:
-        yield from (_rust(test, servers.name) for test in tests if test.ignored == SLOW)
-        yield _run_py("sim --seeds 100 --first 1000 --jobs 1", COMPUTING, "checked")
-        yield _run_py("sim --seeds 50 --first 1000 --jobs 1 -- --shards 2-5", COMPUTING, "checked")
-        yield _run_py(CLIENTS, DEFAULT_PORTS, "checked", clients.name)
-        yield from _python("bench/**/test_*.py", clients.name)
-        yield from _python("**/browser_test_*.py", chromium.name)
-        yield from (job for job in _first_tests(tests, servers.name)
-                    if skipped is None or job.name in skipped)
+        yield from _first_tests(tests)
+        yield from _left_to("--peers", [*CHECKS, *_second_tests(tests)])
+        yield from _left_to("--all", _third_tests(tests))
 
-    lint = {"CARGO_TARGET_DIR": "target", "CARGO_INCREMENTAL": "0"}
-    checks = [
-        _module("lint and types of Python files", "-m developer.python_checks", INSTALLER),
-        _module("cargo-deny", "-m developer.dependencies", INSTALLER),
-        _module("actionlint", "-m developer.workflows", INSTALLER),
-        _step("cargo fmt --all --check", LINTER),
-        _step("cargo clippy --locked --all-targets --all-features -- -Dwarnings", LINTER, **lint),
-    ]
-    return [_build(CARGO_TEST, is_chosen, after_build), servers, clients, chromium,
-            *(job for job in checks if is_chosen(job.name))]
+    return [_build(CARGO_TEST, is_chosen, after_build)]
+
+
+def second(is_chosen: Filter, skipped: Optional[Collection[str]], bug_seed: str) -> list[Job]:
+    """`skipped`: the jobs that the first level could not run. With `None`, it runs again."""
+    def after_build(tests: list[Test]) -> Iterator[Job]:
+        yield from _second_tests(tests, bug_seed)
+        yield from (job for job in _first_tests(tests, SERVERS.name)
+                    if skipped is None or job.name in skipped)
+        yield from _left_to("--all", _third_tests(tests))
+
+    return [_build(CARGO_TEST, is_chosen, after_build), SERVERS, CLIENT_LIBRARIES, CHROMIUM,
+            *filter(is_chosen, CHECKS)]
 
 
 def third(is_chosen: Filter) -> list[Job]:
-    release = _run_py("build", COMPILER, "release")
-    program = {"QUORATE_PROGRAM": os.path.join(build.REPOSITORY, "target", "release", "quorate")}
-
-    def after_build(tests: list[Test]) -> Iterator[Job]:
-        for test in tests:
-            if test.ignored is not None and not test.ignored.startswith((SLOW, NO_TEST)):
-                yield dataclasses.replace(_rust(test, release.name), queue=WHOLE_MACHINE,
-                                          seconds_max=STEP_SECONDS, environment=program)
-        yield from (_run_py(line, WHOLE_MACHINE, "release", release.name) for line in ON_REQUEST)
-        yield _module("known vulnerabilities", "-m developer.dependencies --advisories", INSTALLER)
-        yield _step("cargo doc --locked --no-deps --lib", LINTER, RUSTDOCFLAGS="-Dwarnings")
-        yield _module("compiling the fuzz targets", "-m developer.fuzz_targets", LINTER)
-
-    return [release, _build(CARGO_TEST, is_chosen, after_build)]
+    return [RELEASE, _build(CARGO_TEST, is_chosen, _third_tests)]

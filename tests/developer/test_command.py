@@ -7,13 +7,14 @@ import tempfile
 import time
 from typing import List, Optional
 
-from . import build, jobs, levels, packages
+from . import build, injected_bugs, jobs, levels, packages
 from .command_options import EXIT_FAILED, EXIT_PASSED, Parser, UsageError
 from .report import Report
 
 DESCRIPTION = """\
 Runs the tests in Rust and those of the Python tools, each once and with a time limit. Installs
-nothing: tests that need root or a missing program count as skipped. The last line counts the tests.
+nothing: tests that need root or a missing program count as skipped, like those of later levels.
+The last line counts the tests.
 """
 
 # The first level lists its skipped tests here, and the second one runs them.
@@ -53,8 +54,9 @@ def parser() -> Parser:
     level.add_argument("--peers", action="store_true",
                        help="the second level: install Redis, Valkey, etcd, Chromium and client "
                        "libraries (with apt-get as root, and micromamba), and run the skipped and "
-                       "the slow tests, more seeds, and lint. A test that cannot run fails. These "
-                       "run only by name: " + ", ".join(levels.LONG_TESTS))
+                       "the slow tests, more seeds, and lint. A test that cannot run fails. "
+                       "Without names, it searches for a sample of the injected bugs, which "
+                       "follows from the commit or from the variable BUG_SAMPLE")
     level.add_argument("--all", action="store_true",
                        help="both levels, and then applications, packages and long tests with the "
                        "release build. This takes hours")
@@ -81,12 +83,14 @@ def main(arguments: List[str]) -> int:
     options = parser().parse_args(arguments)
     unused = set(options.names)
 
-    def is_chosen(name: str) -> bool:
-        found = [text for text in options.names if text in name]
-        unused.difference_update(found)
-        if options.names:
-            return bool(found)
-        return options.all or not any(text in name for text in levels.LONG_TESTS)
+    def is_chosen(job: jobs.Job) -> bool:
+        found = [text for text in options.names if text in job.name]
+        if not job.left_out:
+            unused.difference_update(found)
+        elif options.all:
+            # A later level runs it.
+            return False
+        return bool(found) or not options.names
 
     began = time.monotonic()
     report = Report(may_skip=not (options.peers or options.all))
@@ -95,23 +99,25 @@ def main(arguments: List[str]) -> int:
     os.environ["TMPDIR"] = folder
     try:
         if options.quick:
-            jobs.run(levels.quick(is_chosen), report.add)
+            jobs.run(levels.quick(is_chosen), report.add, report.progress.show)
         elif report.may_skip:
-            jobs.run(levels.first(is_chosen), report.add)
+            jobs.run(levels.first(is_chosen), report.add, report.progress.show)
             if not options.names and not report.failed:
                 write(SKIPPED_FILE, report.skipped)
         else:
             packages.install_missing()
             skipped = None if options.all or options.names else skipped_before()
-            jobs.run(levels.second(is_chosen, skipped), report.add)
+            bug_seed = "" if options.all or options.names else injected_bugs.seed()
+            jobs.run(levels.second(is_chosen, skipped, bug_seed), report.add, report.progress.show)
             if options.all:
-                jobs.run(levels.third(is_chosen), report.add)
+                jobs.run(levels.third(is_chosen), report.add, report.progress.show)
     finally:
+        report.progress.clear()
         shutil.rmtree(folder, ignore_errors=True)
         write(TIMES_FILE, report.times())
     if unused and not report.failed:
         raise UsageError("no test of this level has %s in its name" % " or ".join(sorted(unused)))
-    print("\n" + "".join("FAILED: %s\n" % name for name in report.failed), end="")
+    print("", *report.summary(), sep="\n")
     print("run.py test: %.0f s; target/test-times has the details" % (time.monotonic() - began))
     print(report.totals)
     return EXIT_FAILED if report.failed else EXIT_PASSED

@@ -41,7 +41,7 @@ fn every_write_succeeds_in_a_cluster() {
 
 /// Shards have one database, and their clients load no functions.
 #[test]
-#[ignore = "slow"] // Too long for the first level; see `LONG_TESTS` in developer/levels.py.
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn every_write_of_keys_succeeds_while_slots_move() {
     check_writes(Some((2, 2)), |it| {
         is_about_shards(it) || it.keys != Keys::None && !["move", "fcall"].contains(&it.name)

@@ -60,33 +60,20 @@ fn is_found(bug: Bug) -> bool {
     })
 }
 
-/// Tests every eighth bug, or only the one in `QUORATE_BUG`.
-fn find_bugs(first: usize) {
+/// With `QUORATE_BUG`, tests only that bug. tests/developer/injected_bugs.py makes a job of each.
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn every_injected_bug_is_found() {
     let selected = std::env::var("QUORATE_BUG").ok().map(|name| Bug::named(&name).expect("the bug exists"));
-    let bugs = Bug::ALL[first..].iter().step_by(8).filter(|bug| selected.is_none_or(|it| it == **bug));
+    let bugs = Bug::ALL.iter().filter(|bug| selected.is_none_or(|it| it == **bug));
     let missed: Vec<&str> = bugs.filter(|bug| !is_found(**bug)).map(|bug| bug.name()).collect();
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
-macro_rules! parts {
-    ($($name:ident = $first:literal,)*) => {$(
-        #[test]
-        #[ignore = "slow"] // Too long for the first level; see `LONG_TESTS` in developer/levels.py.
-        fn $name() {
-            find_bugs($first);
-        }
-    )*};
-}
-
-parts! {
-    every_injected_bug_is_found_0 = 0,
-    every_injected_bug_is_found_1 = 1,
-    every_injected_bug_is_found_2 = 2,
-    every_injected_bug_is_found_3 = 3,
-    every_injected_bug_is_found_4 = 4,
-    every_injected_bug_is_found_5 = 5,
-    every_injected_bug_is_found_6 = 6,
-    every_injected_bug_is_found_7 = 7,
+#[test]
+#[ignore = "is no test: lists the bugs for tests/developer/injected_bugs.py"]
+fn print_the_bugs() {
+    Bug::ALL.iter().for_each(|bug| println!("bug: {}", bug.name()));
 }
 
 #[test]

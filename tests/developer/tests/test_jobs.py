@@ -6,8 +6,9 @@ import io
 import os
 import tempfile
 import unittest
+from unittest import mock
 
-from developer import jobs
+from developer import injected_bugs, jobs, progress
 from developer.report import OPTIONAL, Report
 from developer.totals import Totals
 
@@ -68,3 +69,42 @@ class Jobs(unittest.TestCase):
         self.assertEqual(self.run_jobs(*started)[0].totals, Totals(skipped=2))
         report, _ = self.run_jobs(*started, may_skip=False)
         self.assertEqual((report.failed, report.totals), (["a"], Totals(failed=1, skipped=1)))
+
+    def test_a_job_that_is_left_out_counts_as_skipped_at_every_level(self):
+        report, output = self.run_jobs(self.job("a", "touch x", needs=["b"], left_out="too long"),
+                                       may_skip=False)
+        self.assertEqual((report.totals, os.listdir(self.folder)), (Totals(skipped=1), []))
+        self.assertEqual(output, "skipped a: too long\n")
+        self.assertEqual(report.summary(), ["skipped: too long (1)"])
+
+    def test_a_known_failure_is_no_pass_and_hides_no_other_failure(self):
+        known = "echo 'known failure: lost-key (seed 1)'; "
+        report, _ = self.run_jobs(self.job("a", known + PASSED), self.job("b", known + "false"))
+        self.assertEqual(report.totals, Totals(failed=1, known_failures=1))
+        self.assertEqual(report.summary(), ["known failure: lost-key (jobs: 2)", "FAILED: b"])
+
+    @mock.patch.multiple(progress, LOG_SECONDS=0, TERMINAL_SECONDS=0)
+    def test_the_progress_of_a_build_is_shown_while_it_runs(self):
+        build = r"printf '  Building [=> ] 3/7: a  \r'; until grep -q 3/7 out; do sleep 0.01; done"
+        for is_terminal, end in [(False, "\n"), (True, "\r" + progress.ERASE_LINE)]:
+            with open(os.path.join(self.folder, "out"), "w+", newline="") as out:
+                report = Report(may_skip=True)
+                out.isatty = mock.Mock(return_value=is_terminal)
+                with contextlib.redirect_stdout(out):
+                    jobs.run([self.job("build", build)], report.add, report.progress.show)
+                out.seek(0)
+                self.assertIn(f" s) 3/7: a{end}ok      build", out.read())
+
+    def test_samples_of_bugs_can_be_repeated_and_reach_all_bugs(self):
+        lister = os.path.join(self.folder, "lister")
+        with open(os.open(lister, os.O_CREAT | os.O_WRONLY, 0o700), "w") as file:
+            file.write("#!/bin/sh\nseq -f 'bug: %g' 200")
+
+        def searched(seed):
+            split = list(injected_bugs.split(jobs.Job("a", [lister], jobs.Queue("", 1), 1), seed))
+            self.assertEqual(len(split), 200)
+            return {job.environment["QUORATE_BUG"] for job in split if not job.left_out}
+
+        self.assertEqual(searched("a"), searched("a"))
+        self.assertEqual(len(searched("a")), injected_bugs.SAMPLE_SIZE)
+        self.assertEqual(set().union(*(searched(str(seed)) for seed in range(30))), searched(""))

@@ -19,6 +19,8 @@ use quorate_storage::disk::{Disk, SimDisk, Survival};
 use quorate_storage::wal::SYNC_MARK_NAME;
 
 use super::data_directory::with_whole_log;
+use super::excuse::Excuse;
+use super::fault::Fault;
 use super::machine::{Bit, DiskName, Machine};
 use super::oracle::{Checked, fail};
 use super::world::World;
@@ -46,11 +48,12 @@ impl World {
         let lost =
             (0..self.machines.len()).filter(|other| *other != at && self.is_unrecoverable(*other)).count();
         let majority_remains = (lost + 1) * 2 < self.machines.len();
-        if !majority_remains
-            || self.machines[at].is_lost
-            || self.bug.is_some()
-            || self.machines[at].was_damaged
-        {
+        if !majority_remains {
+            self.coverage.excuse(Excuse::MajoritySpared);
+            return Ok(());
+        }
+        // The trials need intact files to compare with. `damage.rs` adds damage to damage.
+        if self.machines[at].is_lost || self.bug.is_some() || self.machines[at].was_damaged {
             return Ok(());
         }
         let Ok(intact) = self.machines[at].data.durable() else { return Ok(()) };
@@ -71,6 +74,7 @@ impl World {
                 self.sometimes.identity_files_damaged += u64::from(bit.disk == DiskName::SmallFiles);
                 self.machines[at].disk(bit.disk).flip(&bit.file, bit.offset, bit.bit);
                 self.machines[at].flipped_bit = Some(bit);
+                self.coverage.note(Fault::FlipBit);
             }
         }
         Ok(())
@@ -87,6 +91,7 @@ impl World {
         let is_torn = intact.findings.torn_tail.is_some();
         let has_faults = self.machines[at].will_disk_fail || self.has_damaged_files();
         if is_torn || self.is_unrecoverable(at) || has_faults || self.bug.is_some() {
+            self.coverage.excuse(Excuse::LastRecord);
             return Ok(());
         }
         let disk = self.machines[at].data.log_disk.fork();
@@ -126,6 +131,8 @@ impl World {
                 self.machines[at].data.log_disk.flip(&bit.file, bit.offset, bit.bit);
                 self.machines[at].data.log_disk.tamper(SYNC_MARK_NAME, None);
                 self.sometimes.last_records_damaged += 1;
+            } else {
+                self.coverage.excuse(Excuse::LastRecord);
             }
             return Ok(());
         }
@@ -171,9 +178,14 @@ impl World {
     }
 
     /// Like [`World::effect_of`], for the files `identity` and `peers`. Recovery must detect every flipped
-    /// bit in them.
+    /// bit in them, and also if the file ends there.
     fn effect_on_small_files(&self, at: usize, bit: &Bit) -> Result<Effect, super::Violation> {
         let disk = self.machines[at].data.file_disk.fork();
+        let cut = disk.fork();
+        cut.tamper(&bit.file, disk.content(&bit.file).map(|bytes| bytes[..bit.offset].to_vec()));
+        if self.machines[at].read_identities(&cut).is_ok() {
+            return fail("D6", format!("a restart of node {at} would not detect a cut before {bit:?}"));
+        }
         disk.flip(&bit.file, bit.offset, bit.bit);
         match self.machines[at].read_identities(&disk) {
             Err(_) => Ok(Effect::Detected),

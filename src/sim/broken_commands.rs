@@ -2,7 +2,8 @@
 //! itself (C21, C22, L11).
 //!
 //! The model must know in advance whether an entry will be skipped. So an entry panics either on all nodes,
-//! or on a set of nodes that is fixed for the run and leaves out a voter that is never lost.
+//! or on a set of nodes that is fixed for the run and leaves out a member. Those panics stand for
+//! a lack of memory. It ends when the members change so that all of them would panic.
 
 use std::collections::BTreeSet;
 
@@ -11,18 +12,18 @@ use quorate_base::time::{Instant, Span};
 use quorate_commands::{Batch, Condition};
 use quorate_group::peers::PeerMessage;
 use quorate_group::recovery::journal::FATAL_ENTRY;
-use quorate_group::{ClientBatch, Incident, Notice, Repair, Requester, test_faults};
+use quorate_group::{ClientBatch, Incident, Notice, Requester, test_faults};
 use quorate_raft::Index;
-use quorate_replica::Replica;
 use quorate_store::{Rule, Store};
 
 use crate::bug::Bug;
 use crate::events::Event;
+use crate::excuse::Excuse;
 use crate::fault::Fault;
 use crate::machine::Process;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, fail};
-use crate::settings::{ELECTION_TIMEOUT, Settings};
+use crate::settings::Settings;
 use crate::world::World;
 
 /// Together with the seed of a run, this decides whether it has these faults.
@@ -31,18 +32,18 @@ const BROKEN_COMMANDS_SEED: u64 = 0xB406;
 /// The maximum number of these faults in a run. Each stops the cluster for a while.
 const INJECTIONS_MAX: u64 = 4;
 
-/// After the faults have stopped, an administrator looks at the cluster in these intervals.
-const ADMINISTRATOR_INTERVAL: Span = ELECTION_TIMEOUT.times(30);
-
 /// What was injected in a run.
 #[derive(Debug, Default)]
 pub(crate) struct BrokenCommands {
     pub(crate) injections: u64,
     /// The nodes whose stores or snapshots may be wrong.
-    changed: BTreeSet<usize>,
+    pub(crate) changed: BTreeSet<usize>,
     /// Whether a wrong state may win: a snapshot has copied it, or an administrator has found no right one.
-    may_be_wrong: bool,
-    next_visit: Option<Instant>,
+    pub(crate) may_be_wrong: bool,
+    /// Whether entries no longer panic on some nodes.
+    pub(crate) has_enough_memory: bool,
+    /// When an administrator looks at the halted nodes.
+    pub(crate) next_visit: Option<Instant>,
 }
 
 impl Settings {
@@ -56,28 +57,21 @@ impl Settings {
                 &[Fault::PanicOnSome, Fault::PanicOnSome, Fault::Isolate]
             }
             Some(Bug::HidePanic) => &[Fault::PanicOnAll],
-            None if is_possible && prng.chance(150) => prng.pick(&[
+            None if is_possible && prng.chance(250) => prng.pick(&[
                 &[Fault::ChangeState][..],
                 &[Fault::ChangeState, Fault::PanicOnAll],
                 &[Fault::PanicOnSome],
                 &[Fault::PanicOnSome, Fault::PanicOnAll],
+                &[Fault::PanicOnAll],
+                &[Fault::ChangeState, Fault::PanicOnSome],
             ]),
             _ => &[],
         };
         if options.bug.is_some() && !faults.is_empty() {
             self.limit_to(&[]);
         }
-        self.injected_faults.extend(faults);
-        let has = |fault| self.injected_faults.contains(&fault);
-        let (on_some, on_all, changes) =
-            (has(Fault::PanicOnSome), has(Fault::PanicOnAll), has(Fault::ChangeState));
-        // The last two could leave no voter that executes what the others cannot.
-        self.injected_faults.retain(|fault| match fault {
-            Fault::FlipBit => !(on_some || on_all || changes),
-            Fault::ChangeMembers | Fault::ChangeState => !on_some,
-            _ => true,
-        });
-        if on_some {
+        self.injected_faults.extend(faults.repeat(if options.bug.is_some() { 1 } else { 2 }));
+        if self.injected_faults.contains(&Fault::PanicOnSome) {
             let spared = prng.below(self.nodes.into());
             let is_affected = |node: &u16| u64::from(*node) != spared && prng.chance(700);
             self.panicking_nodes = (0..self.nodes).filter(is_affected).collect();
@@ -101,13 +95,13 @@ impl World {
             return;
         };
         if !node.group.replica.store().version().has(Rule::SkippedEntries) {
-            return;
+            return self.coverage.excuse(Excuse::OlderVersion);
         }
         self.broken.injections += 1;
         if fault == Fault::ChangeState {
             test_faults::corrupt(&mut node.group.replica.store, number);
             self.broken.changed.insert(at);
-            return;
+            return self.coverage.note(fault);
         }
         let some: Vec<String> = self.settings.panicking_nodes.iter().map(u16::to_string).collect();
         let nodes = if fault == Fault::PanicOnAll { "all".to_owned() } else { some.join(",") };
@@ -140,19 +134,26 @@ impl World {
         }
     }
 
-    fn has_right_state(&self, at: usize) -> bool {
+    pub(crate) fn has_right_state(&self, at: usize) -> bool {
         let replica = self.machines[at].process.as_ref().map(Process::replica);
         replica.is_some_and(|it| self.oracle.digest_at(it.status().applied) == Some(it.store().digest()))
     }
 
     /// Whether the right state must win. With changes of the membership, a wrong node can be a majority.
-    fn must_end_right(&self) -> bool {
+    pub(crate) fn must_end_right(&self) -> bool {
         self.broken.changed.is_empty()
             || !self.broken.may_be_wrong && !self.settings.changes_members() && self.settings.nodes > 1
     }
 
     /// C21: checks that an alarm has a reason.
     pub(crate) fn check_alarm(&mut self, at: usize, notice: &Notice) -> Checked {
+        if let Notice::Incident(Incident::EntryFailed { index, .. }) = notice {
+            match self.oracle.committed_update(index.0) {
+                None => self.coverage.note(Fault::PanicOnAll),
+                Some(_) if !self.deaths.has_less_memory => self.coverage.note(Fault::PanicOnSome),
+                Some(_) => {}
+            }
+        }
         let (is_justified, counter) = match notice {
             Notice::Disputed { .. } => (!self.broken.changed.is_empty(), &mut self.sometimes.states_disputed),
             Notice::Diverged { .. } => {
@@ -193,62 +194,6 @@ impl World {
             (replica.condition() == Condition::Serving && is_acceptable).then(|| replica.store().digest())
         };
         members.iter().all(|at| state(at).is_some() && state(at) == state(&members[0]))
-    }
-
-    /// Whether all these nodes are halted, but not for the same reason.
-    fn are_halted_differently(&self, nodes: &[usize]) -> bool {
-        let replicas = nodes.iter().filter_map(|at| Some(self.machines[*at].process.as_ref()?.replica()));
-        let states: Vec<_> =
-            replicas.map(|replica| (replica.condition(), replica.status().applied)).collect();
-        states.iter().all(|(condition, _)| condition.is_halted()) && states.iter().any(|it| *it != states[0])
-    }
-
-    /// Does what the manual tells an administrator, but only where the cluster cannot help itself: if nodes
-    /// stay unreachable, after several bugs, or if one of two nodes is wrong. Also if a node may have
-    /// executed the entry: one that was removed, or whose journal does not say.
-    pub(crate) fn help_if_stuck(&mut self, majority: &[usize]) -> Checked {
-        let changed_max = usize::from(self.machines.len() != 2);
-        let mut replicas = self.machines.iter().filter_map(|it| it.process.as_ref().map(Process::replica));
-        let needs_help = majority.len() < self.machines.len()
-            || self.broken.changed.len() > changed_max
-            || self.settings.changes_members()
-            || replicas.any(Replica::has_failed_after_execution)
-            || self.deaths.has_less_memory
-            || !self.must_end_right();
-        let visit = *self.broken.next_visit.get_or_insert(self.now + ADMINISTRATOR_INTERVAL);
-        if !self.has_broken_commands()
-            || self.now < visit
-            || self.are_repaired(majority)
-            || !needs_help && !self.are_halted_differently(majority)
-        {
-            return Ok(());
-        }
-        self.broken.next_visit = None;
-        if self.deaths.has_less_memory {
-            return self.restart_failed_nodes();
-        }
-        for at in (0..self.machines.len()).filter(|at| !majority.contains(at)) {
-            self.kill(at, None)?;
-            self.machines[at].is_lost = true;
-        }
-        let mut nodes = self.members_among(majority);
-        nodes.retain(|at| self.machines[*at].process.is_some());
-        nodes.sort_by_key(|at| !self.has_right_state(*at));
-        for at in nodes {
-            let (now, is_right) = (self.local_time(at).monotonic, self.has_right_state(at));
-            let group = &mut self.running(at).node.group;
-            let has_failed = group.replica.condition() == Condition::Failed;
-            let repair =
-                if has_failed { Repair::Skip(group.replica.status().applied.next()) } else { Repair::Trust };
-            if group.repair(now, repair) == quorate_store::Value::Okay {
-                self.trace_line(|| format!("-- an administrator sends {repair:?} to node {at}"));
-                self.broken.may_be_wrong |= !has_failed && !is_right;
-                self.sometimes.administrators_decided += 1;
-                self.schedule_turn(at);
-                break;
-            }
-        }
-        Ok(())
     }
 }
 

@@ -1,40 +1,34 @@
 //! Damaged files on any number of nodes (R38).
 //!
-//! Bits flip, ranges become zeros, and files disappear, also while the node runs or repairs earlier damage.
+//! Bits flip, ranges become zeros, and files are cut short or disappear, also while the node runs or repairs
+//! earlier damage. `repairs.rs` checks the result.
+//!
 //! Left out is what a node takes for a torn write: the last record is damaged, and the sync mark is damaged
 //! or older (`bit_flips.rs` has that case); or the last record of a single node ends with zeros.
-//!
-//! After the faults, the simulator reads the files itself. If their good copies are enough, the nodes must
-//! elect a leader (L13), and then repair all files (L14). Otherwise only the other invariants apply.
 
 use quorate_base::prng::Prng;
 use quorate_base::time::Span;
 use quorate_group::peers::PeerMessage;
-use quorate_group::recovery::{StorageError, load_snapshot};
+use quorate_group::recovery::StorageError;
 use quorate_group::workers::{LogReport, SnapshotReport};
 use quorate_node::Node;
-use quorate_raft::{Envelope, Index, Message, NodeId, Position, SnapshotId};
-use quorate_replica::Replica;
+use quorate_raft::{Envelope, Message};
 use quorate_storage::disk::{CheckProgress, SimDisk, Survival};
-use quorate_storage::snapshot::Snapshots;
 use quorate_storage::wal::{DamageAtStart, SYNC_MARK_NAME};
 
 use crate::bug::Bug;
 use crate::events::Event;
+use crate::excuse::Excuse;
 use crate::fault::Fault;
+use crate::feature::Feature;
 use crate::log_image::{LogImage, REPAIR_FILE};
-use crate::machine::Process;
 use crate::options::RunOptions;
-use crate::oracle::{Checked, Violation, fail};
+use crate::oracle::{Checked, fail};
 use crate::settings::{ELECTION_TIMEOUT, Settings};
 use crate::world::World;
 
 /// Together with the seed of a run, this decides whether it has damage.
 const SEED: u64 = 0xDA3A;
-
-/// How often the simulator looks at the nodes while they repair their files, and how many times at most.
-const ROUND: Span = ELECTION_TIMEOUT.times(5);
-const ROUNDS_MAX: usize = 80;
 
 /// The number of records that count as the beginning of a log.
 const FIRST_RECORDS: usize = 4;
@@ -44,6 +38,7 @@ const FIRST_RECORDS: usize = 4;
 enum Damage {
     Flip { offset: usize, bit: u8 },
     Zeros { offset: usize, length: usize },
+    Cut { length: usize },
     Deletion,
 }
 
@@ -57,13 +52,16 @@ impl Damage {
                     (0..8).filter(|bit| byte >> bit & 1 == 1).for_each(|bit| disk.flip(file, offset, bit));
                 }
             }
+            Damage::Cut { length } => {
+                disk.tamper(file, disk.content(file).map(|bytes| bytes.into_iter().take(length).collect()));
+            }
             Damage::Deletion => disk.tamper(file, None),
         }
     }
 }
 
 /// A copy of a disk as a power failure would leave it.
-fn durable(disk: &SimDisk) -> SimDisk {
+pub(super) fn durable(disk: &SimDisk) -> SimDisk {
     let copy = disk.fork();
     copy.set_capacity(None);
     copy.cut_power(Survival::Nothing);
@@ -85,9 +83,7 @@ impl Settings {
     /// Adds lost disks, damage or both to some ordinary runs.
     pub(super) fn choose_disk_faults(&mut self, options: &RunOptions) {
         self.choose_auto_membership(options);
-        let is_usual = |fault: &Fault| *fault < Fault::ChangeRelease || *fault == Fault::LoseDisk;
-        let is_ordinary = !(self.is_fast || self.hides_failures || self.has_long_commands)
-            && self.injected_faults.iter().all(is_usual);
+        let is_ordinary = !(self.is_fast || self.hides_failures);
         let is_open = options.bug.is_none() && options.faults.is_none() && options.shards.is_none();
         let mut prng = Prng::new(options.seed ^ SEED);
         if is_open && is_ordinary && prng.chance(400) {
@@ -179,6 +175,10 @@ impl World {
             let damage = match self.prng.below(10) {
                 0 if self.machines[at].process.is_none() && file != REPAIR_FILE => Damage::Deletion,
                 1..3 => Damage::Zeros { offset, length: 1 + self.prng.place(512) },
+                3..5 if self.machines[at].process.is_none() && self.settings.tested_bug.is_none() => {
+                    self.cut_journal(at);
+                    Damage::Cut { length: if self.prng.chance(200) { 0 } else { offset } }
+                }
                 _ => Damage::Flip { offset, bit: self.prng.pick(&[0, 3, 7]) },
             };
             self.inject_damage(at, is_log, &file, &damage);
@@ -194,16 +194,24 @@ impl World {
             let before = LogImage::of(&copy);
             damage.apply(&copy, file);
             let ends_with_zeros = |(file, _, end): &(String, usize, usize)| {
-                copy.content(file).is_some_and(|bytes| bytes[..*end].ends_with(&[0; 16]))
+                copy.content(file)
+                    .is_some_and(|bytes| bytes.get(..*end).is_some_and(|it| it.ends_with(&[0; 16])))
             };
             let is_beyond_records = before.is_mark_ahead() && matches!(damage, Damage::Zeros { .. });
             let looks_torn = is_beyond_records || before.last_record.as_ref().is_some_and(ends_with_zeros);
             LogImage::of(&copy).known_batch() < before.known_batch() || !has_peers && looks_torn
         };
         // In the simulated disk, a pending write would undo the damage.
-        let is_pending = disk.content(file) != durable(disk).content(file);
-        if is_pending || is_log && (hides_end(durable(disk)) || hides_end(disk.fork())) {
+        if disk.content(file) != durable(disk).content(file) {
             return;
+        }
+        if is_log && (hides_end(durable(disk)) || hides_end(disk.fork())) {
+            return self.coverage.excuse(Excuse::LastRecord);
+        }
+        match damage {
+            Damage::Cut { .. } => self.coverage.note(Feature::CutFile),
+            Damage::Deletion => self.coverage.note(Feature::DeletedFile),
+            Damage::Flip { .. } | Damage::Zeros { .. } => {}
         }
         damage.apply(disk, file);
         machine.was_damaged = true;
@@ -288,129 +296,6 @@ impl World {
     pub(super) fn note_checked_snapshot(&mut self, report: &SnapshotReport) {
         let is_damaged = matches!(report, SnapshotReport::Checked(CheckProgress::Damaged(_)));
         self.sometimes.damaged_snapshots_found += u64::from(is_damaged);
-    }
-
-    /// L13, L14: after the faults, waits until these nodes have a leader and intact files. Removes the nodes
-    /// that do not start. Returns `false` if the run cannot continue, because too much is lost.
-    pub(super) fn await_repairs(&mut self, nodes: &mut Vec<usize>) -> Result<bool, Violation> {
-        if !self.has_damaged_files() {
-            return Ok(true);
-        }
-        let (is_dynamic, mut has_leader) = (self.settings.changes_members(), false);
-        // The conditions for bugs are mild, and those about repairs use up this time.
-        for round in 0..ROUNDS_MAX / if self.bug.is_some() { 16 } else { 1 } {
-            let end = self.now + ROUND;
-            while self.step(end)? {}
-            nodes.retain(|at| !self.machines[*at].is_lost);
-            if is_dynamic && self.machines.iter().any(|machine| machine.is_lost) {
-                return Ok(false);
-            }
-            let running = self.running_among(nodes);
-            has_leader = running.iter().any(|at| self.leads(*at)) || self.leader_of(&running).is_some();
-            if round == 0 && !has_leader && is_dynamic {
-                self.complete_peers(&running)?;
-            }
-            if round > 0 && !has_leader && !self.can_repair(&self.lasting_members(&running))? {
-                self.sometimes.clusters_beyond_repair += 1;
-                return Ok(false);
-            }
-            if round > 0 && has_leader && self.damaged_among(nodes).is_empty() {
-                // A node outside may have been needed for the election, and may fail to lead.
-                let is_majority = is_dynamic || nodes.len() * 2 > self.machines.len();
-                self.sometimes.clusters_repaired += u64::from(is_majority);
-                return Ok(is_majority);
-            }
-            // Damaged entries that were replaced stay until the log has grown past them.
-            (0..self.clients.len()).filter(|_| has_leader).for_each(|client| self.create_requests(client));
-        }
-        let damaged = self.damaged_among(nodes);
-        match has_leader {
-            true => fail("L14", format!("the files of nodes {damaged:?} are still damaged")),
-            false => fail("L13", format!("nodes {nodes:?} have no leader; {damaged:?} have damaged files")),
-        }
-    }
-
-    fn running_among(&self, nodes: &[usize]) -> Vec<usize> {
-        nodes.iter().copied().filter(|at| self.machines[*at].process.is_some()).collect()
-    }
-
-    /// The members among these nodes that could not start from their files alone.
-    fn damaged_among(&self, nodes: &[usize]) -> Vec<usize> {
-        let is_damaged = |at: &usize| {
-            let machine = &self.machines[*at];
-            let newest = machine.process.as_ref().and_then(|process| process.replica().snapshot());
-            let index = |snapshot: Option<SnapshotId>| snapshot.map(|id| id.last.index);
-            machine.was_damaged
-                && !self.lifecycle.empty.contains_key(at)
-                && !machine.data.durable().is_ok_and(|found| {
-                    found.findings.torn_tail.is_none() && index(found.recovered.snapshot) >= index(newest)
-                })
-        };
-        self.members_among(nodes).into_iter().filter(is_damaged).collect()
-    }
-
-    /// Does what the manual says: restarts the nodes that lack entries with a complete setting `peers`.
-    fn complete_peers(&mut self, nodes: &[usize]) -> Checked {
-        for at in nodes {
-            let node = self.machines[*at].process.as_ref().map(|process| &process.node);
-            let lists_all = |node: &Node| node.peers.listed().count() + 1 == self.machines.len();
-            if node.is_some_and(|node| node.group.replica.lost_end().is_some() && !lists_all(node)) {
-                self.kill(*at, None)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Those of these nodes that are members, with their present disk, in every configuration that may count.
-    /// A repair must succeed without the help of others.
-    fn lasting_members(&self, nodes: &[usize]) -> Vec<usize> {
-        let is_member = |at: &usize| {
-            self.oracle.possible_memberships().all(|membership| {
-                let since = membership.get(NodeId(self.machines[*at].id())).map(|member| member.since);
-                since.is_some_and(|since| self.has_disk_of(*at, since) && self.oracle.has_reached(*at, since))
-            })
-        };
-        let members: Vec<usize> = nodes.iter().copied().filter(is_member).collect();
-        // A node that has lost the entry that added it is only accepted by those that have met it before.
-        let is_accepted = |at: &usize| {
-            let Some(process) = &self.machines[*at].process else { return false };
-            let identities = &process.node.peers.identities;
-            let has_met = |other: &usize| {
-                other == at || self.machines[*other].has_met.contains(&identities.incarnation().0)
-            };
-            identities.own_added_by().is_some() || members.iter().all(has_met)
-        };
-        members.iter().copied().filter(is_accepted).collect()
-    }
-
-    /// Whether the files of these nodes contain a log for which a majority of them may vote.
-    fn can_repair(&self, nodes: &[usize]) -> Result<bool, Violation> {
-        let replica = |at: usize| self.machines[at].process.as_ref().map(Process::replica);
-        let images: Vec<_> = nodes.iter().map(|at| LogImage::of(&self.machines[*at].data.log_disk)).collect();
-        let has_copy = |previous: Position, entry: Position| {
-            let copies = |image: &'_ LogImage| match previous.term == entry.term {
-                true => image.entries.contains(&entry),
-                false => image.linked.contains(&entry),
-            };
-            images.iter().any(copies)
-        };
-        let claimed = |at| replica(at).and_then(Replica::lost_end).unwrap_or_default();
-        // Only a leader sends snapshots, so a candidate has to begin with its own.
-        for candidate in nodes {
-            let snapshot = self.readable_snapshot(*candidate).unwrap_or_default();
-            let last = self.oracle.restorable(nodes, snapshot, has_copy)?;
-            if last.index > Index(0) && self.oracle.can_elect(nodes, (*candidate, last), claimed) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// The end of the newest snapshot of a node that is intact.
-    fn readable_snapshot(&self, at: usize) -> Option<Position> {
-        let disk = durable(&self.machines[at].data.snapshot_disk);
-        let (mut snapshots, found) = Snapshots::open(disk, self.cluster()).ok()?;
-        found.snapshots.into_iter().find(|id| load_snapshot(&mut snapshots, *id).is_ok()).map(|id| id.last)
     }
 
     /// The fault for the bugs in repairs: a follower falls behind, and then the other nodes are damaged.

@@ -6,20 +6,22 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use quorate_base::identity::Incarnation;
 use quorate_base::prng::Prng;
 use quorate_base::time::Span;
-use quorate_commands::{Batch, Condition, ProcessInfo};
+use quorate_commands::{Batch, ProcessInfo};
 use quorate_group::recovery::journal::{CacheId, Executor, Journal, JournalFile};
 use quorate_group::recovery::{Precautions, Storage, StorageError};
 use quorate_group::test_faults::{self, HAS_ENTRY_FAILED};
 use quorate_group::{ClientBatch, Requester};
-use quorate_raft::NodeId;
+use quorate_raft::{Membership, NodeId};
 use quorate_storage::disk::{SimDisk, Survival};
 use quorate_store::{Database, Key, MemoryLimit, Rule, SupportedVersions};
 
 use crate::bug::Bug;
 use crate::data_directory::NodeSettings;
 use crate::events::Event;
+use crate::excuse::Excuse;
 use crate::fault::Fault;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, fail};
@@ -33,13 +35,19 @@ const DEATHS_SEED: u64 = 0xDEAD;
 const HUNGRY_KEY: &str = "test:panic:999";
 const SHORT_OF_MEMORY: NodeId = NodeId(999);
 
+/// For `test_faults`, the id of a process that only panics where all do.
+const WITH_ENOUGH_MEMORY: NodeId = NodeId(998);
+
 /// The memory of the small machine. It is enough for the data of a run.
 const SMALL_MEMORY_BYTES: u64 = 256 << 20;
 
 /// The state of these faults in a run.
 #[derive(Debug, Default)]
 pub(crate) struct Deaths {
-    journals: BTreeMap<usize, SimulatedJournal>,
+    /// The journal of each data directory; see [`World::directory_of`].
+    journals: BTreeMap<(usize, u64), SimulatedJournal>,
+    /// Whether a client has written [`HUNGRY_KEY`].
+    has_hungry_key: bool,
     /// Whether processes die at [`HUNGRY_KEY`] until the faults stop.
     pub(crate) has_less_memory: bool,
     /// For `Bug::KeepCapacityOfDeadNode`: the last capacity that each node has known.
@@ -91,16 +99,12 @@ impl Settings {
             (self.heal_weight, self.fault_gap) = (0, ELECTION_TIMEOUT);
         } else if is_free && self.injected_faults.iter().any(breaks) {
             self.injected_faults.extend(prng.chance(400).then_some(Fault::DieAtEntry));
-        } else if is_free && prng.chance(40) {
-            self.injected_faults.extend([Fault::DieAtRestart; 3]);
         }
-        if self.injected_faults.contains(&Fault::DieAtRestart) {
-            // No entry may be skipped in such a run, not even by an administrator.
-            self.injected_faults.retain(|fault| !breaks(fault) && *fault != Fault::ChangeMembers);
+        if is_free && prng.chance(100) {
+            self.injected_faults.extend([Fault::DieAtRestart; 4]);
         }
         self.has_deaths =
             [Fault::DieAtEntry, Fault::DieAtRestart].iter().any(|it| self.injected_faults.contains(it));
-        self.injected_faults.retain(|fault| !self.has_deaths || *fault != Fault::FlipBit);
     }
 
     /// What the process on a machine measures.
@@ -118,10 +122,33 @@ impl Settings {
 
 impl World {
     /// Called before a node executes entries.
-    pub(crate) fn enable_test_faults(&self, at: usize) {
-        let is_short = self.deaths.has_less_memory && !self.faults_stopped;
-        test_faults::enable(if is_short { SHORT_OF_MEMORY } else { NodeId(self.machines[at].id()) });
+    pub(crate) fn enable_test_faults(&mut self, at: usize) {
+        let panicking = &self.settings.panicking_nodes;
+        let all_panic = |it: &Membership| it.members().iter().all(|member| panicking.contains(&member.id.0));
+        self.broken.has_enough_memory |=
+            !panicking.is_empty() && self.oracle.possible_memberships().any(all_panic);
+        test_faults::enable(if self.deaths.has_less_memory && !self.faults_stopped {
+            SHORT_OF_MEMORY
+        } else if self.broken.has_enough_memory {
+            WITH_ENOUGH_MEMORY
+        } else {
+            NodeId(self.machines[at].id())
+        });
         HAS_ENTRY_FAILED.set(false);
+    }
+
+    /// Identifies the present data directory of a machine.
+    fn directory_of(&self, at: usize) -> (usize, u64) {
+        let Incarnation(number) = self.machines[at].data.settings.identity.incarnation;
+        (at, number)
+    }
+
+    /// Cuts the journal of a stopped node short. A missing one is read like an empty one.
+    pub(crate) fn cut_journal(&mut self, at: usize) {
+        if let Some(file) = self.deaths.journals.get(&self.directory_of(at)) {
+            let cached = &mut file.state().cached;
+            cached.truncate(self.prng.place(cached.len() + 1));
+        }
     }
 
     /// Whether the process has died since [`World::enable_test_faults`].
@@ -134,7 +161,7 @@ impl World {
         self.enable_test_faults(at);
         let mut precautions = Precautions::default();
         if self.settings.has_deaths {
-            let file = self.deaths.journals.entry(at).or_default();
+            let file = self.deaths.journals.entry(self.directory_of(at)).or_default();
             let state = file.state();
             let cache = CacheId::new(state.power_cuts + 1);
             precautions.journal = Journal::open(Box::new(file.clone()), &state.cached, cache, Executor::Node);
@@ -151,6 +178,7 @@ impl World {
     pub(crate) fn die(&mut self, at: usize) -> Checked {
         self.trace_line(|| format!("node {at} dies at an entry"));
         self.sometimes.deaths_at_entries += 1;
+        self.coverage.note(if self.deaths.has_less_memory { Fault::DieAtRestart } else { Fault::DieAtEntry });
         if let Some(process) = &mut self.machines[at].process {
             process.node.group.replica.health.journal = Journal::default();
         }
@@ -161,7 +189,7 @@ impl World {
 
     /// Called before any process ends.
     pub(crate) fn close_journal(&mut self, at: usize, has_power: bool) {
-        let Some(file) = self.deaths.journals.get(&at) else { return };
+        let Some(file) = self.deaths.journals.get(&self.directory_of(at)) else { return };
         if let Some(process) = &mut self.machines[at].process {
             // The model must know in advance which entries are skipped, so other faults do not count.
             HAS_ENTRY_FAILED.set(false);
@@ -181,9 +209,10 @@ impl World {
         let Some(process) = machine.process.as_mut().filter(|_| is_possible) else { return Ok(()) };
         let store = process.replica().store();
         if !store.version().has(Rule::ExecutionJournal) {
+            self.coverage.excuse(Excuse::OlderVersion);
             return Ok(());
         }
-        if self.broken.injections == 0 {
+        if !std::mem::replace(&mut self.deaths.has_hungry_key, true) {
             self.broken.injections += 1;
             for file in self.deaths.journals.values() {
                 let state = &mut *file.state();
@@ -197,17 +226,6 @@ impl World {
             let power_cut = loses_power.then_some(Survival::Nothing);
             (0..self.machines.len()).try_for_each(|at| self.kill(at, power_cut))?;
             self.deaths.has_less_memory = true;
-        }
-        Ok(())
-    }
-
-    /// What an administrator does when there is enough memory again.
-    pub(crate) fn restart_failed_nodes(&mut self) -> Checked {
-        for at in 0..self.machines.len() {
-            let condition = self.machines[at].process.as_ref().map(|process| process.replica().condition());
-            if condition == Some(Condition::Failed) {
-                self.kill(at, None)?;
-            }
         }
         Ok(())
     }

@@ -11,7 +11,10 @@ use crate::world::World;
 
 impl World {
     /// The cause of the violation that has just ended the run, if it is a known one.
-    pub(crate) fn known_failure(&self, _violation: &Violation) -> Option<KnownFailure> {
+    pub(crate) fn known_failure(&self, violation: &Violation) -> Option<KnownFailure> {
+        if violation.id == "L13" && self.repair_needs_unknown_member() {
+            return Some(KnownFailure::UnknownAfterDamage);
+        }
         None
     }
 

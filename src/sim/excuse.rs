@@ -9,14 +9,46 @@ named! {
     MajorityLost = "majority-lost",
     /// The run ends, because an entry that a leader needs is damaged on all nodes.
     NoGoodCopy = "no-good-copy",
+    /// The run ends, because no node can join the good copies to one log.
+    ScatteredCopies = "scattered-copies",
+    /// An administrator starts the nodes that were to stay down, because a repair needs them.
+    MembersStarted = "members-started",
+    /// No bit flips, because the node might stay down, and the others are no majority.
+    MajoritySpared = "majority-spared",
+    /// Damage is left out, because it would look like an interrupted write.
+    LastRecord = "last-record",
+    /// A damaged node need not start.
+    DamagedNodeDown = "damaged-node-down",
+    /// An administrator chooses the right data.
+    DisputedData = "disputed-data",
+    /// An administrator skips a failed entry, or restarts nodes with enough memory.
+    UndecidedEntry = "undecided-entry",
+    /// No command is broken, because the cluster version has no protection against that.
+    OlderVersion = "older-version",
+    /// An administrator upgrades a node.
+    ReleaseTooOld = "release-too-old",
 }
 
 impl Excuse {
     /// The sentence of docs/guarantees.md that permits it.
     pub fn sentence(self) -> &'static str {
         match self {
-            Excuse::MajorityLost => "Nodes without a majority reject all reads and writes with CLUSTERDOWN.",
+            Excuse::MajorityLost | Excuse::MajoritySpared => {
+                "Nodes without a majority reject all reads and writes with CLUSTERDOWN."
+            }
             Excuse::NoGoodCopy => "Damaged files are repaired while each entry has one good copy",
+            Excuse::ScatteredCopies => "A repair waits if no node can join the good copies to one log",
+            Excuse::MembersStarted => "A repair may need the members that are down.",
+            Excuse::LastRecord => "The node takes it for an interrupted write, and removes it.",
+            Excuse::DamagedNodeDown => {
+                "A node does not start if damage hides who it is, or where its log has ended."
+            }
+            Excuse::DisputedData => "Nodes whose data differs wait if neither has a majority.",
+            Excuse::UndecidedEntry => {
+                "An entry that no voter can execute waits if a client may have got its reply."
+            }
+            Excuse::OlderVersion => "These protections are complete from cluster version 7 on.",
+            Excuse::ReleaseTooOld => "A node whose release does not support the cluster's version stays out.",
         }
     }
 }

@@ -11,7 +11,11 @@ named! {
     Leases = "leases",
     /// A follower has received a snapshot.
     SnapshotTransfer = "snapshot-transfer",
-    /// A command has taken longer than the timeout of a request.
+    /// Damage has cut a file short.
+    CutFile = "cut-file",
+    /// Damage has deleted a file.
+    DeletedFile = "deleted-file",
+    /// A script has taken longer than four election timeouts, and than the timeout of a request.
     VeryLongCommand = "very-long-command",
     /// Another thread has executed a large command.
     Jobs = "jobs",

@@ -24,6 +24,9 @@ use crate::world::World;
 /// Together with the seed of a run, this decides whether it is such a run.
 const FAILOVER_SEED: u64 = 0xFA1;
 
+/// A node that lacks more entries than this has not recovered from the last fault.
+const LAG_MAX: u64 = 100;
+
 /// The beginnings of errors about the cluster, for clients of Redis and of etcd.
 const ERRORS: [&[u8]; 4] = [b"-UNCERTAIN", b"-TRYAGAIN", b"-CLUSTERDOWN", b"HTTP/1.1 503"];
 
@@ -129,7 +132,7 @@ impl Bug {
 
 impl World {
     /// Whether another fault may be injected. If clients must not notice it, first repairs the network, and
-    /// then waits until all nodes run, and follow the same leader.
+    /// then waits until all nodes run, follow the same leader, and have caught up.
     pub(crate) fn has_recovered(&mut self) -> bool {
         if !self.settings.hides_failures {
             return true;
@@ -152,6 +155,11 @@ impl World {
             && !was_cut
             && self.machines.iter().all(|machine| !machine.is_paused)
             && self.leader_of(&all).is_some()
+            && self
+                .machines
+                .iter()
+                .filter_map(|machine| machine.process.as_ref())
+                .all(|process| process.replica().status().last.index.0 + LAG_MAX >= self.oracle.committed())
     }
 
     /// Whether faults must wait, because a new cluster begins with a version that cannot hide them.

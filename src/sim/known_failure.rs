@@ -5,4 +5,6 @@ use crate::named::named;
 named! {
     /// The cause of a violation that is counted, but does not end a series of runs.
     KnownFailure:
+    /// Damaged nodes have enough good copies, but reject each other.
+    UnknownAfterDamage = "unknown-after-damage",
 }

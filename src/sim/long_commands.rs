@@ -1,5 +1,5 @@
 //! Runs in which scripts and large commands take longer than every timeout, and nothing else goes wrong. No
-//! client may get an error (C20).
+//! client may get an error (C20). Other runs have such commands among all their faults.
 
 use quorate_base::prng::Prng;
 use quorate_base::time::{Now, Span};
@@ -50,7 +50,9 @@ impl Bug {
 impl World {
     /// How long a long script or a long job takes.
     pub(crate) fn long_duration(&mut self) -> Span {
-        let is_longest = self.settings.has_long_commands && !self.faults_stopped && self.prng.chance(150);
+        let Settings { has_long_commands, hides_failures, is_fast, tested_bug, .. } = self.settings;
+        let is_possible = has_long_commands || !hides_failures && !is_fast && tested_bug.is_none();
+        let is_longest = is_possible && !self.faults_stopped && self.prng.chance(150);
         up_to(&mut self.prng, if is_longest { DURATION_MAX } else { ELECTION_TIMEOUT.times(4) })
     }
 }

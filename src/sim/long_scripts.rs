@@ -7,6 +7,8 @@ use quorate_group::peers::BusyHeartbeats;
 
 use super::bug::Bug;
 use super::events::Event;
+use super::fault::Fault;
+use super::feature::Feature;
 use super::settings::ELECTION_TIMEOUT;
 use super::world::World;
 
@@ -50,6 +52,12 @@ impl World {
     /// Ends the long script of a node. Returns whether there was one.
     pub(super) fn end_long_script(&mut self, at: usize) -> bool {
         let Some(mut heartbeats) = self.machines[at].busy.take() else { return false };
+        self.coverage.note(Fault::LongScript);
+        if self.now - self.machines[at].paused_at
+            > self.settings.request_timeout.max(ELECTION_TIMEOUT.times(4))
+        {
+            self.coverage.note(Feature::VeryLongCommand);
+        }
         self.running(at).node.end_execution(&mut heartbeats);
         true
     }

@@ -1,7 +1,7 @@
 //! Clusters whose nodes have different releases: upgrades, and returns to the previous release.
 //!
 //! Both releases consist of the present code, but the older one does not support the latest cluster version.
-//! The seed chooses among three older releases; the oldest has no scripts. All nodes start with the older
+//! The seed chooses among four older releases; the oldest has no scripts. All nodes start with the older
 //! release. An administrator changes the release of single nodes at random times. If a node then reports that
 //! it does not support the version of its cluster, the administrator upgrades it.
 
@@ -10,6 +10,7 @@ use quorate_group::Notice;
 use quorate_store::SupportedVersions;
 
 use super::events::Event;
+use super::excuse::Excuse;
 use super::oracle::Checked;
 use super::world::World;
 
@@ -43,6 +44,7 @@ impl World {
     /// Upgrades a node that has received a log entry which its release does not support.
     pub(super) fn upgrade_refused(&mut self, at: usize) -> Checked {
         self.sometimes.releases_refused += 1;
+        self.coverage.excuse(Excuse::ReleaseTooOld);
         self.upgrade(at)
     }
 
@@ -50,6 +52,7 @@ impl World {
     pub(super) fn upgrade_if_rejected(&mut self, at: usize, notice: &Notice) {
         let (Notice::RejectedBy { reason, .. } | Notice::Rejected { reason, .. }) = notice else { return };
         if self.has_older_release(at) && reason.contains(&format!("node {at} supports only version")) {
+            self.coverage.excuse(Excuse::ReleaseTooOld);
             self.enqueue(Span(0), Event::Upgrade(at));
         }
     }

@@ -127,7 +127,6 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
     // The conditions for bugs are mild, and those about liveness use up this time.
     let end = world.now + RECOVERY_TIMEOUT.divided(if options.bug.is_some() { 4 } else { 1 });
     while !world.is_recovered(&majority) {
-        world.help_if_stuck(&majority)?;
         if !world.step(end)? {
             return world.recovery_violation(&majority);
         }
@@ -181,8 +180,7 @@ impl World {
         let outsider_count = self.prng.place(self.machines.len().div_ceil(2));
         // After membership changes, a majority of all nodes may not contain a majority of the members. So all
         // nodes must recover.
-        // So they must if only some can execute a command.
-        let needs_all = self.settings.changes_members() || !self.settings.panicking_nodes.is_empty();
+        let needs_all = self.settings.changes_members();
         let outsider_count = if needs_all { 0 } else { outsider_count };
         let mut outsiders: Vec<usize> = majority.extract_if(.., |at| self.is_unrecoverable(*at)).collect();
         while outsiders.len() < outsider_count {

@@ -14,6 +14,7 @@ use crate::bug::Bug;
 use crate::clients::ADMINISTRATOR_PASSWORD;
 use crate::data_directory::{Workers, with_whole_log};
 use crate::events::Event;
+use crate::excuse::Excuse;
 use crate::machine::Process;
 use crate::oracle::{Checked, fail};
 use crate::settings::{CLUSTER_NAME, ELECTION_TIMEOUT, SECRET, up_to};
@@ -56,10 +57,7 @@ impl World {
                 let survival = loses_power.then(|| Survival::Random(self.prng.next_u64()));
                 return self.kill(at, survival);
             }
-            Err(StorageError::Version(_)) if self.has_older_release(at) => {
-                self.sometimes.releases_refused += 1;
-                return self.upgrade(at);
-            }
+            Err(StorageError::Version(_)) if self.has_older_release(at) => return self.upgrade_refused(at),
             Err(error) if self.machines[at].will_disk_fail => {
                 return self.fail_on_disk_error(at, &error.to_string());
             }
@@ -108,6 +106,7 @@ impl World {
     fn keep_down(&mut self, at: usize, error: &str) -> Checked {
         self.trace_line(|| format!("node {at} stays down: {error}"));
         self.sometimes.nodes_down_after_flipped_bit += 1;
+        self.coverage.excuse(if self.has_peers() { Excuse::DamagedNodeDown } else { Excuse::NoGoodCopy });
         self.machines[at].is_lost = true;
         Ok(())
     }

@@ -243,6 +243,7 @@ impl World {
         self.draw_states();
         outcome?;
         self.check_claims()?;
+        self.visit_halted_nodes()?;
         if self.events.is_multiple_of(PERIODIC_CHECK_INTERVAL) {
             self.run_periodic_checks()?;
         }

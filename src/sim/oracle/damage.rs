@@ -84,11 +84,6 @@ impl Oracle {
         self.nodes[at].lost.is_some()
     }
 
-    /// Whether the log of a node reaches this index, or did before it was damaged.
-    pub(crate) fn has_reached(&self, at: usize, index: Index) -> bool {
-        self.nodes[at].best_log().last().index >= index
-    }
-
     /// The most up-to-date position that these nodes can restore from a snapshot up to `snapshot` and from
     /// the entries that `has_copy` accepts. It gets the position before an entry, and that of the entry.
     pub(crate) fn restorable(

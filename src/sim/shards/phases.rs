@@ -87,9 +87,6 @@ impl ShardSet {
                     return fail("M9", "the nodes stay busy after the last fault".to_owned());
                 }
             }
-            for (world, majority) in self.worlds.iter_mut().zip(majorities) {
-                world.help_if_stuck(majority)?;
-            }
             let mut result = self.check_recovery(majorities).and_then(|()| self.check_directories());
             if result.is_ok() && self.now < self.links.last_traffic + idle {
                 result = fail("M9", format!("the last message was sent at {:?}", self.links.last_traffic));

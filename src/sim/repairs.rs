@@ -1,0 +1,207 @@
+//! The checks of a cluster with damaged files, after the faults (R38).
+//!
+//! The simulator reads the files itself. If their good copies are enough, the nodes must elect a leader
+//! (L13), and then repair all files (L14). Otherwise only the other invariants apply.
+
+use quorate_base::time::Span;
+use quorate_group::recovery::load_snapshot;
+use quorate_node::Node;
+use quorate_raft::{NodeId, Position, SnapshotId};
+use quorate_replica::Replica;
+use quorate_storage::snapshot::Snapshots;
+
+use crate::damage::durable;
+use crate::events::Event;
+use crate::excuse::Excuse;
+use crate::log_image::LogImage;
+use crate::machine::Process;
+use crate::oracle::{Checked, Violation, fail};
+use crate::settings::ELECTION_TIMEOUT;
+use crate::world::World;
+
+/// How often the simulator looks at the nodes while they repair their files, and how many times at most.
+const ROUND: Span = ELECTION_TIMEOUT.times(5);
+const ROUNDS_MAX: usize = 80;
+
+impl World {
+    /// L13, L14: after the faults, waits until these nodes have a leader and intact files. Removes the nodes
+    /// that do not start. Returns `false` if the run cannot continue, because too much is lost.
+    pub(super) fn await_repairs(&mut self, nodes: &mut Vec<usize>) -> Result<bool, Violation> {
+        if !self.has_damaged_files() {
+            return Ok(true);
+        }
+        let (is_dynamic, mut has_leader) = (self.settings.changes_members(), false);
+        let mut has_started_all = false;
+        // The conditions for bugs are mild, and those about repairs use up this time.
+        for round in 0..ROUNDS_MAX / if self.bug.is_some() { 16 } else { 1 } {
+            let end = self.now + ROUND;
+            while self.step(end)? {}
+            nodes.retain(|at| !self.machines[*at].is_lost);
+            if is_dynamic && self.machines.iter().any(|machine| machine.is_lost) {
+                return Ok(false);
+            }
+            let running = self.running_among(nodes);
+            has_leader = running.iter().any(|at| self.leads(*at)) || self.leader_of(&running).is_some();
+            if round == 0 && !has_leader && is_dynamic {
+                self.complete_peers(&running)?;
+            }
+            let is_repaired = has_leader && self.damaged_among(nodes).is_empty();
+            let obstacle = match has_leader {
+                _ if round == 0 => None,
+                true => (!self.is_majority(nodes) && !is_dynamic).then_some(Excuse::MajorityLost),
+                false => self.obstacle_to_repair(&running)?,
+            };
+            if let Some(excuse) = obstacle {
+                if !std::mem::replace(&mut has_started_all, true) && self.start_all_members(nodes) {
+                    continue;
+                }
+                self.sometimes.clusters_beyond_repair += 1;
+                self.coverage.excuse(excuse);
+                return Ok(false);
+            }
+            if round > 0 && is_repaired {
+                self.sometimes.clusters_repaired += 1;
+                return Ok(true);
+            }
+            // Damaged entries that were replaced stay until the log has grown past them.
+            (0..self.clients.len()).filter(|_| has_leader).for_each(|client| self.create_requests(client));
+        }
+        let damaged = self.damaged_among(nodes);
+        match has_leader {
+            true => fail("L14", format!("the files of nodes {damaged:?} are still damaged")),
+            false => fail("L13", format!("nodes {nodes:?} have no leader; {damaged:?} have damaged files")),
+        }
+    }
+
+    fn is_majority(&self, nodes: &[usize]) -> bool {
+        self.oracle.possible_memberships().all(|it| it.has_quorum(|id| nodes.contains(&id.0.into())))
+    }
+
+    /// Does what the manual says: starts and connects the other nodes. Returns whether there are any.
+    fn start_all_members(&mut self, nodes: &mut Vec<usize>) -> bool {
+        let others: Vec<usize> = (0..self.machines.len()).filter(|at| !nodes.contains(at)).collect();
+        for at in &others {
+            self.trace_line(|| format!("-- an administrator starts node {at}"));
+            self.coverage.excuse(Excuse::MembersStarted);
+            self.machines[*at].is_lost = false;
+            self.enqueue(Span(0), Event::Start(*at));
+        }
+        self.heal();
+        nodes.extend(&others);
+        !others.is_empty()
+    }
+
+    /// Why these nodes need not elect a leader.
+    fn obstacle_to_repair(&self, running: &[usize]) -> Result<Option<Excuse>, Violation> {
+        let members = self.with_their_disks(running);
+        if !self.is_majority(&members) {
+            return Ok(Some(Excuse::MajorityLost));
+        }
+        if self.can_repair(&members)? {
+            return Ok(None);
+        }
+        let images: Vec<_> =
+            members.iter().map(|at| LogImage::of(&self.machines[*at].data.log_disk)).collect();
+        let snapshot = members.iter().filter_map(|at| self.readable_snapshot(*at)).max().unwrap_or_default();
+        let has_copy = |_, entry| images.iter().any(|image| image.entries.contains(&entry));
+        let last = self.oracle.restorable(&members, snapshot, has_copy)?;
+        let has_copies = members.iter().any(|at| self.can_elect(&members, *at, last));
+        Ok(Some(if has_copies { Excuse::ScatteredCopies } else { Excuse::NoGoodCopy }))
+    }
+
+    /// Whether a repair needs a node that the others do not accept, because it has lost the entry that has
+    /// added it.
+    pub(super) fn repair_needs_unknown_member(&self) -> bool {
+        let all: Vec<usize> = (0..self.machines.len()).collect();
+        let members = self.with_their_disks(&self.running_among(&all));
+        self.can_repair(&members) == Ok(true) && self.can_repair(&self.accepted_among(&members)) == Ok(false)
+    }
+
+    fn running_among(&self, nodes: &[usize]) -> Vec<usize> {
+        nodes.iter().copied().filter(|at| self.machines[*at].process.is_some()).collect()
+    }
+
+    /// The members among these nodes that could not start from their files alone.
+    fn damaged_among(&self, nodes: &[usize]) -> Vec<usize> {
+        let is_damaged = |at: &usize| {
+            let machine = &self.machines[*at];
+            let newest = machine.process.as_ref().and_then(|process| process.replica().snapshot());
+            let index = |snapshot: Option<SnapshotId>| snapshot.map(|id| id.last.index);
+            machine.was_damaged
+                && !self.lifecycle.empty.contains_key(at)
+                && !machine.data.durable().is_ok_and(|found| {
+                    found.findings.torn_tail.is_none() && index(found.recovered.snapshot) >= index(newest)
+                })
+        };
+        self.members_among(nodes).into_iter().filter(is_damaged).collect()
+    }
+
+    /// Does what the manual says: restarts the nodes that lack entries with a complete setting `peers`.
+    fn complete_peers(&mut self, nodes: &[usize]) -> Checked {
+        for at in nodes {
+            let node = self.machines[*at].process.as_ref().map(|process| &process.node);
+            let lists_all = |node: &Node| node.peers.listed().count() + 1 == self.machines.len();
+            if node.is_some_and(|node| node.group.replica.lost_end().is_some() && !lists_all(node)) {
+                self.kill(*at, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Those of these nodes that are members, with their present disk in each configuration that may count.
+    fn with_their_disks(&self, nodes: &[usize]) -> Vec<usize> {
+        let is_member = |at: &usize| {
+            let id = NodeId(self.machines[*at].id());
+            let mut members = self.oracle.possible_memberships().filter_map(|it| it.get(id)).peekable();
+            members.peek().is_some() && members.all(|member| self.has_disk_of(*at, member.since))
+        };
+        nodes.iter().copied().filter(is_member).collect()
+    }
+
+    fn accepted_among(&self, members: &[usize]) -> Vec<usize> {
+        // A node that has lost the entry that added it is only accepted by those that have met it before.
+        let is_accepted = |at: &usize| {
+            let Some(process) = &self.machines[*at].process else { return false };
+            let identities = &process.node.peers.identities;
+            let has_met = |other: &usize| {
+                other == at || self.machines[*other].has_met.contains(&identities.incarnation().0)
+            };
+            identities.own_added_by().is_some() || members.iter().all(has_met)
+        };
+        members.iter().copied().filter(is_accepted).collect()
+    }
+
+    /// Whether the files of these nodes contain a log for which a majority of them may vote.
+    fn can_repair(&self, nodes: &[usize]) -> Result<bool, Violation> {
+        let images: Vec<_> = nodes.iter().map(|at| LogImage::of(&self.machines[*at].data.log_disk)).collect();
+        let has_copy = |previous: Position, entry: Position| {
+            let copies = |image: &'_ LogImage| match previous.term == entry.term {
+                true => image.entries.contains(&entry),
+                false => image.linked.contains(&entry),
+            };
+            images.iter().any(copies)
+        };
+        // Only a leader sends snapshots, so a candidate has to begin with its own.
+        for candidate in nodes {
+            let snapshot = self.readable_snapshot(*candidate).unwrap_or_default();
+            let last = self.oracle.restorable(nodes, snapshot, has_copy)?;
+            if self.can_elect(nodes, *candidate, last) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn can_elect(&self, nodes: &[usize], candidate: usize, last: Position) -> bool {
+        let replica = |at: usize| self.machines[at].process.as_ref().map(Process::replica);
+        let claimed = |at| replica(at).and_then(Replica::lost_end).unwrap_or_default();
+        self.oracle.can_elect(nodes, (candidate, last), claimed)
+    }
+
+    /// The end of the newest snapshot of a node that is intact.
+    fn readable_snapshot(&self, at: usize) -> Option<Position> {
+        let disk = durable(&self.machines[at].data.snapshot_disk);
+        let (mut snapshots, found) = Snapshots::open(disk, self.cluster()).ok()?;
+        found.snapshots.into_iter().find(|id| load_snapshot(&mut snapshots, *id).is_ok()).map(|id| id.last)
+    }
+}

@@ -23,6 +23,7 @@ mod integrity;
 mod jobs;
 mod late_reports;
 mod log_repair;
+mod new_cluster;
 mod notice;
 mod output;
 pub mod peers;

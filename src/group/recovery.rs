@@ -35,6 +35,7 @@ use quorate_storage::wal::{
 };
 use quorate_store::{Restorer, Store, SupportedVersions, UnsupportedVersion};
 
+pub use crate::new_cluster::write_first_snapshot;
 pub use crate::replay::FailedEntry;
 use crate::replay::{Plan, Replay, find_skips};
 

@@ -15,7 +15,7 @@ impl World {
         if violation.id == "L13" && self.repair_needs_unknown_member() {
             return Some(KnownFailure::UnknownAfterDamage);
         }
-        None
+        self.known_failure_of_members(violation)
     }
 
     /// The coverage at the end of the run: what was noted, and what the counters show.
@@ -47,7 +47,6 @@ impl World {
             (Fault::FillDisk, counted.full_disks),
             (Fault::DamageTail, counted.last_records_damaged),
             (Fault::TransferLeadership, counted.leadership_transfers),
-            (Fault::ChangeMembers, counted.membership_changes),
             (Fault::JumpClock, counted.clocks_jumped),
             (Fault::ChangeRelease, counted.upgrades),
             (Fault::LoseDisk, counted.disks_lost),

@@ -134,6 +134,7 @@ impl World {
     fn note_snapshot(&mut self, at: usize, report: &SnapshotReport) -> Checked {
         let id = NodeId(self.machines[at].id());
         match report {
+            _ if self.is_foreign(at) => Ok(()),
             SnapshotReport::Taken(snapshot, _) => {
                 self.sometimes.snapshots_taken += 1;
                 self.trace_line(|| format!("node {at} has taken a snapshot up to {:?}", snapshot.last));

@@ -71,6 +71,10 @@ pub(super) enum Event {
     Start(MachineNumber),
     /// Something happens to a node with an empty disk.
     Newcomer(NewcomerEvent),
+    /// An administrator continues to add or replace members.
+    Administer,
+    /// A data directory that was away is mounted again.
+    ReturnDirectory(MachineNumber),
     /// An administrator upgrades a node, unless that has happened already.
     Upgrade(MachineNumber),
 }

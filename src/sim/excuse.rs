@@ -7,13 +7,19 @@ named! {
     Excuse:
     /// The run ends, because a majority of the members has lost its disks or does not start.
     MajorityLost = "majority-lost",
+    /// An administrator restarts a node with all members in its setting `peers`.
+    IncompletePeers = "incomplete-peers",
+    /// Empty nodes create another cluster while no member with data can reach them.
+    AllPeersEmpty = "all-peers-empty",
+    /// An administrator empties a directory of another cluster.
+    DataOfOtherCluster = "data-of-other-cluster",
     /// The run ends, because an entry that a leader needs is damaged on all nodes.
     NoGoodCopy = "no-good-copy",
     /// The run ends, because no node can join the good copies to one log.
     ScatteredCopies = "scattered-copies",
     /// An administrator starts the nodes that were to stay down, because a repair needs them.
     MembersStarted = "members-started",
-    /// No bit flips, because the node might stay down, and the others are no majority.
+    /// A node keeps its disk and its bits, or is not retired, because the others are no majority.
     MajoritySpared = "majority-spared",
     /// Damage is left out, because it would look like an interrupted write.
     LastRecord = "last-record",
@@ -36,6 +42,9 @@ impl Excuse {
             Excuse::MajorityLost | Excuse::MajoritySpared => {
                 "Nodes without a majority reject all reads and writes with CLUSTERDOWN."
             }
+            Excuse::IncompletePeers => "A node may need all members in its peers to find them.",
+            Excuse::AllPeersEmpty => "If all nodes in peers are empty, they create a new, empty cluster.",
+            Excuse::DataOfOtherCluster => "A node with the data of another cluster waits until you empty it.",
             Excuse::NoGoodCopy => "Damaged files are repaired while each entry has one good copy",
             Excuse::ScatteredCopies => "A repair waits if no node can join the good copies to one log",
             Excuse::MembersStarted => "A repair may need the members that are down.",

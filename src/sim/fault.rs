@@ -62,6 +62,14 @@ named! {
     LoseDisk = "lose-disk",
     /// The log or the snapshots of one node, or of all nodes, are damaged.
     DamageFiles = "damage-files",
+    /// A node loses its disk, and an administrator replaces it under its id.
+    ReplaceMember = "replace-member",
+    /// A node restarts with any list of nodes in its setting `peers`.
+    ChangePeers = "change-peers",
+    /// The data directories of some nodes are missing for a while.
+    UnmountDirectory = "unmount-directory",
+    /// A node restarts with an older copy of its data directory.
+    RollBackDirectory = "roll-back-directory",
     /// Messages are lost.
     Lose = "lose",
     /// Messages are duplicated.
@@ -91,6 +99,10 @@ impl Fault {
         !matches!(
             self,
             Fault::ChangeRelease
+                | Fault::ReplaceMember
+                | Fault::ChangePeers
+                | Fault::UnmountDirectory
+                | Fault::RollBackDirectory
                 | Fault::DieAtEntry
                 | Fault::DieAtRestart
                 | Fault::LoseDisk

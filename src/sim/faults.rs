@@ -35,7 +35,7 @@ impl World {
     /// Injects a random fault. Leaders are affected more often than other nodes, since most rules of Raft
     /// concern the state that a failed leader leaves behind.
     fn inject_fault(&mut self, number: u64) -> Checked {
-        if self.spares_founders() {
+        if self.bug_waits_for_cluster() {
             return Ok(());
         }
         if self.inject_aimed_fault()? {
@@ -99,6 +99,10 @@ impl World {
             Some(Fault::DieAtRestart) => self.die_at_restart(at)?,
             Some(Fault::DamageFiles) => self.damage_files(at)?,
             Some(Fault::LoseDisk) => self.lose_disk(at)?,
+            Some(Fault::ReplaceMember) => self.replace_member(at)?,
+            Some(Fault::ChangePeers) => self.change_peers(at)?,
+            Some(Fault::UnmountDirectory) => self.unmount_directories(at)?,
+            Some(Fault::RollBackDirectory) => self.roll_back_directory(at)?,
             // `CrashAll` is skipped in most cases, because it affects all nodes.
             Some(_) => {}
         }

@@ -7,6 +7,12 @@ named! {
     Feature:
     /// The cluster is one of several shards.
     Shards = "shards",
+    /// The cluster has begun with a backup.
+    Restore = "restore",
+    /// The cluster has begun with the data of Redis.
+    Import = "import",
+    /// One node was recovered as a new cluster.
+    Recovery = "recovery",
     /// The leader answers reads with a lease.
     Leases = "leases",
     /// A follower has received a snapshot.

@@ -93,14 +93,17 @@ impl Settings {
         // In earlier versions, some replies depend on whether the node has loaded a snapshot.
         let is_possible = self.versions.latest.has(Rule::CurrentEmptyDatabases) && !self.has_long_commands;
         let is_chosen = is_possible && has_generated_requests(options.seed);
-        if !options.bug.map_or(is_chosen, |bug| bug == Bug::ReverseForwardedArrays) {
-            return;
+        if options.bug.map_or(is_chosen, |bug| bug == Bug::ReverseForwardedArrays) {
+            self.use_generated_requests(options.seed);
         }
+    }
+
+    pub(crate) fn use_generated_requests(&mut self, seed: u64) {
         let clients = &mut self.clients;
         (clients.has_generated, clients.has_users, clients.has_cache) = (true, false, false);
         // `FLUSHALL` would delete their lock.
         clients.use_etcd = false;
         (self.memory_limit, self.reply_bytes_max) = (MemoryLimit::default(), None);
-        self.work_max = Prng::new(!options.seed).pick(&[None, Some(3), Some(15)]);
+        self.work_max = Prng::new(!seed).pick(&[None, Some(3), Some(15)]);
     }
 }

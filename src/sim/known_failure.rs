@@ -5,6 +5,12 @@ use crate::named::named;
 named! {
     /// The cause of a violation that is counted, but does not end a series of runs.
     KnownFailure:
+    /// A node that has joined by hand takes an earlier member with its id for itself, and leads.
+    NewNodeLeadsAsEarlierMember = "new-node-leads-as-earlier-member",
+    /// Old nodes elect a leader, although they can reach the recovered cluster.
+    OldClusterServesAfterRecovery = "old-cluster-serves-after-recovery",
+    /// An empty node creates a cluster while a member that it does not list calls it.
+    CreationBesideUnlistedMembers = "creation-beside-unlisted-members",
     /// Damaged nodes have enough good copies, but reject each other.
     UnknownAfterDamage = "unknown-after-damage",
 }

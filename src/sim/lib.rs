@@ -36,6 +36,7 @@
 //! out, and each [`KnownFailure`].
 
 mod abandoned;
+mod administrator;
 mod aimed_faults;
 mod auto_membership;
 mod bit_flips;
@@ -56,6 +57,7 @@ mod damage;
 mod data_directory;
 mod deaths;
 mod diagnosis;
+mod directories;
 mod disk_work;
 mod etcd_clients;
 mod events;
@@ -73,17 +75,22 @@ mod jobs;
 mod known_failure;
 pub mod latency;
 mod latency_bugs;
+mod lineage;
 mod log_image;
 mod long_commands;
 mod long_scripts;
 mod lost_disks;
 mod machine;
+mod majority;
+mod member_failures;
 mod members;
 mod named;
 mod network;
 mod newcomers;
 mod options;
 mod oracle;
+mod origins;
+mod peer_lists;
 mod picture;
 mod random_scripts;
 mod read_bugs;

@@ -4,6 +4,7 @@ use quorate_base::prng::Prng;
 use quorate_raft::{Change, MemberRole, Membership, NodeId, Term};
 use quorate_replica::{AdminRequest, Event, ReplyTo, RequestNumber};
 
+use super::fault::Fault;
 use super::oracle::Checked;
 use super::settings::Settings;
 use super::wires::address_of;
@@ -22,6 +23,7 @@ impl World {
         for at in self.leaders() {
             let Some(process) = &self.machines[at].process else { continue };
             let change = random_change(&mut self.prng, process.replica().membership(), &self.settings);
+            self.coverage.note(Fault::ChangeMembers);
             self.send_change(at, &change);
         }
         Ok(())

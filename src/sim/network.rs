@@ -92,7 +92,8 @@ impl World {
         if is_blocked || self.machines[at].is_powered_off {
             return self.retry(Event::Connect(id));
         }
-        if self.is_refused(id) {
+        // Clients only use the cluster that the oracle follows.
+        if self.is_refused(id) || self.is_foreign(at) && opener.machine().is_none() {
             return self.refuse(id);
         }
         let now = self.local_time(at).monotonic;

@@ -31,13 +31,13 @@ pub(super) enum NewcomerEvent {
 }
 
 impl World {
-    /// Starts the process of an empty machine, unless it runs.
+    /// Starts the process of an empty machine, unless it runs. It does not start without `auto-membership`.
     pub(super) fn start_newcomer(&mut self, at: usize) -> Checked {
-        if self.lifecycle.processes.contains_key(&at) {
+        if self.lifecycle.processes.contains_key(&at) || !self.settings.has_auto_membership() {
             return Ok(());
         }
         self.choose_peers(at);
-        let listed = self.machines.iter().take(self.listed_peers(at).unwrap_or_default());
+        let listed = self.listed_peers(at).into_iter().flatten().map(|it| &self.machines[it]);
         let shard = self.settings.shard;
         let settings = InquirySettings {
             id: NodeId(self.machines[at].id()),
@@ -131,7 +131,7 @@ impl World {
             | (Some(Bug::TakeNoLeaderForEmpty), Some(Ok(Answer::NoLeader)))
                 if !self.lifecycle.empty.contains_key(&1) =>
             {
-                let listed = self.machines.iter().take(self.listed_peers(to).unwrap_or_default());
+                let listed = self.listed_peers(to).into_iter().flatten().map(|it| &self.machines[it]);
                 Some(
                     Answer::Empty(Incarnation(1), listed.map(|it| NodeId(it.id())).collect())
                         .encode(nonce, &key),

@@ -37,9 +37,6 @@ impl World {
             let end = self.now + ROUND;
             while self.step(end)? {}
             nodes.retain(|at| !self.machines[*at].is_lost);
-            if is_dynamic && self.machines.iter().any(|machine| machine.is_lost) {
-                return Ok(false);
-            }
             let running = self.running_among(nodes);
             has_leader = running.iter().any(|at| self.leads(*at)) || self.leader_of(&running).is_some();
             if round == 0 && !has_leader && is_dynamic {
@@ -87,6 +84,7 @@ impl World {
             self.enqueue(Span(0), Event::Start(*at));
         }
         self.heal();
+        self.lifecycle.disconnected.clear();
         nodes.extend(&others);
         !others.is_empty()
     }
@@ -128,7 +126,7 @@ impl World {
             let newest = machine.process.as_ref().and_then(|process| process.replica().snapshot());
             let index = |snapshot: Option<SnapshotId>| snapshot.map(|id| id.last.index);
             machine.was_damaged
-                && !self.lifecycle.empty.contains_key(at)
+                && self.has_directory(*at)
                 && !machine.data.durable().is_ok_and(|found| {
                     found.findings.torn_tail.is_none() && index(found.recovered.snapshot) >= index(newest)
                 })
@@ -142,6 +140,7 @@ impl World {
             let node = self.machines[*at].process.as_ref().map(|process| &process.node);
             let lists_all = |node: &Node| node.peers.listed().count() + 1 == self.machines.len();
             if node.is_some_and(|node| node.group.replica.lost_end().is_some() && !lists_all(node)) {
+                self.coverage.excuse(Excuse::IncompletePeers);
                 self.kill(*at, None)?;
             }
         }

@@ -1,6 +1,5 @@
 //! Members that are removed and then added again under the same id, with an empty disk.
 
-use quorate_base::identity::Incarnation;
 use quorate_base::time::Span;
 use quorate_group::peers::{Hello, PeerIdentities, Process};
 use quorate_raft::{Change, Index, NodeId};
@@ -59,11 +58,12 @@ impl World {
     pub(super) fn replace_removed_member(&mut self) -> Result<bool, super::Violation> {
         let is_removed = |at: &usize| {
             let Machine { data, is_lost, .. } = &self.machines[*at];
-            // Only founders that were not replaced yet. Each of the others was already added by a log entry.
-            // If a second entry adds the same id, for a new disk, a node may confuse the two; see the known
-            // limitations in `node::peers::identities`.
-            let is_founder = !data.settings.config.voters.is_empty();
-            is_founder && !is_lost && self.oracle.is_removed(data.settings.config.id)
+            // The injected bug is about founders.
+            let is_wanted = crate::origins::IS_ON && self.settings.tested_bug.is_none()
+                || !data.settings.config.voters.is_empty();
+            let is_member =
+                self.oracle.possible_memberships().any(|it| it.get(data.settings.config.id).is_some());
+            is_wanted && !is_lost && !is_member && self.has_directory(*at)
         };
         let removed: Vec<usize> = (0..self.machines.len()).filter(is_removed).collect();
         if removed.is_empty() || self.bug.is_some_and(|bug| bug != Bug::TrustOldConnections) {
@@ -72,22 +72,15 @@ impl World {
         let at = removed[self.prng.place(removed.len())];
         // The machine disappears without closing its connections.
         self.end_process(at, false)?;
-        self.oracle.replace_node(at);
-        let incarnation = Incarnation(self.prng.next_u64());
-        let machine = &mut self.machines[at];
-        let data = &mut machine.data;
-        data.settings.identity.incarnation = incarnation;
-        data.settings.config.voters.clear();
-        (data.log_disk, data.snapshot_disk, data.file_disk) =
-            (SimDisk::new(), SimDisk::new(), SimDisk::new());
-        (machine.will_disk_fail, machine.is_disk_full) = (false, false);
-        machine.data.format().expect("an empty disk has space for a log");
-        machine.write_identity();
-        let id = NodeId(machine.id());
+        self.forget_directory(at);
+        match self.settings.has_auto_membership() {
+            true => self.enqueue(Span(0), Event::Start(at)),
+            false => self.join(at),
+        }
+        let id = NodeId(self.machines[at].id());
         self.sometimes.members_replaced += 1;
         self.sometimes.members_replaced_during_partition += u64::from(!self.network.cut.is_empty());
         self.trace_line(|| format!("node {at} is replaced, with an empty disk"));
-        self.enqueue(Span(0), Event::Start(at));
         self.request_change(&Change::Add {
             id,
             note: address_of(self.settings.shard, at).to_string().into(),

@@ -96,6 +96,9 @@ pub fn run_and_diagnose(options: &RunOptions) -> (RunResult, Coverage) {
 /// Runs all phases. Stores in `recovery_time` how long the cluster needed to recover after the last fault.
 fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span) -> Checked {
     let fault_phase = Span(ELECTION_TIMEOUT.0 + world.prng.below(ELECTION_TIMEOUT.times(FAULT_PHASE_MAX).0));
+    if options.events.is_none() {
+        world.await_cluster()?;
+    }
     match options.events {
         Some(events) => {
             // No run takes so long. `u64::MAX` would overflow, because times are added to this one.
@@ -107,10 +110,9 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
     }
     let mut majority = world.stop_faults()?;
     let stopped_at = world.now;
-    if !world.await_repairs(&mut majority)?
-        || world.settings.has_auto_membership() && !world.await_voters()?
-    {
-        return world.history.is_linearizable().map(drop);
+    if !world.await_members(&mut majority)? {
+        world.history.is_linearizable()?;
+        return if world.recover(options)? { run_phases(world, options, recovery_time) } else { Ok(()) };
     }
     run_for(world, LEADER_TIMEOUT)?;
     // Repairs cause further elections.
@@ -178,14 +180,12 @@ impl World {
         self.network.refused.clear();
         let mut majority: Vec<usize> = (0..self.machines.len()).collect();
         let outsider_count = self.prng.place(self.machines.len().div_ceil(2));
-        // After membership changes, a majority of all nodes may not contain a majority of the members. So all
-        // nodes must recover.
-        let needs_all = self.settings.changes_members();
-        let outsider_count = if needs_all { 0 } else { outsider_count };
+        let outsider_count = if self.needs_all_nodes() { 0 } else { outsider_count };
         let mut outsiders: Vec<usize> = majority.extract_if(.., |at| self.is_unrecoverable(*at)).collect();
         while outsiders.len() < outsider_count {
             outsiders.push(majority.remove(self.prng.place(majority.len())));
         }
+        self.add_needed_members(&mut majority, &mut outsiders);
         self.trace_line(|| format!("-- all faults stop on the majority {majority:?}"));
         let terms = self.statuses(&majority).into_iter().flatten().map(|status| status.term);
         self.transfers.last_faulty_term = terms.max().unwrap_or_default();
@@ -217,6 +217,7 @@ impl World {
             self.machines[at].is_lost = true;
         }
         let (cuts_output, cuts_input) = (fate == 1, fate == 1 || fate == 2);
+        self.lifecycle.disconnected.extend(cuts_input.then_some(at));
         for other in (0..self.machines.len()).filter(|other| *other != at) {
             if cuts_input {
                 self.network.cut.insert((other, at));

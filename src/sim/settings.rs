@@ -90,12 +90,22 @@ const STABLE_LEADER_SEED: u64 = 0x57ab_1e1e_ade2;
 /// The faults of a run whose leader must not change.
 const HARMLESS_FAULTS: &[Fault] = &[Fault::LongScript, Fault::Refuse];
 
+/// Where the first data of a cluster comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Origin {
+    Empty,
+    Restore,
+    Import,
+    Recovery,
+}
+
 /// The parameters of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     /// The number of this shard, in a run with shards.
     pub(super) shard: Option<usize>,
     pub(super) nodes: u16,
+    pub(super) origin: Origin,
     /// The bug for which the run has the conditions, even if it is not injected.
     pub(super) tested_bug: Option<Bug>,
     /// The configuration of the consensus core. Equal on all nodes except for the id.
@@ -254,6 +264,7 @@ impl Settings {
         let rates = random_rates(prng, nodes, config.reads);
         let mut settings = Settings {
             shard: None,
+            origin: Origin::Empty,
             tested_bug: bug,
             nodes,
             options: random_options(prng),
@@ -408,13 +419,15 @@ impl Settings {
         }
     }
 
-    /// The id of the cluster. Each shard has another one.
+    /// The id of the cluster. Each shard has another one, and so has a recovered cluster.
     pub(super) fn cluster(&self) -> ClusterId {
-        ClusterId(CLUSTER.0 + self.shard.unwrap_or_default() as u64)
+        let recoveries = u64::from(self.origin == Origin::Recovery);
+        ClusterId(CLUSTER.0 + (recoveries << 32) + self.shard.unwrap_or_default() as u64)
     }
 
     pub(super) fn changes_members(&self) -> bool {
-        self.injected_faults.contains(&Fault::ChangeMembers) || self.has_auto_membership()
+        let faults = [Fault::ChangeMembers, Fault::LoseDisk, Fault::ReplaceMember, Fault::UnmountDirectory];
+        self.origin != Origin::Empty || faults.iter().any(|fault| self.injected_faults.contains(fault))
     }
 
     /// Selects the initial members if the membership changes; the other nodes join later. In this case no

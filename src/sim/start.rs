@@ -25,14 +25,17 @@ impl World {
     /// Starts the process of a machine, unless it runs already. If its recovery fails, an injected fault must
     /// be the reason. Depending on the fault, the process starts again later or stays down.
     pub(super) fn start(&mut self, at: usize) -> Checked {
-        if self.machines[at].process.is_some() || self.machines[at].is_lost {
+        if self.machines[at].process.is_some()
+            || self.machines[at].is_lost
+            || self.lifecycle.directories.is_awaited_by(at)
+        {
             return Ok(());
         }
         self.machines[at].is_powered_off = false;
         if self.lifecycle.empty.contains_key(&at) {
             return self.start_newcomer(at);
         }
-        if std::mem::take(&mut self.machines[at].loses_last_record) {
+        if std::mem::take(&mut self.machines[at].loses_last_record) && !self.is_foreign(at) {
             self.damage_tail(at)?;
         }
         self.inject_bugs_into_files(at);
@@ -131,7 +134,9 @@ impl World {
             return fail("D4", format!("node {at} finds damage in files that only it has written"));
         }
         self.sometimes.logs_rebuilt += u64::from(damage.is_found);
-        self.oracle.check_recovery(at, id, recovered, may_lack_snapshot, is_damaged)?;
+        if !self.is_foreign(at) {
+            self.oracle.check_recovery(at, id, recovered, may_lack_snapshot, is_damaged)?;
+        }
         self.note_clocks();
         self.inject_bugs_into_recovered(at, &mut storage.recovered);
         if storage.recovered.snapshot.is_some() {
@@ -164,7 +169,7 @@ impl World {
         let founders = &self.machines[at].data.settings.config.voters;
         let is_ignored = lacks_entries && self.bug == Some(Bug::AskOnlyKnownMembers);
         let is_known = |other: &usize| match self.listed_peers(at) {
-            Some(count) if !is_ignored => *other < count,
+            Some(list) if !is_ignored => list.contains(other),
             None if lacks_entries && self.faults_stopped => true,
             _ => *other == at || founders.contains(&NodeId(self.machines[*other].id())),
         };
@@ -188,7 +193,7 @@ impl World {
         let addresses = self.setting_peers(at, writer.lost_end().is_some()).into_iter();
         let tcp = self.settings.shard.map(|shard| address_for_clients(shard, at)).unwrap_or_default();
         let peers = PeerSettings {
-            key: ClusterKey::new(self.cluster(), SECRET),
+            key: ClusterKey::new(self.cluster_of(at), SECRET),
             cluster_name: CLUSTER_NAME.into(),
             client_addresses: ClientAddresses { tcp: tcp.into(), ..ClientAddresses::default() },
             etcd_url: Box::default(),

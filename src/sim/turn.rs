@@ -162,8 +162,9 @@ impl Surroundings for SimulatedMachine<'_> {
 
     fn request_storage(&mut self, step: Step) -> Result<(), Interruption> {
         match step {
-            Step::Processed => self.check_processed()?,
             Step::Applied if self.world.has_died() => return Err(Interruption::Died),
+            _ if self.world.is_foreign(self.at) => {}
+            Step::Processed => self.check_processed()?,
             Step::Applied => self.check_applied()?,
         }
         self.step = step;
@@ -219,7 +220,9 @@ impl Surroundings for SimulatedMachine<'_> {
 
     fn notify(&mut self, notice: Notice) {
         let SimulatedMachine { world, at, violation, .. } = self;
-        *violation = violation.take().or(world.check_alarm(*at, &notice).err());
+        if !world.is_foreign(*at) {
+            *violation = violation.take().or(world.check_alarm(*at, &notice).err());
+        }
         world.note_notice(*at, &notice);
         // A disk that cannot keep up with the clients justifies another leader (R36).
         world.must_keep_leader &= !matches!(notice, Notice::TransferBecauseDiskSlow { .. });

@@ -130,19 +130,32 @@ const CLOCK_ERROR_MAX: i64 = 300;
 impl World {
     pub(super) fn new(options: &RunOptions, trace: Trace) -> World {
         let mut world = World::adjusted(options, trace, |_| {});
-        for client in 0..world.clients.len() {
-            world.enqueue(Span(0), Event::CreateRequests(client));
-        }
-        world.enqueue(Span(0), Event::Subscribe);
-        if world.settings.clients.has_cache {
-            world.enqueue(Span(0), Event::UseCache);
-        }
-        if world.settings.clients.use_etcd {
-            world.etcd = (0..ETCD_CLIENTS).map(|_| EtcdClient::default()).collect();
-            (0..ETCD_CLIENTS).for_each(|client| world.enqueue(Span(0), Event::EtcdStep(client, 0)));
-        }
-        world.enqueue(Span(0), Event::InjectFault);
+        world.load_first_data();
+        world.start_clients_and_faults();
         world
+    }
+
+    pub(super) fn start_clients_and_faults(&mut self) {
+        for client in 0..self.clients.len() {
+            self.enqueue(Span(0), Event::CreateRequests(client));
+        }
+        self.enqueue(Span(0), Event::Subscribe);
+        if self.settings.clients.has_cache {
+            self.enqueue(Span(0), Event::UseCache);
+        }
+        if self.settings.clients.use_etcd {
+            self.etcd = (0..ETCD_CLIENTS).map(|_| EtcdClient::default()).collect();
+            (0..ETCD_CLIENTS).for_each(|client| self.enqueue(Span(0), Event::EtcdStep(client, 0)));
+        }
+        self.enqueue(Span(0), Event::InjectFault);
+    }
+
+    /// Lets a new world begin at a later time.
+    pub(super) fn postpone(&mut self, start: Instant) {
+        let delay = start - std::mem::replace(&mut self.now, start);
+        let events =
+            self.queue.drain().map(|Reverse((at, number, event))| Reverse((at + delay, number, event)));
+        self.queue = events.collect();
     }
 
     /// A world that starts its nodes, but neither clients nor faults. `adjust` changes its random settings.
@@ -281,6 +294,8 @@ impl World {
             Event::EndSlowdown(at) => self.machines[at].is_slow = false,
             Event::FreeDiskSpace(at) => self.free_disk_space(at),
             Event::Start(at) => return self.start(at),
+            Event::Administer => return self.administer(),
+            Event::ReturnDirectory(at) => return self.return_directory(at),
             Event::Newcomer(event) => return self.handle_newcomer_event(event),
             Event::Upgrade(at) if self.has_older_release(at) => {
                 return self.upgrade(at);
@@ -318,11 +333,11 @@ impl World {
         }
     }
 
-    /// Whether this node considers itself the leader.
+    /// Whether this node considers itself the leader of the cluster that the oracle follows.
     pub(super) fn leads(&self, at: usize) -> bool {
         let machine = &self.machines[at];
         let leader = machine.process.as_ref().and_then(|process| process.replica().status().leader);
-        leader == Some(NodeId(machine.id()))
+        leader == Some(NodeId(machine.id())) && !self.is_foreign(at)
     }
 
     pub(super) fn cluster(&self) -> ClusterId {
@@ -479,6 +494,7 @@ impl World {
         let id = NodeId(self.machines[at].id());
         let interval = PERIODIC_CHECK_INTERVAL * (1 + self.oracle.committed() / ENTRIES_PER_INTERVAL);
         if !self.events.is_multiple_of(interval)
+            || self.is_foreign(at)
             || self.machines[at].has_flipped_bit()
             || self.machines[at].was_damaged
             || !self.machines[at].take_disk_change()

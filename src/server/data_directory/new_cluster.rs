@@ -6,15 +6,13 @@
 
 use std::path::Path;
 
-use quorate_base::codec;
 use quorate_base::identity::{ClusterId, Incarnation};
-use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
 use quorate_console::{Failure, lock_failure, ownership, shell_path};
-use quorate_raft::{Index, Membership, NodeId, Position};
+use quorate_node::recovery::write_first_snapshot;
+use quorate_raft::{NodeId, Position};
 use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{NodeFiles, NodeIdentity};
-use quorate_storage::snapshot::Snapshots;
 use quorate_storage::wal;
 use quorate_store::Store;
 
@@ -36,16 +34,6 @@ pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Resu
              lower than those of a cluster that was restored before."
         );
     }
-    store.raise_revisions(now);
-    if store.has_long_revisions() {
-        eprintln!(
-            "WARNING: revisions must not go back, so they have more than 14 digits, which the cjson of Lua \
-             rounds. To restore other data for the same clients later, you may need --revision-above; see \
-             'Revisions' in docs/backups.md."
-        );
-    }
-    store.set_unique_id(None);
-    store.set_archive(None);
     let identity = wal::Identity {
         cluster: ClusterId(xxhash_rust::xxh3::xxh3_64(&arbitrary_seed().to_le_bytes())),
         node: id,
@@ -57,19 +45,14 @@ pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Resu
         .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
     let lock = |path: &Path| Directory::open(path).map_err(|error| lock_failure(&error));
     let (mut files, disk) = (NodeFiles::new(lock(data)?), lock(&path)?);
-    let (mut snapshots, _) =
-        Snapshots::open(disk, identity.cluster).map_err(|error| snapshot_failure(&error))?;
-    // The membership contains the index of the log entry that has added the node. Index 0 stands for an
-    // initial voter, but the identity file of this node lists no initial voters. So the node would take the
-    // voter for an earlier node with the same id, and never start an election.
-    let added_at = last.index.max(Index(1));
-    let membership = codec::encode(&Membership::of_single_voter(id, added_at));
-    snapshots.begin(last, &membership).map_err(|error| snapshot_failure(&error))?;
-    store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
-    while let Some(block) = store.next_snapshot_block() {
-        snapshots.append_block(&block).map_err(|error| snapshot_failure(&error))?;
+    write_first_snapshot(disk, identity, last, &mut store, now).map_err(|error| snapshot_failure(&error))?;
+    if store.has_long_revisions() {
+        eprintln!(
+            "WARNING: revisions must not go back, so they have more than 14 digits, which the cjson of Lua \
+             rounds. To restore other data for the same clients later, you may need --revision-above; see \
+             'Revisions' in docs/backups.md."
+        );
     }
-    snapshots.finish(&[]).map_err(|error| snapshot_failure(&error))?;
     format(data, &mut files, &NodeIdentity { identity, founders: Vec::new() })
 }
 

@@ -11,7 +11,7 @@ use super::{Checked, NodeRecord, Oracle, Violation, fail, members};
 impl NodeRecord {
     /// Whether the log on disk has this entry, or had it before it was damaged.
     pub(super) fn has_stored(&self, index: Index, hash: u64) -> bool {
-        self.disk.holds(index, hash) || self.lost.as_ref().is_some_and(|lost| lost.holds(index, hash))
+        [&self.disk].into_iter().chain(&self.lost).chain(&self.unmounted).any(|log| log.holds(index, hash))
     }
 
     /// Forgets the former log if the present one is as up to date.

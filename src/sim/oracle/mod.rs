@@ -15,6 +15,7 @@
 mod blocked;
 mod collections;
 mod damage;
+mod directories;
 mod elapsed;
 mod fields;
 mod generated;
@@ -27,6 +28,7 @@ mod violation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(super) use directories::DirectoryRecord;
 pub(super) use elapsed::StampInterval;
 use elapsed::TimestampCheck;
 pub(super) use generated::GeneratedReplies;
@@ -58,6 +60,8 @@ struct NodeRecord {
     disk: LogView,
     /// The log before it was damaged, as long as `disk` is less up to date.
     lost: Option<LogView>,
+    /// The logs of directories that the machine has lost while they were members.
+    unmounted: Vec<LogView>,
     /// Writes that are in `log`, but not in `disk` yet.
     pending: Vec<PendingWrite>,
     /// The newest durable snapshot.
@@ -742,19 +746,6 @@ impl Oracle {
             return Ok(());
         }
         fail("S16", format!("{id:?} was the leader of {:?}, which is not on its disk", status.term))
-    }
-
-    /// Whether a node was removed permanently: the committed configuration lacks it, and no log contains a
-    /// later one that adds it again. Only such a node may be replaced by one with an empty disk.
-    pub(super) fn is_removed(&self, id: NodeId) -> bool {
-        let Some(last) = self.committed.last() else { return false };
-        let position = Position { index: Index(self.committed()), term: last.link.term };
-        let committed = LogView::new(HardState::default(), position, last.link.hash);
-        let membership = self.membership_of(&committed, position.index);
-        membership.get(id).is_none()
-            && self.nodes.iter().flat_map(NodeRecord::logs).all(|log| {
-                self.members.after(log, position.index).all(|membership| membership.get(id).is_none())
-            })
     }
 
     /// The committed configuration, and the later ones in any log.

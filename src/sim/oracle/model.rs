@@ -105,6 +105,12 @@ impl ReferenceModel {
         ReferenceModel { memory_limit, bug, has_only_store, digests, ..ReferenceModel::default() }
     }
 
+    /// Begins with the store after the entry at this index.
+    pub(super) fn begin_with(&mut self, index: u64, store: Store) {
+        self.digests.extend((0..index).map(|_| store.digest()));
+        self.store = store;
+    }
+
     /// The store's clock, in milliseconds.
     pub(super) fn clock(&self) -> u64 {
         self.store.clock().0

@@ -51,6 +51,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("D7", "A node never votes or leads as if it still had data that it has lost."),
     ("D10", "With auto-membership, a cluster is created only while no node has data."),
     ("D11", "With auto-membership, no two data directories are the same member."),
+    ("D12", "At most one cluster of a lineage serves among nodes that can reach each other."),
     ("B1", "Every queue is limited."),
     ("B2", "Messages and uncommitted entries are limited in size."),
     ("B3", "A node keeps two snapshots, and those that it is sending."),

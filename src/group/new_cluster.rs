@@ -1,0 +1,39 @@
+//! The snapshot with which a cluster begins after a restore, a recovery or an import.
+
+use quorate_base::codec;
+use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
+use quorate_base::time::WallClock;
+use quorate_raft::{Index, Membership, Position};
+use quorate_storage::disk::Disk;
+use quorate_storage::snapshot::{SnapshotError, Snapshots};
+use quorate_storage::wal::Identity;
+use quorate_store::Store;
+
+/// Writes the first snapshot of a cluster whose only voter has this identity. `store` is the result of all
+/// log entries up to `last`. Its revisions are raised above those of the old cluster.
+///
+/// # Errors
+///
+/// If the disk fails, or has snapshots of another cluster.
+pub fn write_first_snapshot<D: Disk>(
+    disk: D,
+    identity: Identity,
+    last: Position,
+    store: &mut Store,
+    now: WallClock,
+) -> Result<(), SnapshotError> {
+    store.raise_revisions(now);
+    store.set_unique_id(None);
+    store.set_archive(None);
+    let (mut snapshots, _) = Snapshots::open(disk, identity.cluster)?;
+    // The membership contains the index of the log entry that has added the node. Index 0 stands for an
+    // initial voter, but the identity file of this node lists no initial voters. So the node would take the
+    // voter for an earlier node with the same id, and never start an election.
+    let added_at = last.index.max(Index(1));
+    snapshots.begin(last, &codec::encode(&Membership::of_single_voter(identity.node, added_at)))?;
+    store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
+    while let Some(block) = store.next_snapshot_block() {
+        snapshots.append_block(&block)?;
+    }
+    snapshots.finish(&[]).map(drop)
+}

@@ -1,0 +1,108 @@
+//! Several clusters on the machines of one run (D10, D12).
+//!
+//! The oracle and the clients follow one cluster. A node is *foreign* if its directory belongs to another:
+//! the one before a recovery, or one that empty nodes have created. It runs, and uses the same network.
+
+use quorate_base::identity::ClusterId;
+use quorate_raft::NodeId;
+
+use crate::excuse::Excuse;
+use crate::known_failure::KnownFailure;
+use crate::oracle::{Checked, Violation, fail};
+use crate::settings::ELECTION_TIMEOUT;
+use crate::world::World;
+
+/// For how many election timeouts without faults two clusters may serve.
+const TIMEOUTS_TO_NOTICE: u64 = 15;
+
+impl World {
+    pub(crate) fn is_foreign(&self, at: usize) -> bool {
+        self.cluster_of(at) != self.cluster()
+    }
+
+    /// The cluster of a machine's last directory.
+    pub(crate) fn cluster_of(&self, at: usize) -> ClusterId {
+        self.machines[at].data.settings.identity.cluster
+    }
+
+    /// Whether the cluster was created, and has left anything.
+    pub(crate) fn has_cluster(&self) -> bool {
+        self.oracle.committed() > 0
+            || self.lifecycle.directories.is_any_away()
+            || (0..self.machines.len()).any(|at| self.has_directory(at))
+    }
+
+    /// D10: checks that an empty node may create a cluster, and returns the id of that cluster.
+    pub(crate) fn check_creation(&mut self, at: usize, founders: &[NodeId]) -> Result<ClusterId, Violation> {
+        if !self.has_cluster() {
+            self.oracle.begin_empty(founders);
+            self.lifecycle.claims.clear();
+            return Ok(self.cluster());
+        }
+        // A directory can return after its node has answered.
+        let had_data =
+            |it: &usize| self.has_directory(*it) && !self.lifecycle.directories.returned.contains(it);
+        if let Some(other) = self.listed_peers(at).into_iter().flatten().find(had_data) {
+            return fail("D10", format!("node {at} creates a cluster, although node {other} has data"));
+        }
+        let is_unlisted = |other: &usize| !founders.contains(&NodeId(self.machines[*other].id()));
+        if let Some(other) = (0..self.machines.len()).filter(is_unlisted).find(|it| self.calls(*it, at)) {
+            self.lifecycle.cause = Some(KnownFailure::CreationBesideUnlistedMembers);
+            return fail("D10", format!("node {at} creates a cluster, although member {other} calls it"));
+        }
+        self.coverage.excuse(Excuse::AllPeersEmpty);
+        Ok(ClusterId(self.prng.next_u64()))
+    }
+
+    /// Whether a running node takes another machine for a member, has its address, and can reach it.
+    fn calls(&self, from: usize, to: usize) -> bool {
+        let (machine, id) = (&self.machines[from], NodeId(self.machines[to].id()));
+        let process = machine.process.as_ref().filter(|_| !machine.is_paused && !self.is_foreign(from));
+        self.can_reach(from, to)
+            && process.is_some_and(|it| {
+                it.replica().membership().get(id).is_some() && it.node.peers.address(id).is_some()
+            })
+    }
+
+    fn can_reach(&self, from: usize, to: usize) -> bool {
+        [(from, to), (to, from)].iter().all(|path| {
+            !self.network.is_blocked(self.now, *path)
+                && self.network.refused.get(path).is_none_or(|end| *end <= self.now)
+        })
+    }
+
+    /// D12: after the faults, a recovered cluster and its predecessor do not both have a leader. Two leaders
+    /// with one cluster id are found by the oracle, at once.
+    pub(crate) fn check_lineage(&mut self) -> Checked {
+        let machines = 0..self.machines.len();
+        let is_old = |world: &World, at: usize| Some(world.cluster_of(at)) == world.lifecycle.predecessor;
+        if !machines.clone().any(|at| is_old(self, at)) {
+            return Ok(());
+        }
+        let end = self.now + ELECTION_TIMEOUT.times(TIMEOUTS_TO_NOTICE);
+        while self.step(end)? {}
+        for old in machines.clone() {
+            let machine = &self.machines[old];
+            let leader = machine.process.as_ref().and_then(|it| it.replica().status().leader);
+            if is_old(self, old)
+                && leader == Some(NodeId(machine.id()))
+                && let Some(new) = machines.clone().find(|at| self.leads(*at) && self.can_reach(old, *at))
+            {
+                self.lifecycle.cause = Some(KnownFailure::OldClusterServesAfterRecovery);
+                return fail("D12", format!("node {old} leads the old cluster, and node {new} the new one"));
+            }
+        }
+        Ok(())
+    }
+
+    /// An administrator empties the directories of other clusters.
+    pub(crate) fn empty_foreign_nodes(&mut self) -> Checked {
+        for at in 0..self.machines.len() {
+            if self.is_foreign(at) && !self.lifecycle.empty.contains_key(&at) {
+                self.coverage.excuse(Excuse::DataOfOtherCluster);
+                self.wipe(at)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,149 @@
+//! Clusters that begin with data on one node, and then grow: after a restore, an import or a recovery.
+//!
+//! A recovery can lose writes, so the run continues in a new [`World`], with a new oracle and new clients.
+//! These send generated requests, whose checks work with any data.
+
+use quorate_base::prng::Prng;
+use quorate_commands::{Batch, Update};
+use quorate_group::recovery::{Precautions, Storage, write_first_snapshot};
+use quorate_raft::{Index, NodeId, Position, Term};
+use quorate_store::{ClusterTime, Store, SupportedVersions};
+
+use crate::data_directory::NodeSettings;
+use crate::fault::Fault;
+use crate::feature::Feature;
+use crate::options::RunOptions;
+use crate::oracle::{StampInterval, Violation, fail};
+use crate::settings::{Origin, Settings};
+use crate::trace::Trace;
+use crate::world::World;
+
+/// Together with the seed of a run, this decides its origin, and its faults of members and directories.
+const SEED: u64 = 0x0816;
+
+pub(crate) const IS_ON: bool = false;
+
+/// These faults, and how many of 1,000 runs have each.
+const FAULTS: [(Fault, u64); 4] = [
+    (Fault::ReplaceMember, 250),
+    (Fault::ChangePeers, 120),
+    (Fault::UnmountDirectory, 150),
+    (Fault::RollBackDirectory, 80),
+];
+
+impl Settings {
+    /// Chooses the origin and each of these faults independently.
+    pub(crate) fn choose_origin_and_directory_faults(&mut self, seed: u64) {
+        let mut prng = Prng::new(seed ^ SEED);
+        if prng.chance(250) {
+            self.origin = prng.pick(&[Origin::Restore, Origin::Import]);
+        }
+        for (fault, runs) in FAULTS {
+            let weight = prng.pick(&[2, 4]);
+            self.injected_faults.extend(std::iter::repeat_n(fault, weight * usize::from(prng.chance(runs))));
+        }
+    }
+
+    /// The program that recovers has the latest release, and so have all nodes afterwards.
+    fn adjust_for_recovery(&mut self, seed: u64) {
+        (self.origin, self.versions) = (Origin::Recovery, SupportedVersions::default());
+        self.injected_faults.retain(|fault| *fault != Fault::ChangeRelease);
+        self.use_generated_requests(seed);
+    }
+}
+
+impl World {
+    /// Gives node 0 the data of a backup or of Redis, if the run begins like that. No client uses its keys.
+    pub(crate) fn load_first_data(&mut self) {
+        let (feature, index, term) = match self.settings.origin {
+            Origin::Restore => (Feature::Restore, 5 + self.prng.below(20), 1 + self.prng.below(5)),
+            Origin::Import => (Feature::Import, 1, 1),
+            Origin::Empty | Origin::Recovery => return,
+        };
+        let mut store = Store::with_version(self.settings.versions.latest);
+        execute(&mut store, ClusterTime(self.local_time(0).wall.0), &["set", "earlier", "data"]);
+        self.coverage.note(feature);
+        self.begin_with_data(0, Position { index: Index(index), term: Term(term) }, store);
+    }
+
+    /// Makes a machine of a new world the only voter, with this data. The others are empty, and will join.
+    pub(crate) fn begin_with_data(&mut self, at: usize, last: Position, mut store: Store) {
+        (0..self.machines.len()).for_each(|other| self.forget_directory(other));
+        self.format_directory(at, self.cluster(), Vec::new(), last.index);
+        let (data, now) = (&self.machines[at].data, self.local_time(at).wall);
+        write_first_snapshot(data.snapshot_disk.clone(), data.settings.identity, last, &mut store, now)
+            .expect("an empty disk has space for a snapshot");
+        let stamped = StampInterval { from: self.now, until: self.now };
+        self.oracle.begin_with_data(NodeId(self.machines[at].id()), last, store, stamped);
+        self.trace_line(|| format!("node {at} begins a cluster with the data up to {last:?}"));
+        self.call_administrator();
+    }
+
+    /// What `quorate recover` finds in a copy of a machine's directory; `None` if it has no usable data.
+    pub(crate) fn recovered_data(&self, at: usize) -> Result<Option<(Position, Store)>, Violation> {
+        if !self.has_directory(at) {
+            return Ok(None);
+        }
+        let (machine, data) = (&self.machines[at], self.machines[at].data.copy());
+        let NodeSettings { identity, options, .. } = data.settings;
+        let (disks, versions) = ((data.log_disk, data.snapshot_disk), SupportedVersions::default());
+        let is_damaged = machine.was_damaged || machine.has_flipped_bit();
+        quorate_group::test_faults::enable(identity.node);
+        let opened =
+            Storage::open_and_repair(disks, identity, options, versions, Precautions::default(), true);
+        let storage = match opened.and_then(|(mut storage, _)| storage.apply_all().map(|_| storage)) {
+            Ok(storage) => storage,
+            Err(_) if is_damaged => return Ok(None),
+            Err(error) => return fail("D4", format!("node {at} cannot be recovered: {error}")),
+        };
+        let (last, store) = (storage.recovered.start, storage.store);
+        let expected = self.oracle.digest_after(last).filter(|_| !self.has_broken_commands());
+        if expected.is_some_and(|digest| digest != store.digest()) {
+            return fail("S21", format!("a recovery of node {at} has the wrong state at {last:?}"));
+        }
+        Ok((last.index > Index(0)).then_some((last, store)))
+    }
+
+    /// Follows "The majority is lost" in the manual, except that directories which are away may return.
+    /// Returns whether the run continues with a new cluster, which it does at most once.
+    pub(crate) fn recover(&mut self, options: &RunOptions) -> Result<bool, Violation> {
+        let survivors =
+            (0..self.machines.len()).filter(|at| self.has_directory(*at) && self.is_available(*at));
+        let survivor = survivors.max_by_key(|at| self.oracle.last_stored(*at));
+        let is_wanted = IS_ON && self.settings.origin != Origin::Recovery && options.bug.is_none();
+        let Some(at) = survivor.filter(|_| is_wanted) else { return Ok(false) };
+        let Some((last, mut store)) = self.recovered_data(at)? else { return Ok(false) };
+        if self.settings.clients.has_users {
+            // The new clients have no password.
+            let now = store.clock();
+            execute(&mut store, now, &["acl", "setuser", "default", "nopass"]);
+        }
+        self.trace_line(|| format!("-- node {at} is recovered"));
+        let next = World::adjusted(options, Trace::new(None), |it| it.adjust_for_recovery(options.seed));
+        let old = std::mem::replace(self, next);
+        self.continue_after(old);
+        self.coverage.note(Feature::Recovery);
+        self.begin_with_data(at, last, store);
+        self.start_clients_and_faults();
+        Ok(true)
+    }
+
+    /// Takes over what belongs to the whole run.
+    fn continue_after(&mut self, old: World) {
+        self.postpone(old.now);
+        self.lifecycle.predecessor = Some(old.cluster());
+        (self.prng, self.trace, self.network) = (old.prng, old.trace, old.network);
+        (self.events, self.injections, self.last_request) = (old.events, old.injections, old.last_request);
+        (self.coverage, self.sometimes) = (old.coverage, old.sometimes);
+        self.network.wires.clear();
+        self.heal();
+        self.expect_directories(old.lifecycle.directories);
+    }
+}
+
+fn execute(store: &mut Store, stamp: ClusterTime, words: &[&str]) {
+    let batch = Batch::one(words);
+    let replies =
+        quorate_commands::apply(store, &Update { stamp, commands: batch.commands(), ..Update::default() });
+    assert_eq!(replies, [quorate_store::Value::Okay]);
+}

@@ -436,7 +436,7 @@ impl Settings {
         let joining = prng.below(u64::from(self.nodes / 2) + 1);
         let joining = if self.grows_from_one_node(seed) { u64::from(self.nodes - 1) } else { joining };
         if self.changes_members() {
-            self.injected_faults.retain(|fault| *fault != Fault::FlipBit);
+            self.injected_faults.retain(|fault| *fault != Fault::FlipBit || crate::origins::IS_ON);
             let founders = self.nodes - u16::try_from(joining).expect("few nodes");
             self.config.voters = (0..founders).map(NodeId).collect();
         }

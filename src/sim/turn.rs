@@ -335,7 +335,7 @@ impl World {
         let events = self.oracle.check_turn(&turn)?;
         // With these bugs, the oracle does not see the votes.
         let hides_votes = matches!(self.bug, Some(Bug::AcknowledgeBeforeSync | Bug::SendBeforeRefusedWrite));
-        if events.was_elected && !hides_votes && !self.settings.changes_members() {
+        if events.was_elected && !hides_votes && (crate::origins::IS_ON || !self.settings.changes_members()) {
             self.oracle.check_votes(&turn)?;
         }
         let is_write = write.is_some_and(|write| {

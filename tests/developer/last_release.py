@@ -1,52 +1,97 @@
-"""Builds the program of the last release from the git history, for the test of upgrades.
+"""Builds the programs of earlier releases from the git history.
 
-Run it with `PYTHONPATH=tests python3 -m developer.last_release`. Only the program is kept, and it
-is built only once.
+`PYTHONPATH=tests python3 -m developer.last_release` builds the last release without optimization,
+for the test of upgrades. With `--optimized`, it builds the releases that `./run.py compare` needs.
+Only the programs are kept, and each is built only once.
 """
 
+import argparse
 import os
+import re
 import subprocess
 import sys
 import tempfile
+from typing import Dict
 
 from .build import REPOSITORY
 from .command_options import EXIT_FAILED, EXIT_PASSED
 
 COMMIT = "3a6c1e92d3bf8d83a7bd646a458d82f4da284c76"
+# The latest comes first.
+RELEASES = (COMMIT, "4b2a43a5dc0631c8dd224e8327ec1eb0e4619640")
 # tests/faults/last_release.rs looks for the program here.
 FOLDER = os.path.join(REPOSITORY, "target", "releases", COMMIT[:8])
 PROGRAM = os.path.join(FOLDER, "quorate")
-CARGO_BUILD = ["cargo", "build", "--locked", "--quiet", "--target-dir", "target",
+CARGO_BUILD = ["cargo", "build", "--locked", "--quiet", "--target-dir", "../target",
                "--package", "quorate", "--bin", "quorate", "--no-default-features"]
 # Without debug assertions, the program has no hooks for tests, like the released one.
-PROFILE = {"CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_PROFILE_DEV_DEBUG_ASSERTIONS": "false",
-           "CARGO_PROFILE_DEV_OVERFLOW_CHECKS": "false", "CARGO_INCREMENTAL": "0"}
+UNOPTIMIZED = """[profile.dev]
+debug = false
+debug-assertions = false
+overflow-checks = false
+incremental = false
+"""
+# The profile in Cargo.toml that optimizes a server and compiles fastest.
+OPTIMIZED = "cluster"
 
 
-def build(archive: bytes) -> None:
-    """Compiles the sources in a tar archive."""
-    os.makedirs(FOLDER, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=FOLDER) as sources:
-        subprocess.run(["tar", "-xf", "-"], input=archive, cwd=sources, check=True)
-        subprocess.run(CARGO_BUILD, cwd=sources, env=dict(os.environ, **PROFILE), check=True)
-        os.replace(os.path.join(sources, "target", "debug", "quorate"), PROGRAM)
+def program_of(commit: str, profile: str) -> str:
+    return os.path.join(os.path.dirname(FOLDER), commit[:8], profile, "quorate")
+
+
+def _definition(profile: str) -> str:
+    """Today's tables of a profile. An earlier release may lack them, or have other ones."""
+    if profile == "dev":
+        return UNOPTIMIZED
+    with open(os.path.join(REPOSITORY, "Cargo.toml"), encoding="utf-8") as file:
+        tables = re.split(r"(?m)^(?=\[)", file.read())
+    return "".join(table for table in tables if re.match(r"\[profile\.%s[].]" % profile, table))
+
+
+def _compile(commit: str, profile: str, scratch: str) -> str:
+    """Returns the path of the program. Builds in one `scratch` share their dependencies."""
+    archive = subprocess.run(["git", "archive", commit], cwd=REPOSITORY, stdout=subprocess.PIPE,
+                             check=False)
+    if archive.returncode != 0:
+        raise OSError("commit %s is not in the git history. Use a full clone, or run "
+                      "'git fetch --unshallow'." % commit[:8])
+    sources = os.path.join(scratch, commit)
+    os.mkdir(sources)
+    # With the times in the archive, cargo could take the crates of another commit as up to date.
+    subprocess.run(["tar", "-xmf", "-"], input=archive.stdout, cwd=sources, check=True)
+    with open(os.path.join(sources, "profile.toml"), "w", encoding="utf-8") as file:
+        file.write(_definition(profile))
+    subprocess.run([*CARGO_BUILD, "--config", "profile.toml", "--profile", profile], cwd=sources,
+                   check=True)
+    return os.path.join(scratch, "target", "debug" if profile == "dev" else profile, "quorate")
+
+
+def build_missing(programs: Dict[str, str], profile: str) -> int:
+    """`programs` has the path for each commit. Returns an exit code."""
+    try:
+        os.makedirs(FOLDER, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=FOLDER) as scratch:
+            for commit, program in programs.items():
+                if not os.path.exists(program):
+                    print("building %s, which takes some minutes" % commit[:8], file=sys.stderr)
+                    os.makedirs(os.path.dirname(program), exist_ok=True)
+                    os.replace(_compile(commit, profile, scratch), program)
+    except (OSError, subprocess.CalledProcessError) as error:
+        print("cannot build an earlier release: %s" % error)
+        return EXIT_FAILED
+    return EXIT_PASSED
+
+
+def build_releases(profile: str) -> int:
+    return build_missing({commit: program_of(commit, profile) for commit in RELEASES}, profile)
 
 
 def main() -> int:
-    if os.path.exists(PROGRAM):
-        return EXIT_PASSED
-    try:
-        archive = subprocess.run(["git", "archive", COMMIT], cwd=REPOSITORY,
-                                 stdout=subprocess.PIPE, check=False)
-        if archive.returncode != 0:
-            print("cannot read the last release, commit %s, from the git history. Use a full "
-                  "clone, or run 'git fetch --unshallow'." % COMMIT[:8])
-            return EXIT_FAILED
-        build(archive.stdout)
-    except (OSError, subprocess.CalledProcessError) as error:
-        print("cannot build the last release: %s" % error)
-        return EXIT_FAILED
-    return EXIT_PASSED
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--optimized", action="store_true")
+    if parser.parse_args().optimized:
+        return build_releases(OPTIMIZED)
+    return build_missing({COMMIT: PROGRAM}, "dev")
 
 
 if __name__ == "__main__":

@@ -22,6 +22,8 @@
 //! 4. A group of keys for which the search reached the limit is checked again key by key. That can find a
 //!    violation, but cannot prove that there is none.
 //! 5. `explain.rs`: reduces a violation to a few operations.
+//!
+//! A caller that knows the order of the writes can avoid the search: see [`check_with_order`].
 
 mod explain;
 mod groups;
@@ -31,6 +33,7 @@ mod register;
 mod search;
 #[cfg(test)]
 mod tests;
+mod witness;
 
 pub use explain::{Section, Violation};
 use groups::Group;
@@ -60,8 +63,20 @@ impl Verdict {
 /// the search for each group of keys; `CHECK_STEPS_MAX` is a good
 /// value.
 pub fn check(history: &[Operation], steps_max: u64) -> Verdict {
+    check_groups(groups::partition(history), steps_max)
+}
+
+/// Like [`check`], but first tries the writes in this order, which takes no search. The order is verified: a
+/// wrong one only costs time.
+pub fn check_with_order(history: &[Operation], writes: &[Action], steps_max: u64) -> Verdict {
+    let mut groups = groups::partition(history);
+    groups.retain(|group| !witness::is_linearized_by(&group.operations, writes));
+    check_groups(groups, steps_max)
+}
+
+fn check_groups(groups: Vec<Group<'_>>, steps_max: u64) -> Verdict {
     let mut undecided = Vec::new();
-    for group in groups::partition(history) {
+    for group in groups {
         match check_group(&group, steps_max) {
             Verdict::Linearizable => {}
             Verdict::Undecided(keys) => undecided.extend(keys),

@@ -106,6 +106,10 @@ fn compare(history: &[Operation]) -> Result<(), TestCaseError> {
     let verdict = verdict(history);
     prop_assert!(!matches!(verdict, Verdict::Undecided(_)));
     prop_assert_eq!(verdict.is_linearizable(), by_brute_force(history), "{:?}", verdict);
+    // The operations are in a random order, so this order of the writes is often wrong.
+    let writes: Vec<Action> = history.iter().chain(history).map(|it| it.action.clone()).collect();
+    let with_order = check_with_order(history, &writes, CHECK_STEPS_MAX);
+    prop_assert_eq!(with_order.is_linearizable(), verdict.is_linearizable());
     if let Verdict::Violated(violation) = verdict {
         prop_assert!(!violation.to_string().is_empty());
     }

@@ -204,3 +204,15 @@ fn a_violation_has_priority_over_undecided_keys() {
     history.push(done(99, 100, get("b"), value("x")));
     assert!(matches!(check(&history, 10_000), Verdict::Violated(_)));
 }
+
+#[test]
+fn the_order_of_the_writes_decides_what_the_search_cannot() {
+    let parts: Vec<String> = (0..30).map(|number| format!("{number};")).collect();
+    let writes: Vec<Action> = parts.iter().map(|part| append("k", part)).collect();
+    let mut history: Vec<_> = writes.iter().rev().map(|it| open(0, it.clone(), Outcome::Unknown)).collect();
+    history.push(done(1, 2, get("k"), value(&parts.concat())));
+    assert!(matches!(check(&history, 1_000), Verdict::Undecided(_)));
+    assert!(check_with_order(&history, &writes, 0).is_linearizable());
+    history.push(done(3, 4, get("k"), value("0;")));
+    assert!(!check_with_order(&history, &writes, 1_000).is_linearizable(), "the last read is stale");
+}

@@ -7,7 +7,7 @@ mod model;
 
 use quorate_base::limits::CHECK_STEPS_MAX;
 
-use super::{Action, Answer, Instant, Key, Operation, Outcome, Verdict, check};
+use super::{Action, Answer, Instant, Key, Operation, Outcome, Verdict, check, check_with_order};
 
 fn bytes(text: &str) -> Key {
     text.as_bytes().into()

@@ -3,7 +3,19 @@
 
 use std::cell::Cell;
 
+/// Sizes in bytes that the few short keys of a simulation can reach. `None` stands for the usual ones.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Sizes {
+    /// See [`for_large`].
+    pub large: Option<usize>,
+    /// See [`for_capacity`].
+    pub capacity: Option<u64>,
+    /// See [`for_room`].
+    pub room: Option<u64>,
+}
+
 thread_local! {
+    static SIZES: Cell<Sizes> = const { Cell::new(Sizes { large: None, capacity: None, room: None }) };
     static REPLY_BYTES_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
     static EXPIRED_FIELDS_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
     static WORK_MAX: Cell<usize> = const { Cell::new(usize::MAX) };
@@ -57,4 +69,27 @@ pub fn set_expired_fields(count_max: Option<usize>) {
 /// How many expired fields a log entry deletes: `usual`, or the lower limit of a simulation.
 pub fn for_expired_fields(usual: usize) -> usize {
     usual.min(EXPIRED_FIELDS_MAX.get())
+}
+
+/// Sets these sizes on this thread.
+pub fn set_sizes(sizes: Sizes) {
+    SIZES.set(sizes);
+}
+
+/// The size from which a value, an entry or a reply is shared, divided or needs a permit, in bytes: `usual`,
+/// or the lower limit of a simulation.
+#[inline]
+pub fn for_large(usual: usize) -> usize {
+    SIZES.get().large.map_or(usual, |bytes| bytes.min(usual))
+}
+
+/// How many bytes of keys the smallest voter can hold: `usual`, or the lower limit of a simulation.
+pub fn for_capacity(usual: u64) -> u64 {
+    SIZES.get().capacity.map_or(usual, |bytes| bytes.min(usual))
+}
+
+/// Up to how many bytes a script or a transaction may raise the keys: `usual`, or the lower limit of a
+/// simulation.
+pub fn for_room(usual: u64) -> u64 {
+    SIZES.get().room.map_or(usual, |bytes| bytes.min(usual))
 }

@@ -5,6 +5,7 @@
 //! room of each entry for a while longer.
 
 use quorate_base::budget::Budget;
+use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::ProcessInfo;
 use quorate_raft::NodeId;
@@ -149,7 +150,7 @@ impl Group {
                 && self.integrity.capacities().all(|(_, it)| it != voter)
         };
         let for_rooms = capacity.for_rooms(now, smallest, is_silent);
-        self.replica.set_memory_capacity(bytes);
+        self.replica.set_memory_capacity(lower_limits::for_capacity(bytes));
         self.replica.update_room(for_rooms);
         if capacity.warning.is_due(data, bytes) {
             notices.push(Notice::MemoryLow { data, capacity: bytes, node });

@@ -3,6 +3,7 @@
 //! A follower forwards only a few large writes at a time. The others wait in its queue, where they count as
 //! memory of its clients.
 
+use quorate_base::lower_limits;
 use quorate_base::time::Instant;
 use quorate_raft::NodeId;
 use quorate_replica::RequestNumber;
@@ -52,7 +53,7 @@ impl Group {
         if peers.is_congested(to) {
             return false;
         }
-        if bytes >= LARGE_WRITE_BYTES {
+        if bytes >= lower_limits::for_large(LARGE_WRITE_BYTES) {
             let is_overtaking = self.pending.queued().first().is_some_and(|first| *first < number);
             if self.has_forwarded_enough() || is_overtaking && self.forwarded_writes.bytes() > 0 {
                 return false;

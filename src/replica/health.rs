@@ -109,7 +109,7 @@ pub fn execute_entry<'a>(
 ) -> Result<(Vec<Value>, Commands<'a>), String> {
     contain(|| {
         let executed = commands::apply_some(store, update);
-        test_faults::after_entry(store, update.commands);
+        test_faults::after_entry(store, update);
         executed
     })
 }

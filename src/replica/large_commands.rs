@@ -22,6 +22,7 @@ use std::mem;
 
 use quorate_base::contain::contain;
 use quorate_base::limits::{CATCH_UP_BYTES_PER_TURN, UNAPPLIED_BYTES_MAX};
+use quorate_base::lower_limits;
 use quorate_base::time::{Now, Span};
 use quorate_commands::{Batch, Commands, KeyListing, large};
 use quorate_raft::Index;
@@ -327,7 +328,7 @@ impl Replica {
                 self.large.results.push(EntryResults { index, results, is_final: true });
                 self.large.is_stalled = false;
                 // Many entries may have been committed meanwhile.
-                self.raft.limit_committed(CATCH_UP_BYTES_PER_TURN);
+                self.raft.limit_committed(lower_limits::for_large(CATCH_UP_BYTES_PER_TURN));
             }
         }
     }

@@ -72,6 +72,7 @@ pub use health::{Health, Incident, describe, execute_entry, skipped_by};
 use quorate_base::budget::Budget;
 use quorate_base::contain::contain;
 use quorate_base::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
+use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Now, WallClock};
 use quorate_commands as commands;
 use quorate_commands::{Attempt, Batch, Invocation, LeaderState, Update, large, leader_states};
@@ -396,7 +397,7 @@ impl Replica {
 
     /// Begins a snapshot of the store. Returns the position of the last log entry in it.
     pub fn begin_snapshot(&mut self) -> Position {
-        self.store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
+        self.store.begin_snapshot(lower_limits::for_large(SNAPSHOT_BLOCK_BYTES));
         self.snapshot_backlog = Some(SnapshotBacklog::new(self.store.databases().memory()));
         self.raft.applied_position()
     }

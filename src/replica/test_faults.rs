@@ -6,11 +6,11 @@
 //!
 //! `NODES` is `all`, or ids with commas between them. Another colon and any text may follow.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
-use quorate_commands::{Commands, Invocation};
+use quorate_commands::{Batch, Invocation, Update};
 use quorate_raft::NodeId;
-use quorate_store::Store;
+use quorate_store::{ClusterTime, Store};
 
 /// The message of these panics.
 pub const CAUSE: &str = "an injected bug";
@@ -19,6 +19,8 @@ thread_local! {
     static NODE: Cell<Option<NodeId>> = const { Cell::new(None) };
     /// Set when a log entry panics. The simulator can end the process there, and resets it.
     pub static HAS_ENTRY_FAILED: Cell<bool> = const { Cell::new(false) };
+    /// The log entries that have no bug on this node, each as its timestamp and its commands.
+    pub static HARMLESS_ENTRIES: RefCell<Vec<(ClusterTime, Batch)>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Enables the bugs for the node that runs on this thread from now on.
@@ -50,11 +52,14 @@ pub(crate) fn after_command(invocation: &Invocation<'_>) {
 }
 
 /// Called after the commands of a log entry were executed.
-pub(crate) fn after_entry(store: &mut Store, commands: Commands<'_>) {
-    if NODE.get().is_none() {
+pub(crate) fn after_entry(store: &mut Store, update: &Update<'_>) {
+    let is_this = |(stamp, batch): &(ClusterTime, Batch)| {
+        *stamp == update.stamp && *batch == Batch::from(update.commands)
+    };
+    if NODE.get().is_none() || HARMLESS_ENTRIES.with_borrow(|entries| entries.iter().any(is_this)) {
         return;
     }
-    for invocation in commands {
+    for invocation in update.commands {
         if affected(&invocation, "test:panic:").is_some() {
             HAS_ENTRY_FAILED.set(true);
         }

@@ -111,8 +111,7 @@ impl Execution {
     /// Sends heartbeats if the execution takes long, after the output that was unsent at its beginning.
     fn send_heartbeats(&mut self, now: Now) {
         let Some(connections) = &mut self.connections else { return };
-        // Without ticks, the node afterwards treats the wait as a pause of its process.
-        if self.node_thread.is_waiting() || !self.heartbeats.tick(now) {
+        if !self.heartbeats.tick_unless_waiting(now, self.node_thread.is_waiting()) {
             return;
         }
         for (id, buffers) in self.heartbeats.outputs() {

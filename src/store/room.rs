@@ -15,6 +15,7 @@ use quorate_base::limits::{
     LOADED_LIBRARIES_BYTES_MAX, ONCE_BYTES_MAX, REPLY_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPTS_BYTES_MAX,
     SUBSCRIPTIONS_BYTES_MAX,
 };
+use quorate_base::lower_limits;
 
 use crate::{Database, Rule, Store};
 
@@ -138,7 +139,11 @@ impl Room {
 
     /// The size of a reply above which its command must wait for a permit, in bytes.
     pub fn unpermitted_bytes_max(self) -> usize {
-        if self.lacks_permit { self.execution.limit(16, usize::MAX) } else { usize::MAX }
+        if self.lacks_permit {
+            lower_limits::for_large(self.execution.limit(16, usize::MAX))
+        } else {
+            usize::MAX
+        }
     }
 
     /// The limit for the memory in which a command sorts or combines values, in bytes.
@@ -238,7 +243,7 @@ impl Store {
             // Otherwise each such script could add one more value that remains.
             let kept = |before: u64| if usage.is_final { 0 } else { before };
             let (room, counted) = (self.room(), self.databases().counted_bytes() as u64);
-            counted > room.keys_max().max(kept(usage.keys_before))
+            counted > lower_limits::for_room(room.keys_max()).max(kept(usage.keys_before))
                 || !usage.ignores_maxmemory
                     && self.allocated_bytes() > room.keys_allowed.bytes().max(kept(usage.allocated_before))
         })

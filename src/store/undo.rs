@@ -9,6 +9,7 @@
 //! The memory of the old entries counts for the [`Room`](crate::Room) of a log entry. So it is estimated from
 //! the changes, and is equal on all nodes.
 
+use quorate_base::lower_limits;
 use std::collections::BTreeMap;
 use std::mem;
 use std::ops::Range;
@@ -163,7 +164,7 @@ impl OldEntries {
     pub(super) fn save_parts(&mut self, key: &Key, old: EntryRef<'_>, ranges: &[Range<usize>]) {
         let string = match old.value() {
             _ if self.recording != Recording::On => return,
-            ObjectRef::String(string) if string.len() > COPIED_BYTES_MAX => string,
+            ObjectRef::String(string) if string.len() > lower_limits::for_large(COPIED_BYTES_MAX) => string,
             _ => return self.save(key, Some(old)),
         };
         let OldEntry { copy: None, parts, .. } = self.of(key) else { return };

@@ -119,6 +119,12 @@ impl BusyHeartbeats {
         true
     }
 
+    /// Like [`BusyHeartbeats::tick`], but does nothing while the node thread waits for a file: a node whose
+    /// disk hangs must be replaced. Without ticks, it afterwards treats the wait as a pause of its process.
+    pub fn tick_unless_waiting(&mut self, now: Now, waits_for_file: bool) -> bool {
+        !waits_for_file && self.tick(now)
+    }
+
     /// When the execution began.
     pub fn began(&self) -> Instant {
         self.began.0

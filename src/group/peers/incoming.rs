@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::identity::ClusterId;
 use quorate_base::limits::READ_BYTES_PER_TURN;
+use quorate_base::lower_limits;
 use quorate_base::prng::Prng;
 use quorate_base::small_map::SmallMap;
 use quorate_base::time::{Instant, Span};
@@ -500,7 +501,7 @@ impl Caller {
     /// message has arrived since the last call.
     fn record_partial_message(&mut self) -> bool {
         let before = std::mem::replace(&mut self.partial_bytes, self.buffers.input().len());
-        self.partial_bytes > before.max(LARGE_MESSAGE_BYTES)
+        self.partial_bytes > before.max(lower_limits::for_large(LARGE_MESSAGE_BYTES))
     }
 
     /// Whether this looks like a program with a text protocol, such as a Redis client. A frame of a node

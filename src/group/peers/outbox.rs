@@ -9,6 +9,7 @@ use std::sync::Arc;
 use quorate_base::codec;
 use quorate_base::identity::ClusterId;
 use quorate_base::limits::PEER_OUTPUT_BYTES_MAX;
+use quorate_base::lower_limits;
 use quorate_raft::{Entry, Envelope, Message, Payload};
 use quorate_store::ClusterVersion;
 use quorate_wire::frame::{append_frame_of, append_frame_start};
@@ -92,7 +93,7 @@ impl Outbox {
         let Some(content) = large_entry(message) else {
             let start = output.len();
             if let PeerMessage::Write(.., request) | PeerMessage::Request(_, request) = message
-                && request.batch.size() >= SHARED_BYTES_MIN
+                && request.batch.size() >= lower_limits::for_large(SHARED_BYTES_MIN)
             {
                 // Otherwise the fields after the commands would double the buffer, and copy it.
                 output.reserve(request.batch.size() + PORTION_BYTES);
@@ -126,7 +127,7 @@ fn large_entry(message: &PeerMessage) -> Option<&Arc<[u8]>> {
         return None;
     };
     let [Entry { payload: Payload::Command(content), .. }] = &entries[..] else { return None };
-    Some(content).filter(|content| content.len() >= SHARED_BYTES_MIN)
+    Some(content).filter(|content| content.len() >= lower_limits::for_large(SHARED_BYTES_MIN))
 }
 
 /// The encoding of a message before and after `content`, which is a part of it.

@@ -11,6 +11,7 @@ use quorate_base::limits::{
     CLIENT_BATCH_BYTES, CLIENT_SHARE_BYTES_MIN, COMMAND_BYTES_MAX, KEY_BYTES_MAX, READ_BYTES_PER_TURN,
     READ_REPLY_BYTES, REQUEST_ROOM_BYTES, REQUEST_VALUES_MAX,
 };
+use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{
     ClientState, Command, DenialLog, Flags, NodeInfo, Rejection, SlowCommand, Special, Statistics, Words,
@@ -815,7 +816,7 @@ impl Client {
             }
         }
         self.needs_input = needs_input;
-        if batch.bytes() >= LARGE_INPUT_BYTES {
+        if batch.bytes() >= lower_limits::for_large(LARGE_INPUT_BYTES) {
             // The log entry can then reuse this memory, which is much faster than getting new pages.
             self.first_command = FirstCommand::Copied(self.first_words(bounds));
             self.buffers.free_parsed();

@@ -17,6 +17,7 @@ use quorate_base::limits::{
     CLIENT_PERMITS_MIN, CLIENT_SHARE_BYTES_MIN, CLIENTS_BYTES_MAX, CLIENTS_BYTES_PER_TURN,
     CLIENTS_OPERATIONS_PER_TURN, LARGE_REQUESTS_BYTES_MAX, READ_REPLY_BYTES,
 };
+use quorate_base::lower_limits;
 use quorate_group::ConnectionId;
 
 use crate::memory_limits::MemoryLimits;
@@ -56,7 +57,7 @@ impl Share {
     /// The [`reply_bytes_max`](quorate_group::Request::reply_bytes_max) of a connection with this permit.
     pub(super) fn reply_bytes_max(&self, permit: Option<PermitSize>) -> usize {
         match permit {
-            None => self.memory_bytes,
+            None => lower_limits::for_large(self.memory_bytes),
             Some(PermitSize::Medium) if self.medium_bytes < usize::MAX => {
                 self.medium_bytes.min(READ_REPLY_BYTES - 1)
             }

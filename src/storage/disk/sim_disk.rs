@@ -165,6 +165,11 @@ impl SimDisk {
         self.state().failed
     }
 
+    /// The total size of all files, in bytes.
+    pub fn used_bytes(&self) -> u64 {
+        self.state().used_bytes()
+    }
+
     /// Limits the total size of all files.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().capacity = bytes;
@@ -334,14 +339,17 @@ impl DiskState {
         self.pending.push(Change::Name(change));
     }
 
+    fn used_bytes(&self) -> u64 {
+        self.names.values().map(|file| self.files[file].visible.len() as u64).sum()
+    }
+
     /// Writes as much as the capacity allows. Fails if that is not everything.
     fn write(&mut self, file: SimFile, offset: usize, mut bytes: Vec<u8>) -> io::Result<()> {
         let length = self.visible_content(file)?.len();
         let growth = (offset + bytes.len()).saturating_sub(length) as u64;
-        let used_bytes =
-            || self.names.values().map(|file| self.files[file].visible.len() as u64).sum::<u64>();
-        let missing_bytes =
-            self.capacity.map_or(0, |capacity| (used_bytes() + growth).saturating_sub(capacity).min(growth));
+        let missing_bytes = self
+            .capacity
+            .map_or(0, |capacity| (self.used_bytes() + growth).saturating_sub(capacity).min(growth));
         bytes.truncate(bytes.len().saturating_sub(usize::try_from(missing_bytes).unwrap_or(usize::MAX)));
         if !bytes.is_empty() {
             self.change(file, |content| put(&mut content.visible, offset, &bytes));

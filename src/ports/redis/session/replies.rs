@@ -1,5 +1,6 @@
 //! The replies to a client, in the order of its commands.
 
+use quorate_base::lower_limits;
 use quorate_commands::{Command, CommandError};
 use quorate_store::{Database, Value};
 use quorate_wire::resp::errors::{ErrorKind, UndoneTransaction};
@@ -217,7 +218,7 @@ impl Session {
     fn write_reply(&mut self, value: Value, output: &mut Vec<u8>) {
         let (protocol, size) = (self.state.protocol, value.size());
         let mut writer = ReplyWriter::new(output, protocol);
-        if size < SHARED_BYTES_MIN {
+        if size < lower_limits::for_large(SHARED_BYTES_MIN) {
             return write_value(&mut writer, &value);
         }
         self.large_replies.push(match value {
@@ -225,7 +226,9 @@ impl Session {
             Value::Encoded(bytes) => (output.len(), bytes.into()),
             value => match encode(&value, size, protocol) {
                 // Short elements are much larger in memory than in the protocol.
-                bytes if bytes.len() < SHARED_BYTES_MIN => return writer.encoded(&bytes),
+                bytes if bytes.len() < lower_limits::for_large(SHARED_BYTES_MIN) => {
+                    return writer.encoded(&bytes);
+                }
                 bytes => (output.len(), bytes.into()),
             },
         });

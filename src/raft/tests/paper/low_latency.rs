@@ -5,7 +5,13 @@ use quorate_raft::{
     ReadMode, Span, Term,
 };
 
+use super::modes::in_each_mode;
 use super::node::{Node, TIMEOUT, append, at, config, heartbeat, matched};
+
+/// A leader with leases needs few rounds, and delegates nothing.
+fn with_rounds() -> Config {
+    Config { reads: ReadMode::ReadIndex, ..config(3) }
+}
 
 fn leader(config: Config) -> Node {
     let mut node = Node::new(config, 0, &[]);
@@ -55,127 +61,148 @@ fn delegate(node: &mut Node) -> Vec<LeaderProgress> {
 
 #[test]
 fn r9_rounds_overlap_and_a_reply_confirms_no_later_one() {
-    let mut node = leader(config(3));
-    node.read(1);
-    node.turn();
-    let stamp = node.stamp(1);
-    node.read(2);
-    node.advance(Span(124));
-    assert_eq!((node.stamp(1), node.raft.deadline()), (stamp, node.now + Span(1)));
-    node.advance(Span(1));
-    let second = node.stamp(1);
-    for (stamp, ready) in [(stamp, &[1][..]), (second, &[1, 2])] {
-        node.receive(1, 1, Message::HeartbeatReply { stamp });
+    in_each_mode(|| {
+        let mut node = leader(with_rounds());
+        node.read(1);
         node.turn();
-        assert_eq!(node.ready, ready);
-    }
+        let stamp = node.stamp(1);
+        node.read(2);
+        node.advance(Span(124));
+        assert_eq!((node.stamp(1), node.raft.deadline()), (stamp, node.now + Span(1)));
+        node.advance(Span(1));
+        let second = node.stamp(1);
+        for (stamp, ready) in [(stamp, &[1][..]), (second, &[1, 2])] {
+            node.receive(1, 1, Message::HeartbeatReply { stamp });
+            node.turn();
+            assert_eq!(node.ready, ready);
+        }
+    });
 }
 
 #[test]
 fn r9_a_confirmation_waits_for_the_term_but_not_for_entries() {
-    let mut node = follower(3);
-    node.receive(1, 2, heartbeat(1));
-    node.turn();
-    assert!(matches!(node.take_one().message, Message::HeartbeatReply { stamp } if stamp.is_copy));
-    node.receive(2, 3, heartbeat(1));
-    node.turn();
-    assert_eq!(node.take_sent(), []);
+    in_each_mode(|| {
+        let mut node = follower(3);
+        node.receive(1, 2, heartbeat(1));
+        node.turn();
+        assert!(matches!(node.take_one().message, Message::HeartbeatReply { stamp } if stamp.is_copy));
+        node.receive(2, 3, heartbeat(1));
+        node.turn();
+        assert_eq!(node.take_sent(), []);
+    });
 }
 
 #[test]
 fn r34_replies_do_not_accumulate_without_a_flush() {
-    for term in [2, 3] {
-        let mut node = follower(3);
-        (0..10_000).for_each(|_| node.receive(1, term, heartbeat(1)));
-        node.settle();
-        assert!((1..2_000).contains(&node.take_sent().len()));
-    }
+    in_each_mode(|| {
+        for term in [2, 3] {
+            let mut node = follower(3);
+            (0..10_000).for_each(|_| node.receive(1, term, heartbeat(1)));
+            node.settle();
+            assert!((1..2_000).contains(&node.take_sent().len()));
+        }
+    });
 }
 
 #[test]
 fn r34_entries_are_applied_ahead_of_the_disk_up_to_a_limit() {
-    let mut node = follower(3);
-    let large = Entry { term: Term(2), payload: Payload::Command(vec![0; 9 << 20].into()) };
-    for (index, applied) in [(3, 3), (4, 4), (5, 4)] {
-        let mut message = append(at(index - 1, 2), &[], index);
-        if let Message::Append { entries, .. } = &mut message {
-            entries.push(large.clone());
+    in_each_mode(|| {
+        let mut node = follower(3);
+        let large = Entry { term: Term(2), payload: Payload::Command(vec![0; 9 << 20].into()) };
+        for (index, applied) in [(3, 3), (4, 4), (5, 4)] {
+            let mut message = append(at(index - 1, 2), &[], index);
+            if let Message::Append { entries, .. } = &mut message {
+                entries.push(large.clone());
+            }
+            node.receive(1, 2, message);
+            node.turn();
+            assert_eq!(node.applied.len(), applied);
         }
-        node.receive(1, 2, message);
-        node.turn();
-        assert_eq!(node.applied.len(), applied);
-    }
-    node.settle();
-    assert_eq!(node.applied.len(), 5);
+        node.settle();
+        assert_eq!(node.applied.len(), 5);
+    });
 }
 
 #[test]
 fn r34_entries_that_an_earlier_process_may_have_applied_are_synced_first() {
-    let mut node = Node::with_log(3, 2, &[1]);
-    node.raft.enable_low_latency();
-    node.receive(1, 2, append(at(1, 1), &[1], 2));
-    node.turn();
-    assert_eq!((node.applied.len(), node.raft.committed_before_start()), (1, None));
-    node.receive(1, 2, append(at(2, 1), &[1, 2], 2));
-    node.turn();
-    assert_eq!((node.applied.len(), node.raft.committed_before_start()), (1, Some(Index(3))));
+    in_each_mode(|| {
+        let mut node = Node::with_log(3, 2, &[1]);
+        node.raft.enable_low_latency();
+        node.receive(1, 2, append(at(1, 1), &[1], 2));
+        node.turn();
+        assert_eq!((node.applied.len(), node.raft.committed_before_start()), (1, None));
+        node.receive(1, 2, append(at(2, 1), &[1, 2], 2));
+        node.turn();
+        assert_eq!((node.applied.len(), node.raft.committed_before_start()), (1, Some(Index(3))));
+    });
 }
 
 #[test]
 fn r35_a_follower_commits_what_is_on_both_disks_if_they_are_a_majority() {
-    for (count, from, term, commit) in [(3, 1, 2, 2), (4, 1, 2, 1), (3, 2, 2, 1), (3, 1, 1, 1)] {
-        let mut node = follower(count);
-        node.raft.receive_progress(NodeId(from), progress(term, 1, 2));
-        node.turn();
-        assert_eq!(node.commit(), 1);
-        node.settle();
-        assert_eq!(node.commit(), commit);
-    }
+    in_each_mode(|| {
+        for (count, from, term, commit) in [(3, 1, 2, 2), (4, 1, 2, 1), (3, 2, 2, 1), (3, 1, 1, 1)] {
+            let mut node = follower(count);
+            node.raft.receive_progress(NodeId(from), progress(term, 1, 2));
+            node.turn();
+            assert_eq!(node.commit(), 1);
+            node.settle();
+            assert_eq!(node.commit(), commit);
+        }
+    });
 }
 
 #[test]
 fn r35_progress_commits_nothing_in_a_log_that_may_differ_or_by_counting_an_earlier_term() {
-    for (terms, sent) in [([1, 1], progress(2, 2, 2)), ([1, 2], progress(2, 0, 1))] {
-        let mut node = Node::with_log(3, 2, &terms);
-        node.receive(1, 2, heartbeat(0));
-        node.raft.receive_progress(NodeId(1), sent);
-        node.settle();
-        assert_eq!(node.commit(), 0);
-    }
+    in_each_mode(|| {
+        for (terms, sent) in [([1, 1], progress(2, 2, 2)), ([1, 2], progress(2, 0, 1))] {
+            let mut node = Node::with_log(3, 2, &terms);
+            node.receive(1, 2, heartbeat(0));
+            node.raft.receive_progress(NodeId(1), sent);
+            node.settle();
+            assert_eq!(node.commit(), 0);
+        }
+    });
 }
 
 #[test]
 fn r35_a_read_sees_delegated_entries_unless_the_follower_lacks_them_in_its_round() {
-    for (is_fresh, durable, is_ready) in [(true, 1, true), (false, 1, false), (true, 2, false)] {
-        let mut node = leader(config(3));
-        assert_eq!(delegate(&mut node), [progress(1, 1, 2)]);
-        let old = node.stamp(1);
-        node.read(7);
-        node.turn();
-        node.reply_to_heartbeat(2);
-        let stamp = MessageStamp { is_copy: true, ..if is_fresh { node.stamp(1) } else { old } };
-        node.receive(1, 1, Message::AppendReply { stamp, outcome: matched(durable) });
-        node.turn();
-        assert_eq!((node.ready.len(), node.commit()), (usize::from(is_ready), 1));
-        node.reply_to_append(2, AppendOutcome::Matched(Index(2)));
-        node.turn();
-        assert_eq!(node.ready, [7]);
-    }
+    in_each_mode(|| {
+        for (is_fresh, durable, is_ready) in [(true, 1, true), (false, 1, false), (true, 2, false)] {
+            let mut node = leader(with_rounds());
+            assert_eq!(delegate(&mut node), [progress(1, 1, 2)]);
+            let old = node.stamp(1);
+            node.read(7);
+            node.turn();
+            node.wait_for_batch();
+            node.reply_to_heartbeat(2);
+            let stamp = MessageStamp { is_copy: true, ..if is_fresh { node.stamp(1) } else { old } };
+            node.receive(1, 1, Message::AppendReply { stamp, outcome: matched(durable) });
+            node.turn();
+            assert_eq!((node.ready.len(), node.commit()), (usize::from(is_ready), 1));
+            node.reply_to_append(2, AppendOutcome::Matched(Index(2)));
+            node.turn();
+            assert_eq!(node.ready, [7]);
+        }
+    });
 }
 
 #[test]
 fn r35_only_the_follower_with_the_delegation_gets_a_read_index_at_once() {
-    let mut node = leader(config(3));
-    delegate(&mut node);
-    (1..3).for_each(|from| node.raft.read_for(ReadId(from.into()), NodeId(from), Term(1)));
-    node.turn();
-    assert_eq!(node.ready, [1]);
-    assert_eq!(delegate(&mut node), [], "node 2 reads");
+    in_each_mode(|| {
+        let mut node = leader(with_rounds());
+        delegate(&mut node);
+        (1..3).for_each(|from| node.raft.read_for(ReadId(from.into()), NodeId(from), Term(1)));
+        node.turn();
+        assert_eq!(node.ready, [1]);
+        assert_eq!(delegate(&mut node), [], "node 2 reads");
+    });
 }
 
 #[test]
 fn r35_a_leader_with_leases_delegates_nothing() {
-    assert_eq!(delegate(&mut leader(Config { reads: ReadMode::Lease, ..config(3) })), []);
+    in_each_mode(|| {
+        assert_eq!(delegate(&mut leader(Config { reads: ReadMode::Lease, ..config(3) })), []);
+    });
 }
 
 /// Lets both followers acknowledge an entry of 1 MB every 10 ms, for three election timeouts. The disk of the
@@ -196,21 +223,25 @@ fn write_large_entries(node: &mut Node, entries_per_write: u64) {
 
 #[test]
 fn r36_a_leader_hands_over_if_large_entries_accumulate() {
-    for (entries_per_write, hands_over) in [(1, false), (2, true)] {
-        let mut node = leader(config(3));
-        write_large_entries(&mut node, entries_per_write);
-        assert_eq!(node.raft.hand_over_if_slow(node.now, |_| true).is_some(), hands_over);
-    }
+    in_each_mode(|| {
+        for (entries_per_write, hands_over) in [(1, false), (2, true)] {
+            let mut node = leader(config(3));
+            write_large_entries(&mut node, entries_per_write);
+            assert_eq!(node.raft.hand_over_if_slow(node.now, |_| true).is_some(), hands_over);
+        }
+    });
 }
 
 #[test]
 fn r8_a_disk_that_hangs_gets_no_more_time_because_it_was_fast_before() {
-    let mut node = leader(Config { write_timeout: TIMEOUT.divided(10), ..config(3) });
-    write_large_entries(&mut node, 1);
-    assert!(node.raft.is_leader());
-    for _ in 0..10 {
-        (1..3).for_each(|from| node.reply_to_heartbeat(from));
-        node.advance_without_disk(TIMEOUT.divided(10));
-    }
-    assert!(!node.raft.is_leader());
+    in_each_mode(|| {
+        let mut node = leader(Config { write_timeout: TIMEOUT.divided(10), ..config(3) });
+        write_large_entries(&mut node, 1);
+        assert!(node.raft.is_leader());
+        for _ in 0..10 {
+            (1..3).for_each(|from| node.reply_to_heartbeat(from));
+            node.advance_without_disk(TIMEOUT.divided(10));
+        }
+        assert!(!node.raft.is_leader());
+    });
 }

@@ -1,7 +1,7 @@
 //! Tests of one consensus core for each rule of the paper's Figure 2 and of `docs/internals/raft.md`.
 //!
 //! Each test plays all peers and the disk of the node. Its name starts with the rule that it tests, and it
-//! fails if the rule is broken.
+//! fails if the rule is broken. Each test runs in the modes of the library, the course and the server.
 
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
@@ -14,7 +14,12 @@ mod flow_control;
 mod leadership_transfer;
 mod low_latency;
 mod membership;
+#[path = "../mode.rs"]
+mod mode;
+mod modes;
 mod node;
 mod read_majority;
 mod reads;
 mod replication;
+
+use quorate_raft as raft;

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_raft::{
     AppendOutcome, Config, Effects, Entry, Envelope, HardState, Index, Instant, LeaderHeader, LogWrite,
-    Message, MessageStamp, NodeId, Payload, Position, ProposalOutcome, Raft, ReadId, ReadMode, Recovered,
-    Replication, Span, Term, Transport, WriteAck,
+    Message, MessageStamp, NodeId, Payload, Position, ProposalOutcome, Raft, ReadId, Recovered, Span, Term,
+    WriteAck,
 };
+
+use super::modes::{Mode, mode};
 
 /// The election timeout.
 pub(crate) const TIMEOUT: Span = Span::milliseconds(1000);
 pub(crate) const HEARTBEAT: Span = Span::milliseconds(100);
+pub(crate) const BATCH_INTERVAL: Span = Span::milliseconds(5);
 pub(crate) const RETRY: Span = Span::milliseconds(10);
 
 /// Node 0 of a cluster, and its output so far.
@@ -31,26 +34,20 @@ pub(crate) struct Node {
     pub(crate) stored_log: Vec<Entry>,
 }
 
-/// The simplest configuration: reads with confirmation rounds, and entries to all followers immediately.
+/// The settings of the current mode, with timeouts and limits that are the same in all modes.
 pub(crate) fn config(count: u16) -> Config {
     Config {
-        id: NodeId(0),
-        voters: (0..count).map(NodeId).collect(),
         election_timeout: TIMEOUT,
         initial_election_timeout: Span::milliseconds(50),
         heartbeat: HEARTBEAT,
         reply_timeout_min: RETRY,
         vote_retry_interval: Span::milliseconds(20),
-        replication: Replication::All { batch_interval: Span(0) },
-        reads: ReadMode::ReadIndex,
-        next_leader_commit_delay: None,
         append_bytes_max: 1 << 20,
         inflight_max: 4,
-        inflight_bytes_max: usize::MAX,
-        transport: Transport::Datagram,
         uncommitted_bytes_max: 1 << 20,
         cached_log_bytes_max: usize::MAX,
         write_timeout: TIMEOUT.times(100),
+        ..mode().config(NodeId(0), (0..count).map(NodeId).collect())
     }
 }
 
@@ -73,7 +70,7 @@ impl Node {
         let recovered = Recovered { hard_state: stored, entries: stored_log.clone(), ..Recovered::default() };
         let now = Instant(1_000_000_000);
         Node {
-            raft: Raft::new(config, recovered, now, 7),
+            raft: mode().start(config, recovered, now, 7),
             now,
             writes: VecDeque::new(),
             sent: Vec::new(),
@@ -114,6 +111,35 @@ impl Node {
         assert_eq!(node.raft.status().commit, Index(1), "the first entry of the term is committed");
         node.take_sent();
         node
+    }
+
+    /// Like [`Node::leading`], but the next read needs a round in every mode.
+    pub(crate) fn leading_without_lease(config: Config) -> Node {
+        let mut node = Node::leading(config);
+        node.expire_lease();
+        node.settle();
+        node.take_sent();
+        node
+    }
+
+    /// With leases, lets so much time pass that no message so far can give one. Very late replies keep the
+    /// leader from stepping down.
+    pub(crate) fn expire_lease(&mut self) {
+        if self.raft.uses_leases() {
+            self.now = self.now + TIMEOUT;
+            for peer in self.raft.peers() {
+                self.receive(peer.0, self.term(), Message::HeartbeatReply { stamp: MessageStamp::default() });
+            }
+        }
+    }
+
+    /// Waits until the followers outside the majority have got a message, too.
+    pub(crate) fn wait_for_batch(&mut self) {
+        match mode() {
+            Mode::Library => {}
+            Mode::Course => self.advance(HEARTBEAT),
+            Mode::Server => self.advance(BATCH_INTERVAL),
+        }
     }
 
     /// Waits for the election timeout, after which the node requests pre-votes.

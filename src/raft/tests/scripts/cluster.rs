@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 
 use quorate_raft::{
     Change, ChangeOutcome, Config, Effects, Entry, Envelope, HardState, Instant, LogWrite, NodeId, Payload,
-    ProposalOutcome, Raft, ReadId, ReadMode, Recovered, Replication, Span, Status, Term, Transport, WriteAck,
+    ProposalOutcome, Raft, ReadId, ReadMode, Recovered, Replication, Span, Status, Term, WriteAck,
 };
 
+use super::mode::Mode;
 use super::words;
 
 struct Node {
@@ -19,6 +20,7 @@ struct Node {
 }
 
 pub(crate) struct Cluster {
+    mode: Mode,
     config: Config,
     nodes: Vec<Node>,
     /// Whether writes become durable immediately.
@@ -34,9 +36,10 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(options: &[&str]) -> Cluster {
+    pub(crate) fn new(mode: Mode, options: &[&str]) -> Cluster {
         let mut cluster = Cluster {
-            config: default_config(),
+            mode,
+            config: default_config(mode),
             nodes: Vec::new(),
             instant_disks: true,
             now: Instant(0),
@@ -266,7 +269,7 @@ impl Cluster {
         let node = &mut self.nodes[at];
         let recovered =
             Recovered { hard_state: node.hard, entries: node.log.clone(), ..Recovered::default() };
-        let raft = Raft::new(config, recovered, self.now, 1);
+        let raft = self.mode.start(config, recovered, self.now, 1);
         node.seen = Some(raft.status());
         node.raft = Some(raft);
     }
@@ -317,25 +320,20 @@ impl Default for Node {
     }
 }
 
-fn default_config() -> Config {
+/// The settings of a mode, with timeouts and limits that are the same in all modes.
+fn default_config(mode: Mode) -> Config {
     Config {
-        id: NodeId(0),
-        voters: Vec::new(),
         election_timeout: Span::milliseconds(1_000),
         initial_election_timeout: Span::milliseconds(100),
         heartbeat: Span::milliseconds(200),
         reply_timeout_min: Span::milliseconds(10),
         vote_retry_interval: Span::milliseconds(100),
-        replication: Replication::All { batch_interval: Span(0) },
-        reads: ReadMode::ReadIndex,
-        next_leader_commit_delay: None,
         append_bytes_max: 4_096,
         inflight_max: 4,
-        inflight_bytes_max: usize::MAX,
-        transport: Transport::Datagram,
         uncommitted_bytes_max: 1 << 20,
         cached_log_bytes_max: usize::MAX,
         write_timeout: Span::milliseconds(100_000),
+        ..mode.config(NodeId(0), Vec::new())
     }
 }
 

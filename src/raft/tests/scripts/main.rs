@@ -26,7 +26,11 @@
 //! > stored 0 t3 1 2 2     restarts node 0 with term 3 and a log of entries of terms 1, 2 and 2
 //! > status                prints the state of all nodes
 //! > quietly ...           executes any of these commands without output
+//! > course server: ...    executes it only in these modes
 //! ```
+//!
+//! Each script runs in the modes of the library, the course and the server. Where their outputs differ, each
+//! follows the names of its modes.
 //!
 //! In the output, `0->1` is a message that is sent, and `0=>1` one that arrives. `t2:x` is an entry of term 2
 //! with the text `x`. The first entry of each term has the text `-`. `3@t2` is the position of entry 3, of
@@ -35,12 +39,16 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "these are tests, which read files")]
 
 mod cluster;
+#[path = "../mode.rs"]
+mod mode;
 mod words;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use cluster::Cluster;
+use mode::Mode;
+use quorate_raft as raft;
 
 #[test]
 fn scripts_have_the_recorded_results() {
@@ -74,30 +82,51 @@ fn scripts() -> Vec<PathBuf> {
 
 /// Executes the commands of a script. Returns the script with the current output.
 fn play(script: &str) -> String {
-    let mut cluster: Option<Cluster> = None;
+    let mut clusters = Mode::ALL.map(|mode| (mode, None));
     let mut told = String::new();
-    for line in script.lines() {
-        if line.is_empty() || line.starts_with('#') {
-            told.push_str(line);
-            told.push('\n');
-        }
+    for line in script.lines().filter(|line| line.is_empty() || line.starts_with(['#', '>'])) {
+        told.push_str(&format!("{line}\n"));
         let Some(command) = line.strip_prefix("> ") else { continue };
-        told.push_str(&format!("> {command}\n"));
-        let words: Vec<&str> = command.split_whitespace().collect();
-        let (quietly, words) = match words.split_first() {
-            Some((&"quietly", rest)) => (true, rest),
-            _ => (false, &words[..]),
-        };
-        match words {
-            ["cluster", options @ ..] => cluster = Some(Cluster::new(options)),
-            words => cluster.as_mut().expect("a script starts with a cluster").command(words),
-        }
-        let trace = cluster.as_mut().map(Cluster::take_trace).unwrap_or_default();
-        if !quietly {
-            told.extend(trace.iter().map(|line| format!("  {line}\n")));
-        }
+        let (modes, command) = command.split_once(": ").unwrap_or(("library course server", command));
+        let outputs = modes.split(' ').map(|name| {
+            let named = clusters.iter_mut().find(|(mode, _)| format!("{mode:?}").to_lowercase() == name);
+            let (mode, cluster) = named.expect("the name of a mode");
+            (name, execute(*mode, cluster, command))
+        });
+        told.push_str(&merge(outputs));
     }
     told
+}
+
+/// Returns the lines of output.
+fn execute(mode: Mode, cluster: &mut Option<Cluster>, command: &str) -> Vec<String> {
+    let quiet = command.strip_prefix("quietly ");
+    let words: Vec<&str> = quiet.unwrap_or(command).split_whitespace().collect();
+    match &words[..] {
+        ["cluster", options @ ..] => *cluster = Some(Cluster::new(mode, options)),
+        words => cluster.as_mut().expect("a script starts with a cluster").command(words),
+    }
+    cluster.as_mut().map(Cluster::take_trace).filter(|_| quiet.is_none()).unwrap_or_default()
+}
+
+/// Formats the outputs of the modes. Equal ones appear once.
+fn merge<'a>(outputs: impl Iterator<Item = (&'a str, Vec<String>)>) -> String {
+    let mut groups: Vec<(Vec<&str>, Vec<String>)> = Vec::new();
+    for (mode, output) in outputs {
+        match groups.iter_mut().find(|(_, known)| *known == output) {
+            Some((modes, _)) => modes.push(mode),
+            None => groups.push((vec![mode], output)),
+        }
+    }
+    let mut text = String::new();
+    for (modes, output) in &groups {
+        if groups.len() > 1 {
+            let nothing = if output.is_empty() { " nothing" } else { "" };
+            text.push_str(&format!(" {}:{nothing}\n", modes.join(" ")));
+        }
+        text.extend(output.iter().map(|line| format!("  {line}\n")));
+    }
+    text
 }
 
 fn first_difference(expected: &str, actual: &str) -> String {

@@ -2,6 +2,8 @@
 
 from typing import Any, Dict, List
 
+from .coverage import Coverage
+
 SUMMED = ("seeds", "repeated", "events", "virtual_us", "committed")
 
 
@@ -13,6 +15,7 @@ class Totals:
         self.recovery_max_us = 0
         self.sometimes: Dict[str, int] = {}
         self.failures: List[Dict[str, Any]] = []
+        self.coverage = Coverage()
 
     def add(self, report: Dict[str, Any]) -> None:
         for name in SUMMED:
@@ -20,6 +23,7 @@ class Totals:
         self.recovery_max_us = max(self.recovery_max_us, report.get("recovery_max_us", 0))
         for name, count in report.get("sometimes", {}).items():
             self.sometimes[name] = self.sometimes.get(name, 0) + count
+        self.coverage.add(report.get("coverage", {}))
         if report.get("failure"):
             self.failures.append(report["failure"])
 
@@ -63,4 +67,4 @@ class Totals:
             never = self.never()
             lines.append("")
             lines.append("situations that never occurred: %s" % (", ".join(never) or "none"))
-        return "\n".join(lines)
+        return "\n".join(lines + self.coverage.lines())

@@ -29,7 +29,7 @@ named! {
     DisputedData = "disputed-data",
     /// An administrator skips a failed entry, or restarts nodes with enough memory.
     UndecidedEntry = "undecided-entry",
-    /// No command is broken, because the cluster version has no protection against that.
+    /// The cluster version lacks a protection. So no command is broken, or an administrator upgrades.
     OlderVersion = "older-version",
     /// An administrator upgrades a node.
     ReleaseTooOld = "release-too-old",

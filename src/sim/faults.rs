@@ -18,6 +18,16 @@ impl World {
     /// Injects the next fault, unless the options of the run exclude it. Each injection has its own random
     /// number generator, so that skipping one changes the rest of the run as little as possible.
     pub(super) fn inject_next_fault(&mut self) -> Checked {
+        if self
+            .settings
+            .burst
+            .is_some_and(|burst| !self.pacing.admits_fault(burst, self.now, self.oracle.committed()))
+        {
+            if self.pacing.is_stuck(self.now) {
+                self.heal();
+            }
+            return Ok(());
+        }
         let number = self.injections;
         self.injections += 1;
         let is_excluded =

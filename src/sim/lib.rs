@@ -90,6 +90,7 @@ mod newcomers;
 mod options;
 mod oracle;
 mod origins;
+mod pacing;
 mod peer_lists;
 mod picture;
 mod random_scripts;

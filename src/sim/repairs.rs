@@ -9,6 +9,7 @@ use quorate_node::Node;
 use quorate_raft::{NodeId, Position, SnapshotId};
 use quorate_replica::Replica;
 use quorate_storage::snapshot::Snapshots;
+use quorate_store::Rule;
 
 use crate::damage::durable;
 use crate::events::Event;
@@ -42,6 +43,9 @@ impl World {
             if round == 0 && !has_leader && is_dynamic {
                 self.complete_peers(&running)?;
             }
+            if round == 1 && !has_leader && self.upgrade_for_repair()? {
+                continue;
+            }
             let is_repaired = has_leader && self.damaged_among(nodes).is_empty();
             let obstacle = match has_leader {
                 _ if round == 0 => None,
@@ -68,6 +72,17 @@ impl World {
             true => fail("L14", format!("the files of nodes {damaged:?} are still damaged")),
             false => fail("L13", format!("nodes {nodes:?} have no leader; {damaged:?} have damaged files")),
         }
+    }
+
+    /// Upgrades the nodes whose release helps in a repair only as the leader. Returns whether there are any.
+    fn upgrade_for_repair(&mut self) -> Result<bool, Violation> {
+        let is_too_old = |at: &usize| !self.machines[*at].data.settings.versions.latest.has(Rule::LogRepair);
+        let old: Vec<usize> = (0..self.machines.len()).filter(is_too_old).collect();
+        for at in &old {
+            self.coverage.excuse(Excuse::OlderVersion);
+            self.upgrade(*at)?;
+        }
+        Ok(!old.is_empty())
     }
 
     fn is_majority(&self, nodes: &[usize]) -> bool {

@@ -105,7 +105,9 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
             let unlimited = world.now + Span(u64::MAX / 4);
             while world.events < events && world.step(unlimited)? {}
         }
-        None if world.settings.has_long_commands => run_for(world, fault_phase.times(3))?,
+        None if world.settings.has_long_commands || world.settings.burst.is_some() => {
+            run_for(world, fault_phase.times(3))?
+        }
         None => run_for(world, fault_phase)?,
     }
     let mut majority = world.stop_faults()?;

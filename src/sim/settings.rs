@@ -147,6 +147,8 @@ pub(super) struct Settings {
     pub(super) small_machine: Option<usize>,
     /// The maximum time between two faults.
     pub(super) fault_gap: Span,
+    /// After this many faults without progress, the next one waits; see `pacing`.
+    pub(super) burst: Option<u64>,
     /// How long the cluster is idle at the end of the run.
     pub(super) idle_phase: Span,
     /// How many of 1,000 recoveries are interrupted.
@@ -287,6 +289,7 @@ impl Settings {
             is_fast: false,
             injected_faults: random_injected_faults(prng),
             fault_gap: Span(prng.pick(&[100_000, 300_000, 1_000_000])),
+            burst: None,
             idle_phase: random_idle_phase(options),
             interrupted_recoveries: prng.pick(&[0, 100, 500]),
             memory_limit: MemoryLimit::default(),
@@ -317,13 +320,16 @@ impl Settings {
         settings.choose_deaths(options);
         settings.choose_disk_faults(options);
         settings.prefer_snapshots();
+        settings.choose_pacing(options);
         if settings.clients.has_large_values {
             // With small chunks, a snapshot would have thousands of them.
             settings.chunk_bytes = 1 << 18;
         }
         settings.choose_founders(prng, options.seed);
         if settings.injected_faults.contains(&Fault::ChangeRelease) {
-            settings.versions = OLDER_RELEASES[if bug.is_some() { 0 } else { (options.seed % 4) as usize }];
+            // Most upgrades begin at the last release.
+            let release = ((options.seed % 6) as usize).min(OLDER_RELEASES.len() - 1);
+            settings.versions = OLDER_RELEASES[if bug.is_some() { 0 } else { release }];
         }
         settings.choose_random_scripts(options);
         settings.choose_generated_requests(options);

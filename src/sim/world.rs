@@ -30,6 +30,7 @@ use crate::history::History;
 use crate::machine::Machine;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, Oracle, fail};
+use crate::pacing::Pacing;
 use crate::settings::{ELECTION_TIMEOUT, Settings, up_to};
 use crate::shards::Lender;
 use crate::sometimes::Sometimes;
@@ -82,6 +83,7 @@ pub(super) struct World {
     /// The seed for the random number generators of the fault injections.
     pub(super) injection_seed: u64,
     pub(super) faults_stopped: bool,
+    pub(super) pacing: Pacing,
     /// Whether the leader must not change until the faults stop (L10).
     pub(super) must_keep_leader: bool,
     /// From when on no client may get an error about the cluster (C20).
@@ -193,6 +195,7 @@ impl World {
             selected_injections: options.injections.clone(),
             injection_seed,
             faults_stopped: false,
+            pacing: Pacing::default(),
             must_keep_leader: false,
             hides_failures_from: None,
             broken: BrokenCommands::default(),

@@ -113,7 +113,11 @@ impl World {
     fn read_keys(&mut self, wire: WireId) {
         let has_late_replies = self.settings.tested_bug == Some(Bug::InvalidateBeforeReply);
         let (client, keys) = (&mut self.caching_client, self.settings.clients.keys);
+        let is_shard = self.settings.shard.is_some();
         let mut key = || {
+            if is_shard {
+                return crate::shards::random_string_key(&mut client.prng);
+            }
             let kind = client.prng.pick(&[b'v', b'v', b'c', EXPIRING]);
             format!("{}{}", char::from(kind), client.prng.below(keys))
         };

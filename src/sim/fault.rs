@@ -93,20 +93,4 @@ impl Fault {
     pub fn is_injected(self) -> bool {
         self < Fault::Lose
     }
-
-    /// Whether runs with shards have this fault. Older releases cannot be shards.
-    pub(crate) fn can_affect_shards(self) -> bool {
-        !matches!(
-            self,
-            Fault::ChangeRelease
-                | Fault::ReplaceMember
-                | Fault::ChangePeers
-                | Fault::UnmountDirectory
-                | Fault::RollBackDirectory
-                | Fault::DieAtEntry
-                | Fault::DieAtRestart
-                | Fault::LoseDisk
-                | Fault::DamageFiles
-        )
-    }
 }

@@ -177,7 +177,7 @@ impl World {
             return Ok(());
         }
         let is_error = |line: &[u8]| ERRORS.iter().any(|error| line.starts_with(error));
-        if output.split(|byte| *byte == b'\n').any(is_error) {
+        if output.split(|byte| *byte == b'\n').any(|line| is_error(line) && !self.blames_other_shard(line)) {
             return fail("C20", format!("node {at} replies {}", output.escape_ascii()));
         }
         Ok(())

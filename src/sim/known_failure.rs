@@ -9,6 +9,8 @@ named! {
     NewNodeLeadsAsEarlierMember = "new-node-leads-as-earlier-member",
     /// Old nodes elect a leader, although they can reach the recovered cluster.
     OldClusterServesAfterRecovery = "old-cluster-serves-after-recovery",
+    /// Old nodes of a shard acknowledge a write before they have asked the other shards.
+    OldShardAcknowledgesWrites = "old-shard-acknowledges-writes",
     /// An empty node creates a cluster while a member that it does not list calls it.
     CreationBesideUnlistedMembers = "creation-beside-unlisted-members",
     /// Damaged nodes have enough good copies, but reject each other.

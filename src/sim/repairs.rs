@@ -66,6 +66,7 @@ impl World {
             }
             // Damaged entries that were replaced stay until the log has grown past them.
             (0..self.clients.len()).filter(|_| has_leader).for_each(|client| self.create_requests(client));
+            self.grow_log_of_shard();
         }
         let damaged = self.damaged_among(nodes);
         match has_leader {

@@ -45,7 +45,10 @@ named! {
     UserChanged = "confirmed changes of a user",
     JoinMissed = "changes of a user at a follower that was cut off when a shard joined",
     Watched = "transactions with WATCH that were executed",
-    Recovered = "runs with recoveries",
+    Recovered = "shards recovered",
+    MissedArrival = "recoveries that have missed the arrival of slots",
+    MissedDeparture = "recoveries that have missed the departure of slots",
+    OldNodesStopped = "old clusters that have learned of their successor",
     HeldBack = "entries held back by a seal",
     RepeatedElsewhere = "ONCE answered by another shard than the one that executed it",
     BlockedMoved = "blocked clients whose slot has moved",
@@ -59,10 +62,16 @@ named! {
 }
 
 /// How often each rare situation occurred, and each fault in each step of a move.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardCounters {
     situations: [u64; Situation::ALL.len()],
     faults: [[u64; MoveStep::ALL.len()]; Fault::Lose as usize],
+}
+
+impl Default for ShardCounters {
+    fn default() -> ShardCounters {
+        ShardCounters { situations: [0; _], faults: [[0; _]; _] }
+    }
 }
 
 impl ShardCounters {
@@ -82,7 +91,7 @@ impl ShardCounters {
         }
         let names = Situation::ALL.iter().map(|situation| situation.name().to_owned());
         let mut all: Vec<(String, u64)> = names.zip(self.situations).collect();
-        for (fault, counts) in Fault::ALL.iter().zip(self.faults).filter(|(it, _)| it.can_affect_shards()) {
+        for (fault, counts) in Fault::ALL.iter().zip(self.faults) {
             all.extend(
                 MoveStep::ALL.iter().map(|step| format!("{} {}", fault.name(), step.name())).zip(counts),
             );

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `settings` | the parameters of the run and of its shards |
 //! | `set` | the worlds, and the order of their events |
+//! | `cluster` | what a world does differently as a shard |
 //! | `lending` | lets one world wait while the others go on |
 //! | `faults` | injects faults, often right after a step of a move |
 //! | `links` | the connections between shards |
@@ -25,6 +26,7 @@
 mod bugs;
 mod checker;
 mod clients;
+mod cluster;
 mod contents;
 mod faults;
 mod lending;
@@ -42,3 +44,4 @@ mod workload;
 
 pub(crate) use lending::Lender;
 pub(crate) use phases::run;
+pub(crate) use workload::random_string_key;

@@ -8,6 +8,7 @@ use quorate_raft::Replication;
 use quorate_store::{EvictionPolicy, MemoryLimit, SupportedVersions};
 
 use crate::bug::Bug;
+use crate::fault::Fault;
 use crate::options::RunOptions;
 use crate::settings::{ELECTION_TIMEOUT, Settings};
 
@@ -130,7 +131,7 @@ impl Settings {
         clients.has_generated = false;
         self.memory_limit = set.memory_limit(shard);
         (self.versions, self.work_max) = (SupportedVersions::default(), Some(set.work_max));
-        self.injected_faults.retain(|fault| fault.can_affect_shards());
+        self.injected_faults.retain(|fault| *fault < Fault::DieAtEntry && *fault != Fault::ChangeRelease);
         self.heal_weight = 1;
         let network = &mut self.network;
         (network.lost, network.delayed) = (network.lost / 5, network.delayed / 20);

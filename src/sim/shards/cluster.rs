@@ -1,0 +1,28 @@
+//! What a world does differently as a shard.
+
+use quorate_commands::Batch;
+use quorate_group::{ClientBatch, Requester};
+
+use crate::world::World;
+
+/// Parts of the errors for requests that need another shard.
+const ERRORS_ABOUT_OTHERS: [&str; 3] =
+    ["moving to a shard that does not answer", "of users, functions or settings", "the change was executed"];
+
+impl World {
+    /// C20: whether this error is about another shard, whose faults are not hidden.
+    pub(crate) fn blames_other_shard(&self, error: &[u8]) -> bool {
+        self.settings.shard.is_some()
+            && ERRORS_ABOUT_OTHERS.iter().any(|part| String::from_utf8_lossy(error).contains(part))
+    }
+
+    /// Writes an entry without an effect. A shard has no clients of its own, and may own no slots.
+    pub(crate) fn grow_log_of_shard(&mut self) {
+        let leader = (0..self.machines.len()).find(|at| self.leads(*at) && !self.machines[*at].is_paused);
+        let Some(at) = leader.filter(|_| self.settings.shard.is_some()) else { return };
+        let batch = ClientBatch::new(Batch::one(&["del", &format!("test:{}", "x".repeat(500))]));
+        let (now, node) = (self.local_time(at), &mut self.running(at).node);
+        node.group.request(now, Requester::Nobody, batch, &mut node.peers);
+        self.schedule_turn(at);
+    }
+}

@@ -454,6 +454,14 @@ named! {
     AskOnlyKnownMembers = "ask-only-known-members",
     /// A damaged node does not vote if it has lost the entry that added it.
     AbstainInRepair = "abstain-in-repair",
+    /// A transaction goes on after one of its commands has reached a limit.
+    SplitTransactions = "split-transactions",
+    /// The estimated capacity of the disks evicts keys, like a lower `maxmemory`.
+    EvictForDisk = "evict-for-disk",
+    /// A node that catches up learns that a skipped entry is committed before it gets `_skip`.
+    CommitBeforeSkip = "commit-before-skip",
+    /// Heartbeats continue while the node thread waits for a file.
+    HeartbeatsDuringFileCall = "heartbeats-during-file-call",
 }
 
 // The ranges in these functions depend on the order of the variants.

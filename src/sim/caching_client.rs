@@ -122,6 +122,8 @@ impl World {
             format!("{}{}", char::from(kind), client.prng.below(keys))
         };
         let mut keys: Vec<String> = (0..3).map(|_| key()).collect();
+        // Generated transactions write this key.
+        keys.extend(self.settings.clients.has_generated.then(|| crate::generated::NUMBER_KEY.to_owned()));
         // After another read, the next change would remove the outdated value that this bug leaves.
         let reads_again = client.prng.chance(50) && !has_late_replies;
         keys.retain(|key| reads_again || !client.values.contains_key(key));

@@ -23,7 +23,7 @@ use super::expiry::ExpiredValue;
 use super::generated::GeneratedRequest;
 use super::history::RequestOutcome;
 use super::oracle::{Checked, fail, is_denial_text};
-use super::requests::{EXPIRING, is_cut, reached_limit};
+use super::requests::{EXPIRING, is_cut, lacks_room, reached_limit};
 use super::resp::{encode, parse};
 use super::settings::{AfterPipeline, ClientSettings, up_to};
 use super::subscriber::CHANNEL;
@@ -216,13 +216,17 @@ impl World {
         let may_watch = self.clients[at].is_idle();
         let is_administrator = self.is_administrator(at);
         let (read, expired) = self.read_of_expired_key().filter(|_| !is_administrator).unzip();
-        let (batch, kind) = if is_administrator {
-            self.random_permissions()
-        } else if let Some(mix) = &self.command_mix {
+        let permissions = is_administrator.then(|| self.random_permissions());
+        let (batch, kind) = if let Some(mix) = &self.command_mix {
             let (replies, store) = self.oracle.generated();
-            let GeneratedRequest { commands, batch } = mix.request(&mut self.prng, store, None, number);
+            let GeneratedRequest { commands, batch } = match permissions {
+                Some(batch) => GeneratedRequest::with_token(batch, number),
+                None => mix.request(&mut self.prng, store, None, number),
+            };
             replies.add(number, batch.clone(), store);
             (batch, RequestKind::Generated(commands))
+        } else if let Some(batch) = permissions {
+            (batch, RequestKind::Once)
         } else if let Some(read) = read {
             (read, RequestKind::Read)
         } else if let Some(write) = self.random_field_request() {
@@ -260,11 +264,11 @@ impl World {
     }
 
     /// A command that grants the user of the other clients access to all keys, or revokes it.
-    fn random_permissions(&mut self) -> (Batch, RequestKind) {
+    fn random_permissions(&mut self) -> Batch {
         let password = format!(">{USER_PASSWORD}");
         let keys = self.prng.pick(&["allkeys", "resetkeys"]);
         let rules = ["acl|setuser", USER, "on", &password, "+@all", "allchannels", keys];
-        (Batch::one(&rules), RequestKind::Once)
+        Batch::one(&rules)
     }
 
     /// Returns the command with which a client must authenticate before its requests, if it has not done so
@@ -374,9 +378,8 @@ impl World {
             return Some((request, kind));
         }
         if self.settings.clients.has_collections && self.prng.chance(500) {
-            let ClientSettings { keys, has_users, .. } = self.settings.clients;
-            // A client that is not authenticated can only send short commands.
-            let request = if !has_users && self.prng.chance(20) {
+            let keys = self.settings.clients.keys;
+            let request = if self.prng.chance(20) {
                 collections::random_large_request(&mut self.prng)
             } else {
                 collections::random_request(&mut self.prng, number, keys)
@@ -520,6 +523,12 @@ impl World {
                 self.clients[at].login = if reply == Value::Okay { Login::Done } else { Login::Needed };
                 continue;
             }
+            if self.settings.clients.has_users
+                && self.clients[at].login == Login::Needed
+                && is_too_long(&reply)
+            {
+                return self.client_timeout(at, self.clients[at].attempt);
+            }
             let Some(request) = self.clients[at].requests.front_mut().filter(|request| request.is_sent)
             else {
                 return fail("C8", format!("client {at} receives a reply without a request: {reply:?}"));
@@ -548,7 +557,7 @@ impl World {
         self.sometimes.requests_too_new += u64::from(is_too_new);
         let is_out_of_memory = error.as_ref().is_some_and(|error| error.contains("OOM "));
         self.sometimes.out_of_memory += u64::from(is_out_of_memory);
-        self.note_script_error(error.as_deref().unwrap_or_default());
+        self.count_error(error.as_deref().unwrap_or_default());
         let would_fail_again = is_too_new || is_out_of_memory || is_denied && is_discarded(&reply);
         let has_no_effect = is_denied || reached_limit(&reply).is_some();
         match (error, request.kind.clone()) {
@@ -615,7 +624,14 @@ impl World {
         let (expected, _) = self.oracle.generated();
         let is_result = expected.check_reply(number, &replies[replies.len() - 1])?;
         match first_error(&replies).filter(|_| !is_result) {
-            Some(error) if error.contains(TOO_NEW) => self.give_up(at, &request)?,
+            Some(error)
+                if error.contains(TOO_NEW)
+                    || error.contains("OOM ")
+                    || self.settings.clients.has_users && is_denial_text(error) =>
+            {
+                self.sometimes.out_of_memory += u64::from(error.contains("OOM "));
+                self.give_up(at, &request)?;
+            }
             Some(error) => self.handle_error_reply(at, request, error)?,
             None => {
                 expected.complete(number, false)?;
@@ -629,8 +645,10 @@ impl World {
         Ok(())
     }
 
-    fn note_script_error(&mut self, error: &str) {
+    fn count_error(&mut self, error: &str) {
         self.sometimes.scripts_stopped += u64::from(error.contains("the script was stopped"));
+        self.sometimes.rooms_exceeded += u64::from(lacks_room(error));
+        self.sometimes.disks_too_small += u64::from(error.contains("too large for the disks"));
         self.sometimes.scripts_missing += u64::from(error.starts_with("NOSCRIPT"));
     }
 
@@ -686,11 +704,17 @@ impl World {
 
     /// Adds a completed request to the history for the linearizability checker.
     fn record_outcome(&mut self, at: usize, request: &ClientRequest, outcome: RequestOutcome<'_>) {
-        // The checker does not know that keys can be evicted, and that a script has no effect if its reply is
-        // too long.
-        if self.settings.memory_limit.bytes == 0 && self.settings.reply_bytes_max.is_none() {
-            self.history.add(at, &request.batch, (request.invoked, self.events), outcome);
+        self.history.add(at, &request.batch, (request.invoked, self.events), outcome);
+    }
+
+    /// C1: checks the history at the end of a run. The requests in progress may have taken effect.
+    pub(super) fn check_history(&mut self) -> Checked {
+        for (at, client) in self.clients.iter().enumerate() {
+            for request in &client.requests {
+                self.history.add(at, &request.batch, (request.invoked, self.events), RequestOutcome::Unknown);
+            }
         }
+        self.history.check(&mut self.sometimes)
     }
 
     /// Schedules the next attempt for the unfinished requests of a client, or new requests if there are none.
@@ -759,6 +783,11 @@ impl World {
 /// The text of the first error among the replies to a request.
 pub(super) fn first_error(replies: &[Value]) -> Option<&str> {
     replies.iter().find_map(|reply| if let Value::Error(text) = reply { Some(&**text) } else { None })
+}
+
+/// Whether a node ends the connection, because a client that is not authenticated has sent a long request.
+fn is_too_long(reply: &Value) -> bool {
+    matches!(reply, Value::Error(text) if text.contains("Protocol error: unauthenticated"))
 }
 
 /// Whether a node has rejected a queued command, so that the store has not seen the transaction.

@@ -40,6 +40,7 @@ impl World {
             (Feature::FullMemory, counted.out_of_memory + counted.keys_evicted),
         ];
         features.into_iter().filter(|(_, count)| *count > 0).for_each(|(feature, _)| coverage.note(feature));
+        self.features_of_depth().for_each(|feature| coverage.note(feature));
         let faults = [
             (Fault::Pause, counted.pauses),
             (Fault::Slow, counted.slow_nodes),

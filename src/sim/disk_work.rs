@@ -66,7 +66,7 @@ impl World {
             machine.deferred.push(step);
             return false;
         }
-        is_running
+        is_running && self.unless_hanging(at, step).is_some()
     }
 
     /// Executes a step of the log worker when its duration has passed.

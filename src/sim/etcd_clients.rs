@@ -18,6 +18,7 @@ use quorate_store::Database;
 use quorate_store::etcd::{KeyRange, RangeEnd};
 use serde_json::{Value, json};
 
+use super::clients::ADMINISTRATOR_PASSWORD;
 use super::events::Event;
 use super::oracle::{Checked, fail};
 use super::settings::{ELECTION_TIMEOUT, up_to};
@@ -56,6 +57,8 @@ pub(super) struct EtcdClient {
     step: u64,
     /// The request that has no response yet, and when it was sent.
     pending: Option<(Request, Instant)>,
+    /// In a run with users, the client gets a token on each connection.
+    token: Option<String>,
     lease: Option<Lease>,
     /// The counter and the revision of its last change, as the client has last read them.
     counter: (u64, u64),
@@ -93,6 +96,7 @@ struct WatchState {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Request {
+    Authenticate,
     Grant(u64),
     Renew(u64),
     Lock,
@@ -145,11 +149,11 @@ impl World {
             return;
         }
         self.etcd[at].is_connected = true;
-        if at == WATCHER {
+        if at == WATCHER && !self.needs_token(at) {
             // In base64, "AA==" is a zero byte. As the key and the end of the range, it stands for all keys.
             let start = self.inject_bugs_into_watch_start(self.etcd[at].watch.last + 1);
             let request = json!({"key": "AA==", "range_end": "AA==", "start_revision": start});
-            self.post(wire, "/v3/watch", &json!({"create_request": request}));
+            self.post(at, wire, "/v3/watch", &json!({"create_request": request}));
         } else {
             self.send_next_request(at, wire);
         }
@@ -168,7 +172,7 @@ impl World {
     fn disconnect_etcd(&mut self, at: usize) {
         let client = &mut self.etcd[at];
         client.input.clear();
-        client.is_connected = false;
+        (client.is_connected, client.token) = (false, None);
         match client.pending.take() {
             Some((Request::Count, _)) => client.uncertain += 1,
             // The client may or may not have the lease or the lock, so it starts again with a new lease.
@@ -186,6 +190,7 @@ impl World {
     fn send_next_request(&mut self, at: usize, wire: WireId) {
         let now = self.now;
         let request = match self.etcd[at].lease.filter(|lease| lease.valid_until > now) {
+            _ if self.needs_token(at) => Request::Authenticate,
             None => {
                 self.last_lease += 1;
                 self.etcd[at].lease = None;
@@ -203,6 +208,10 @@ impl World {
         let lease = client.lease.map_or(0, |lease| lease.id);
         let (value, revision) = client.counter;
         let (path, body) = match request {
+            Request::Authenticate => {
+                let password = String::from_utf8_lossy(ADMINISTRATOR_PASSWORD);
+                ("/v3/auth/authenticate", json!({"name": "default", "password": password}))
+            }
             Request::Grant(id) => ("/v3/lease/grant", json!({"ID": id, "TTL": LEASE_SECONDS})),
             Request::Renew(id) => ("/v3/lease/keepalive", json!({"ID": id})),
             Request::Lock => {
@@ -229,15 +238,22 @@ impl World {
             lease.has_lock = false;
         }
         self.etcd[at].pending = Some((request, now));
-        self.post(wire, path, &body);
+        self.post(at, wire, path, &body);
         self.schedule_etcd_step(at, self.settings.clients.timeout);
     }
 
+    fn needs_token(&self, at: usize) -> bool {
+        self.settings.clients.has_users && self.etcd[at].token.is_none()
+    }
+
     /// Sends an HTTP request to the etcd port.
-    fn post(&mut self, wire: WireId, path: &str, body: &Value) {
+    fn post(&mut self, at: usize, wire: WireId, path: &str, body: &Value) {
         let body = body.to_string();
         let length = body.len();
-        let head = format!("POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n");
+        let token =
+            self.etcd[at].token.as_ref().map(|it| format!("Authorization: {it}\r\n")).unwrap_or_default();
+        let head =
+            format!("POST {path} HTTP/1.1\r\nHost: localhost\r\n{token}Content-Length: {length}\r\n\r\n");
         self.send_to_node(wire, (head + &body).as_bytes());
     }
 
@@ -250,6 +266,15 @@ impl World {
         while let Some((body, used)) = next_body(&self.etcd[at].input) {
             self.etcd[at].input.drain(..used);
             let Ok(body) = serde_json::from_slice::<Value>(&body) else { continue };
+            if self.etcd[at].pending.take_if(|(request, _)| *request == Request::Authenticate).is_some() {
+                self.etcd[at].token = body["token"].as_str().map(str::to_owned);
+                if self.needs_token(at) {
+                    self.etcd_disconnected(at, wire)
+                } else {
+                    self.etcd_connected(at, wire)
+                }
+                return Ok(());
+            }
             if at == WATCHER && body["result"] == Value::Null {
                 // The node has no leader, or its version does not support watches yet.
                 self.etcd_disconnected(at, wire);
@@ -309,7 +334,7 @@ impl World {
                 client.counter = (value.unwrap_or(0), revision.unwrap_or(0));
             }
             Request::Count => client.counted += u64::from(has_succeeded),
-            Request::Lock => {}
+            Request::Lock | Request::Authenticate => {}
         }
         let wait = up_to(&mut self.prng, Span(300_000));
         self.schedule_etcd_step(at, wait);

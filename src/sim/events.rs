@@ -64,6 +64,8 @@ pub(super) enum Event {
     Resume(MachineNumber, ProcessNumber),
     /// The heartbeat thread wakes up during the long script that began at this time.
     BusyTick(MachineNumber, Instant),
+    /// The calls of a node on its files may stop hanging.
+    CheckHang(MachineNumber),
     EndSlowdown(MachineNumber),
     /// A full disk has space again.
     FreeDiskSpace(MachineNumber),

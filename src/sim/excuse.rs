@@ -5,6 +5,8 @@ use crate::named::named;
 named! {
     /// Something that the simulator does not demand of the nodes.
     Excuse:
+    /// A client gets an error in a failover, because the files of its own node have hung.
+    HangingNode = "hanging-node",
     /// The run ends, because a majority of the members has lost its disks or does not start.
     MajorityLost = "majority-lost",
     /// An administrator restarts a node with all members in its setting `peers`.
@@ -39,6 +41,7 @@ impl Excuse {
     /// The sentence of docs/guarantees.md that permits it.
     pub fn sentence(self) -> &'static str {
         match self {
+            Excuse::HangingNode => "Clients of a node that survives see a delay, and no error.",
             Excuse::MajorityLost | Excuse::MajoritySpared => {
                 "Nodes without a majority reject all reads and writes with CLUSTERDOWN."
             }

@@ -70,6 +70,8 @@ named! {
     UnmountDirectory = "unmount-directory",
     /// A node restarts with an older copy of its data directory.
     RollBackDirectory = "roll-back-directory",
+    /// The calls of the node thread or of the storage workers on files hang for a while.
+    HangFiles = "hang-files",
     /// Messages are lost.
     Lose = "lose",
     /// Messages are duplicated.

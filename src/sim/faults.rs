@@ -90,6 +90,7 @@ impl World {
                 self.network.latencies.extend(others.map(|other| ((other, at), latency)));
             }
             Some(Fault::Refuse) => self.refuse_connections(at),
+            Some(Fault::HangFiles) => self.hang_files(at),
             Some(Fault::FailDisk) => self.fail_disk(at),
             Some(Fault::FillDisk) => self.fill_disk(at),
             Some(Fault::FlipBit) => self.flip_bits(at)?,
@@ -254,7 +255,7 @@ impl World {
     /// Leaves little free space on a disk for a while.
     fn fill_disk(&mut self, at: usize) {
         let disk = self.random_disk(at);
-        let used = used_bytes(&disk);
+        let used = disk.used_bytes();
         disk.set_capacity(Some(used + self.prng.below(2_000)));
         self.machines[at].is_disk_full = true;
         let span = up_to(&mut self.prng, ELECTION_TIMEOUT.times(10));
@@ -347,9 +348,4 @@ impl World {
             drop(workers.work_on_snapshots());
         }
     }
-}
-
-/// The total size of the files on a disk, in bytes.
-fn used_bytes(disk: &SimDisk) -> u64 {
-    disk.file_names().iter().filter_map(|name| disk.content(name)).map(|content| content.len() as u64).sum()
 }

@@ -41,7 +41,11 @@ named! {
     ClientCache = "client-cache",
     /// Clients of the etcd port.
     Etcd = "etcd",
-    /// A value of more than a mebibyte was written.
+    /// At least 1,000 entries were committed.
+    LongLog = "long-log",
+    /// The nodes measure small disks, which other programs share.
+    SmallDisks = "small-disks",
+    /// A value of more than a mebibyte was written, or short values count as large.
     LargeValues = "large-values",
     /// A write was refused, or a key evicted, because of the memory limit.
     FullMemory = "full-memory",

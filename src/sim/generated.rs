@@ -6,7 +6,7 @@
 use quorate_base::prng::Prng;
 use quorate_commands::generator::{self, GeneratedCommand};
 use quorate_commands::{Batch, Command, Slots, slots_of};
-use quorate_store::{MemoryLimit, Rule, Store, SupportedVersions};
+use quorate_store::{Rule, Store, SupportedVersions};
 use quorate_wire::resp::hash_slot::hash_slot;
 
 use crate::bug::Bug;
@@ -37,11 +37,31 @@ pub(crate) struct GeneratedRequest {
     pub(crate) batch: Batch,
 }
 
+impl GeneratedRequest {
+    /// This write as the request with this number.
+    pub(crate) fn with_token(batch: Batch, number: u64) -> GeneratedRequest {
+        let mut words = vec!["once".into(), number.to_string().into()];
+        for write in batch.commands() {
+            words.extend(write.command.name.split('|').map(Vec::from));
+            words.extend(write.arguments().iter().map(|word| word.to_vec()));
+        }
+        GeneratedRequest { commands: vec![words], batch }
+    }
+}
+
 impl CommandMix {
     pub(crate) fn new(seed: u64) -> CommandMix {
         let all = generator::commands_without_shards(SupportedVersions::default().latest);
         let group = Prng::new(seed).pick(&all).group;
         CommandMix { family: all.iter().copied().filter(|it| it.group == group).collect(), all }
+    }
+
+    /// Leaves out the commands that can change the keys of the etcd port, if the run has its clients.
+    pub(crate) fn beside_etcd(mut self, has_etcd: bool) -> CommandMix {
+        for commands in [&mut self.all, &mut self.family] {
+            commands.retain(|command| !has_etcd || command.name != "flushall");
+        }
+        self
     }
 
     /// The request with this number. In a shard, it has only keys that begin with the hash tag.
@@ -100,10 +120,7 @@ impl Settings {
 
     pub(crate) fn use_generated_requests(&mut self, seed: u64) {
         let clients = &mut self.clients;
-        (clients.has_generated, clients.has_users, clients.has_cache) = (true, false, false);
-        // `FLUSHALL` would delete their lock.
-        clients.use_etcd = false;
-        (self.memory_limit, self.reply_bytes_max) = (MemoryLimit::default(), None);
+        (clients.has_generated, self.reply_bytes_max) = (true, None);
         self.work_max = Prng::new(!seed).pick(&[None, Some(3), Some(15)]);
     }
 }

@@ -14,6 +14,7 @@ use quorate_replica::{ReplyTo, Response};
 use quorate_store::{MemoryLimit, Rule, SupportedVersions};
 
 use crate::bug::Bug;
+use crate::excuse::Excuse;
 use crate::fault::Fault;
 use crate::machine::Machine;
 use crate::options::RunOptions;
@@ -153,6 +154,7 @@ impl World {
         let all: Vec<usize> = (0..self.machines.len()).collect();
         self.must_hide_failures()
             && !was_cut
+            && !self.has_hanging_files()
             && self.machines.iter().all(|machine| !machine.is_paused)
             && self.leader_of(&all).is_some()
             && self
@@ -178,6 +180,10 @@ impl World {
         }
         let is_error = |line: &[u8]| ERRORS.iter().any(|error| line.starts_with(error));
         if output.split(|byte| *byte == b'\n').any(|line| is_error(line) && !self.blames_other_shard(line)) {
+            if self.has_hung_recently(at) {
+                self.coverage.excuse(Excuse::HangingNode);
+                return Ok(());
+            }
             return fail("C20", format!("node {at} replies {}", output.escape_ascii()));
         }
         Ok(())

@@ -2,27 +2,35 @@
 //!
 //! The oracle checks each reply against the order in which entries were committed. The
 //! [checker](mod@quorate_lincheck) is independent of the oracle: it only uses the replies, and the times at
-//! which requests were sent and answered.
+//! which requests were sent and answered. It gets the order of the log as a hint, which it verifies.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_commands::{Batch, Invocation};
-use quorate_lincheck::{Action, Answer, Instant, Verdict};
+use quorate_lincheck::{Action, Answer, Instant, Key, Verdict};
 use quorate_store::Value;
 use quorate_wire::resp::number::parse_i64;
 
-use super::oracle::fail;
+use super::oracle::{Checked, fail};
 use super::requests::EXPIRING;
 use super::scripts::ScriptCall;
+use super::sometimes::Sometimes;
 
-/// The maximum number of steps of the checker for each group of keys. If it needs more, the result is
-/// undecided.
-const STEPS_MAX: u64 = 3_000;
+/// The maximum number of steps of the search for a group of keys that the order of the log does not explain.
+const STEPS_MAX: u64 = 200_000;
+
+/// The client of the writes that no client has requested.
+const NOBODY: usize = 999;
 
 /// The operations of all clients.
 #[derive(Default)]
 pub(super) struct History {
     operations: Vec<quorate_lincheck::Operation>,
+    /// The writes in the order of the log.
+    writes: Vec<Action>,
+    /// The keys that exist after them.
+    keys: BTreeSet<Key>,
 }
 
 impl History {
@@ -35,6 +43,10 @@ impl History {
         (invoked, returned): (u64, u64),
         outcome: RequestOutcome<'_>,
     ) {
+        if matches!(outcome, RequestOutcome::Done(reply) if is_partial(reply)) {
+            // `note_executed` has added the commands that took effect.
+            return;
+        }
         if let RequestOutcome::Done(reply) = outcome
             && let Some(first) = batch.commands().next()
             && let Some(call) = ScriptCall::of(&first)
@@ -57,18 +69,50 @@ impl History {
         self.operations.push(quorate_lincheck::Operation { client, invoked, action, outcome });
     }
 
-    /// Adds the deletion of a key by `FLUSHALL`, which takes effect at some time after this event.
+    /// Adds the deletion of a key by `FLUSHALL` or an eviction, which takes effect at some time after this event.
     pub(super) fn add_deletion(&mut self, client: usize, key: &[u8], event: u64) {
         let (client, invoked) = (client as u64, Instant(event * 1_000));
         let (action, outcome) = (Action::Delete { key: key.into() }, quorate_lincheck::Outcome::Unknown);
         self.operations.push(quorate_lincheck::Operation { client, invoked, action, outcome });
     }
 
-    /// C1: checks the history. Returns `false` if it is too complex to decide.
-    pub(super) fn is_linearizable(&self) -> Result<bool, super::Violation> {
-        match quorate_lincheck::check(&self.operations, STEPS_MAX) {
-            Verdict::Linearizable => Ok(true),
-            Verdict::Undecided(_) => Ok(false),
+    /// Records a command that a committed entry has executed for the first time, at this event.
+    pub(super) fn note_executed(&mut self, invocation: &Invocation<'_>, reply: &Value, event: u64) {
+        if invocation.command.name == "_evict" {
+            let keys = invocation.arguments();
+            keys.iter().for_each(|key| self.add_deletion(NOBODY, key, event));
+            return self.note_missing_keys(|key| keys.contains(&key));
+        }
+        let Some(action) = executed_action(invocation, reply).filter(|it| !it.is_read()) else { return };
+        if is_partial(reply) {
+            let (client, invoked) = (NOBODY as u64, Instant(event * 1_000));
+            let (action, outcome) = (action.clone(), quorate_lincheck::Outcome::Unknown);
+            self.operations.push(quorate_lincheck::Operation { client, invoked, action, outcome });
+        }
+        self.keys.extend(action.keys().into_iter().cloned());
+        self.writes.push(action);
+    }
+
+    /// Records that the deletions of these keys have taken effect.
+    pub(super) fn note_missing_keys(&mut self, is_missing: impl Fn(&[u8]) -> bool) {
+        let missing = self.keys.extract_if(.., |key| is_missing(key));
+        self.writes.extend(missing.map(|key| Action::Delete { key }));
+    }
+
+    /// C1: checks the history. One that the checker cannot decide fails, too.
+    pub(super) fn check(&self, sometimes: &mut Sometimes) -> Checked {
+        match quorate_lincheck::check_with_order(&self.operations, &self.writes, STEPS_MAX) {
+            Verdict::Linearizable => {
+                sometimes.histories_checked += 1;
+                Ok(())
+            }
+            Verdict::Undecided(keys) => {
+                sometimes.histories_undecided += 1;
+                let keys = keys.join(&b' ').escape_ascii().to_string();
+                let text =
+                    "undecided: the order of the log does not explain the replies, and no other was found";
+                fail("C1", format!("{text} in {STEPS_MAX} steps. The keys: {keys:.200}"))
+            }
             Verdict::Violated(violation) => fail(
                 "C1",
                 format!("the replies are not linearizable (0.000123 stands for event 123): {violation}"),
@@ -88,6 +132,26 @@ pub(super) enum RequestOutcome<'a> {
     Unknown,
 }
 
+/// Whether only some commands of a transaction have taken effect. The oracle checks if that is allowed.
+fn is_partial(reply: &Value) -> bool {
+    matches!(reply, Value::Array(replies) if replies.iter().any(|it| matches!(it, Value::Error(_))))
+}
+
+/// What a command with this reply has done. `None` if it has failed, or the checker does not know it.
+fn executed_action(invocation: &Invocation<'_>, reply: &Value) -> Option<Action> {
+    if let Some(call) = ScriptCall::of(invocation) {
+        return action(&call.as_transaction(reply)?.0.commands().next()?);
+    }
+    match (invocation.transaction(), reply) {
+        (Some(commands), Value::Array(replies)) => {
+            let executed = commands.zip(replies).filter(|(_, reply)| !matches!(reply, Value::Error(_)));
+            executed.map(|(inner, _)| action(&inner)).collect::<Option<_>>().map(Action::All)
+        }
+        (Some(_), _) | (_, Value::Error(_)) => None,
+        (None, _) => action(invocation),
+    }
+}
+
 /// Combines the actions of a request, which take effect together. `None` if one of them cannot be checked.
 fn combine(actions: Vec<Option<Action>>) -> Option<Action> {
     let mut actions: Vec<Action> = actions.into_iter().collect::<Option<_>>()?;
@@ -98,9 +162,8 @@ fn combine(actions: Vec<Option<Action>>) -> Option<Action> {
 /// an expiry time, since the checker has no clock.
 fn action(invocation: &Invocation<'_>) -> Option<Action> {
     let args = invocation.arguments();
-    let key = |at: usize| -> Option<quorate_lincheck::Key> {
-        (args[at].first() != Some(&EXPIRING)).then(|| Arc::from(args[at]))
-    };
+    let key =
+        |at: usize| -> Option<Key> { (args[at].first() != Some(&EXPIRING)).then(|| Arc::from(args[at])) };
     Some(match invocation.command.name {
         "get" => Action::Get { key: key(0)? },
         "mget" => {
@@ -111,8 +174,8 @@ fn action(invocation: &Invocation<'_>) -> Option<Action> {
         "append" => Action::Append { key: key(0)?, value: Arc::from(args[1]) },
         "incrby" => Action::Add { key: key(0)?, delta: parse_i64(args[1])? },
         // The checker does not know this command. In the store, `PUBLISH channel text` always returns 0.
-        // `INCRBY text 0` does the same, because no key has this name.
-        "publish" => Action::Add { key: Arc::from(args[1]), delta: 0 },
+        // `DEL text` does the same, because no key has this name.
+        "publish" => Action::Delete { key: Arc::from(args[1]) },
         "_exec" => {
             let commands = invocation.transaction()?;
             Action::All(commands.map(|inner| action(&inner)).collect::<Option<_>>()?)
@@ -141,11 +204,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_history_that_is_too_complex_fails_unless_the_log_explains_it() {
+        let (mut history, mut counters) = (History::default(), Sometimes::default());
+        let parts = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
+        let writes = parts.map(|part| Batch::one(&["append", "k", part]));
+        writes.iter().rev().for_each(|write| history.add(1, write, (1, 2), RequestOutcome::Unknown));
+        let value = Value::bytes(parts.concat().as_bytes());
+        history.add(2, &Batch::one(&["get", "k"]), (3, 4), RequestOutcome::Done(&value));
+        assert!(history.check(&mut counters).unwrap_err().detail.starts_with("undecided"));
+        writes.iter().flat_map(Batch::commands).for_each(|it| history.note_executed(&it, &Value::Okay, 2));
+        assert_eq!(history.check(&mut counters), Ok(()));
+    }
+
+    #[test]
     fn a_violation_shows_the_order_of_the_events() {
         let mut history = History::default();
         history.add(1, &Batch::one(&["set", "k", "v"]), (1, 2), RequestOutcome::Done(&Value::Okay));
         history.add(2, &Batch::one(&["get", "k"]), (3, 4), RequestOutcome::Done(&Value::Nil));
-        let report = history.is_linearizable().expect_err("the write is lost").detail;
+        let report = history.check(&mut Sometimes::default()).expect_err("the write is lost").detail;
         for line in ["0.000001 to    0.000002  SET k v -> OK", "0.000003 to    0.000004  GET k -> nil"] {
             assert!(report.contains(line), "{report}");
         }

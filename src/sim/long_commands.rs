@@ -37,7 +37,7 @@ impl Settings {
         self.config.inflight_bytes_max = self.config.inflight_bytes_max.max(1 << 18);
         (self.read_back_bytes, self.work_max) = (1 << 18, Some(15));
         let clients = &mut self.clients;
-        (clients.has_collections, clients.has_blocking) = (true, !clients.has_users);
+        (clients.has_collections, clients.has_blocking) = (true, true);
     }
 }
 

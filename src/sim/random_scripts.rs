@@ -6,7 +6,9 @@
 //! right result; it compares the digests and the step counts of the nodes.
 
 use quorate_base::prng::Prng;
-use quorate_commands::Batch;
+use quorate_commands::{Batch, Invocation};
+
+use crate::scripts::ScriptCall;
 
 /// In the patterns below, a capital letter after `$` stands for a random pattern of another list.
 const TABLES: &[&str] = &[
@@ -146,6 +148,11 @@ pub(super) fn random_request(prng: &mut Prng, seed: u64, number: u64) -> Batch {
         3 | 4 => Batch::one(&["eval_ro", &random_script(texts), "0", &number]),
         _ => Batch::one(&["eval", &random_script(texts), "0", &number]),
     }
+}
+
+/// Whether a command calls a random script or function. Those may use no key, or catch a denial.
+pub(super) fn is_random_call(invocation: &Invocation<'_>) -> bool {
+    ["eval", "eval_ro", "fcall"].contains(&invocation.command.name) && ScriptCall::of(invocation).is_none()
 }
 
 /// Statements whose errors are caught and noted.

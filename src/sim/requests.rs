@@ -29,9 +29,15 @@ pub(super) fn is_cut(reply: &Value) -> bool {
     lower_limits::are_active() && matches!(reply, Value::Error(text) if **text == *TOO_LONG)
 }
 
+/// Whether an error says that a request was undone, because it has raised the keys above a lowered limit.
+pub(super) fn lacks_room(error: &str) -> bool {
+    lower_limits::for_room(u64::MAX) < u64::MAX && error.contains("OOM nothing was done")
+}
+
 /// Whether a command has failed at a limit.
 pub(super) fn is_limit(reply: &Value) -> bool {
-    is_cut(reply) || matches!(reply, Value::Error(text) if text.contains("the script was stopped"))
+    is_cut(reply)
+        || matches!(reply, Value::Error(text) if text.contains("the script was stopped") || lacks_room(text))
 }
 
 /// The error of the command for which a transaction was undone, if that has reached a limit.

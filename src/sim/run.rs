@@ -57,13 +57,17 @@ pub fn run_with_coverage(options: &RunOptions, commands: &mut BTreeSet<&'static 
 
 /// Like [`run`]. Also returns what the run has covered, and whether its violation is a known failure.
 pub fn run_and_diagnose(options: &RunOptions) -> (RunResult, Coverage) {
+    let released_bug = options.bug.filter(|bug| bug.is_untuned() && !options.is_bug_disabled);
+    let options = &RunOptions { bug: options.bug.filter(|bug| !bug.is_untuned()), ..options.clone() };
     if options.shards.is_some() || options.bug.is_some_and(Bug::is_about_shards) {
         return super::shards::run(options);
     }
     let with_lost_disks = super::lost_disks::world(options);
     let has_lost_disks = with_lost_disks.is_some();
     let mut world = with_lost_disks.unwrap_or_else(|| World::new(options, Trace::new(options.trace.clone())));
+    released_bug.into_iter().for_each(|bug| world.inject_released_bug(bug));
     let mut recovery_time = Span(0);
+    lower_limits::set_sizes(world.settings.sizes);
     lower_limits::set(world.settings.reply_bytes_max, world.settings.work_max);
     // The same limit in all cluster versions, so that one script comes close to it in each.
     lower_limits::set_script_steps(Some(quorate_base::limits::SCRIPT_STEPS_MAX_V5));
@@ -72,6 +76,8 @@ pub fn run_and_diagnose(options: &RunOptions) -> (RunResult, Coverage) {
         true => world.run_with_lost_disks().err(),
         false => run_phases(&mut world, options, &mut recovery_time).err(),
     };
+    world.sometimes.long_logs = u64::from(world.oracle.committed() > 2_000);
+    lower_limits::set_sizes(lower_limits::Sizes::default());
     lower_limits::set(None, None);
     lower_limits::set_script_steps(None);
     lower_limits::set_expired_fields(None);
@@ -105,6 +111,7 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
             let unlimited = world.now + Span(u64::MAX / 4);
             while world.events < events && world.step(unlimited)? {}
         }
+        None if world.settings.is_deep => world.run_deep()?,
         None if world.settings.has_long_commands || world.settings.burst.is_some() => {
             run_for(world, fault_phase.times(3))?
         }
@@ -113,7 +120,7 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
     let mut majority = world.stop_faults()?;
     let stopped_at = world.now;
     if !world.await_members(&mut majority)? {
-        world.history.is_linearizable()?;
+        world.check_history()?;
         return if world.recover(options)? { run_phases(world, options, recovery_time) } else { Ok(()) };
     }
     run_for(world, LEADER_TIMEOUT)?;
@@ -160,9 +167,7 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
         let statuses = world.statuses(&majority);
         return fail("L4", format!("the leader has changed: it was {leader:?}, and is now {statuses:?}"));
     }
-    let is_decided = world.history.is_linearizable()?;
-    world.sometimes.histories_checked += u64::from(is_decided);
-    world.sometimes.histories_undecided += u64::from(!is_decided);
+    world.check_history()?;
     if world.settings.has_auto_membership() { world.retire_last_node() } else { Ok(()) }
 }
 

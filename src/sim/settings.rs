@@ -5,6 +5,7 @@
 
 use quorate_base::identity::ClusterId;
 use quorate_base::limits::{KEY_BYTES_MAX, MAILBOX_BATCHES_MAX};
+use quorate_base::lower_limits::Sizes;
 use quorate_base::prng::Prng;
 use quorate_base::time::Span;
 use quorate_raft::{Config, NodeId, ReadMode, Replication, Transport};
@@ -159,6 +160,12 @@ pub(super) struct Settings {
     pub(super) reply_bytes_max: Option<usize>,
     /// A low limit for the work of a command, so that commands with small values count as large.
     pub(super) work_max: Option<usize>,
+    /// Lower sizes for large values and for the memory of the small machine.
+    pub(super) sizes: Sizes,
+    /// The size that the nodes measure for their disks, if they know it.
+    pub(super) disk_bytes: Option<u64>,
+    /// Whether the faults go on for thousands of entries.
+    pub(super) is_deep: bool,
     /// The versions that the first release of every node supports.
     pub(super) versions: SupportedVersions,
     /// Whether the faults are so mild that no client may get an error; see `hidden_failures`.
@@ -295,6 +302,9 @@ impl Settings {
             memory_limit: MemoryLimit::default(),
             reply_bytes_max: None,
             work_max: None,
+            sizes: Sizes::default(),
+            disk_bytes: None,
+            is_deep: false,
             versions: SupportedVersions::default(),
             hides_failures: false,
             has_long_commands: false,
@@ -319,8 +329,11 @@ impl Settings {
         settings.choose_broken_commands(options);
         settings.choose_deaths(options);
         settings.choose_disk_faults(options);
+        settings.choose_hanging_files(options);
         settings.prefer_snapshots();
+        settings.choose_small_limits(options);
         settings.choose_pacing(options);
+        settings.choose_depth(options);
         if settings.clients.has_large_values {
             // With small chunks, a snapshot would have thousands of them.
             settings.chunk_bytes = 1 << 18;
@@ -333,14 +346,13 @@ impl Settings {
         }
         settings.choose_random_scripts(options);
         settings.choose_generated_requests(options);
+        settings.separate_features(options);
         settings
     }
 
-    /// In some runs, lets clients send random scripts. The oracle does not know their commands, so they must
-    /// need no permissions and no memory limit. And all nodes must run this release.
+    /// In some runs, lets clients send random scripts. Before version 6, their results differ between nodes.
     fn choose_random_scripts(&mut self, options: &RunOptions) {
-        let is_unrestricted = !self.clients.has_users && self.memory_limit.bytes == 0;
-        let is_possible = is_unrestricted && self.versions == SupportedVersions::default();
+        let is_possible = self.versions.latest >= ClusterVersion::V6;
         let is_chosen = is_possible && Prng::new(options.seed ^ RANDOM_SCRIPTS_SEED).chance(150);
         if !options.bug.map_or(is_chosen, |bug| bug == Bug::ScriptsOfVersion5) {
             return;
@@ -366,21 +378,13 @@ impl Settings {
         if options.bug.map_or(has_scripts, Bug::is_about_scripts) {
             self.clients.scripts = 500;
         }
-        // Queues and locks are only checked if no memory limit can delete their keys, and if no permission
-        // can be missing.
-        let is_unrestricted = !self.clients.has_users && self.memory_limit.bytes == 0;
-        let is_never_evicted = self.memory_limit.policy == EvictionPolicy::NoEviction;
-        self.clients.has_blocking = (self.clients.has_collections || self.clients.has_streams)
-            && (is_unrestricted || is_never_evicted && !self.clients.has_users);
-        let use_etcd = is_unrestricted && Prng::new(options.seed ^ ETCD_SEED).chance(300);
+        self.clients.has_blocking = self.clients.has_collections || self.clients.has_streams;
+        let use_etcd = Prng::new(options.seed ^ ETCD_SEED).chance(300);
         self.clients.use_etcd = options.bug.map_or(use_etcd, Bug::is_about_etcd);
         let has_cache = Prng::new(options.seed ^ CACHE_SEED).chance(300);
         self.clients.has_cache = options.bug.map_or(has_cache, Bug::is_about_caches);
-        // Clients with users send requests directly after AUTH. If AUTH fails, a large request would exceed
-        // the limit for unauthenticated clients, and the node would close the connection.
-        self.clients.has_large_values = options.bug.is_none()
-            && !self.clients.has_users
-            && Prng::new(options.seed ^ LARGE_VALUES_SEED).chance(20);
+        self.clients.has_large_values =
+            options.bug.is_none() && Prng::new(options.seed ^ LARGE_VALUES_SEED).chance(20);
         let mut prng = Prng::new(options.seed ^ JOBS_SEED);
         let has_jobs = prng.chance(500) && (self.clients.has_collections || self.clients.has_streams);
         if options.bug.map_or(has_jobs, Bug::is_about_jobs) {

@@ -189,6 +189,10 @@ impl World {
         let last_snapshot_bytes = recovered.snapshot.map_or(0, |snapshot| snapshot.bytes);
         let mut schedule =
             SnapshotSchedule::new(settings.snapshot_bytes, last_snapshot_bytes, written_at_snapshot);
+        if self.settings.disk_bytes.is_some() {
+            self.select_disk(at);
+            schedule.watch_disk(crate::disk_space::measure);
+        }
         schedule.steps_min = settings.snapshot_bytes;
         let addresses = self.setting_peers(at, writer.lost_end().is_some()).into_iter();
         let tcp = self.settings.shard.map(|shard| address_for_clients(shard, at)).unwrap_or_default();

@@ -254,12 +254,14 @@ impl World {
         machine.has_input = false;
         let began = machine.turn_began.take();
         let now = began.unwrap_or_else(|| self.local_time(at));
+        self.select_disk(at);
         self.take_reports(at, now);
+        self.inject_released_bug_into_turn(at);
         self.inject_bugs_before_turn(at);
         self.inject_script_bugs_before_turn(at);
         self.enable_test_faults(at);
         let votes = self.oracle.vote_count();
-        self.run_turn(at, now)?;
+        self.with_harmless_entries(at, |world| world.run_turn(at, now))?;
         if self.oracle.vote_count() > votes {
             self.restart_voter(at)?;
         }
@@ -333,6 +335,9 @@ impl World {
             (data.settings.config.id, *process_number, node.storage.write.as_ref());
         let turn = Turn { at, id, process_number, status: *status, membership, write, stamped, clock_term };
         let events = self.oracle.check_turn(&turn)?;
+        for (batch, reply) in self.oracle.take_executed() {
+            batch.commands().for_each(|command| self.history.note_executed(&command, &reply, self.events));
+        }
         // With these bugs, the oracle does not see the votes.
         let hides_votes = matches!(self.bug, Some(Bug::AcknowledgeBeforeSync | Bug::SendBeforeRefusedWrite));
         if events.was_elected && !hides_votes && (crate::origins::IS_ON || !self.settings.changes_members()) {
@@ -378,6 +383,7 @@ impl World {
             self.check_message_size(at, envelope)?;
             self.note_transfer((at, to), envelope);
             self.note_message(at, to, envelope);
+            self.note_sent_entries(to, envelope);
             self.trace_line(|| format!("{at} -> {to}   {}", trace_text::message(envelope)));
         }
         self.machines[at].process.as_mut().expect("it is running").node.group.output.peers = envelopes;

@@ -26,7 +26,9 @@ use crate::etcd_clients::{ETCD_CLIENTS, EtcdClient};
 use crate::events::{Event, OutsideEvent, Report};
 use crate::fault::Fault;
 use crate::generated::CommandMix;
+use crate::hanging_files::Hang;
 use crate::history::History;
+use crate::latecomers::Latecomers;
 use crate::machine::Machine;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, Oracle, fail};
@@ -90,6 +92,11 @@ pub(super) struct World {
     pub(super) hides_failures_from: Option<Instant>,
     pub(super) broken: BrokenCommands,
     pub(super) deaths: Deaths,
+    pub(super) latecomers: Latecomers,
+    /// For each machine, the last time that its files have hung.
+    pub(super) hangs: BTreeMap<usize, Hang>,
+    /// The injected bug, if it is [untuned](Bug::is_untuned). Then `bug` is `None`.
+    pub(super) released_bug: Option<Bug>,
     /// The number of events so far.
     pub(super) events: u64,
     pub(super) sometimes: Sometimes,
@@ -174,7 +181,10 @@ impl World {
         let bug = options.bug.filter(|_| !options.is_bug_disabled);
         let mut world = World {
             oracle: Oracle::new(&settings, bug),
-            command_mix: settings.clients.has_generated.then(|| CommandMix::new(options.seed)),
+            command_mix: settings
+                .clients
+                .has_generated
+                .then(|| CommandMix::new(options.seed).beside_etcd(settings.clients.use_etcd)),
             settings,
             bug,
             prng,
@@ -200,6 +210,9 @@ impl World {
             hides_failures_from: None,
             broken: BrokenCommands::default(),
             deaths: Deaths::default(),
+            latecomers: Latecomers::default(),
+            hangs: BTreeMap::new(),
+            released_bug: None,
             events: 0,
             sometimes: Sometimes::default(),
             coverage: Coverage::default(),
@@ -294,6 +307,7 @@ impl World {
             Event::RestorePath(path) if !self.faults_stopped => drop(self.network.cut.remove(&path)),
             Event::Resume(at, process_number) => self.resume(at, process_number),
             Event::BusyTick(at, began) => self.send_busy_heartbeats(at, began),
+            Event::CheckHang(at) => return self.check_hang(at),
             Event::EndSlowdown(at) => self.machines[at].is_slow = false,
             Event::FreeDiskSpace(at) => self.free_disk_space(at),
             Event::Start(at) => return self.start(at),
@@ -455,7 +469,7 @@ impl World {
 
     /// Ends the pause of a process, and queues the events that were held back meanwhile. Does nothing if the
     /// machine has restarted since, which changes its `process_number`.
-    fn resume(&mut self, at: usize, process_number: u64) {
+    pub(super) fn resume(&mut self, at: usize, process_number: u64) {
         let machine = &mut self.machines[at];
         if machine.process_number != process_number || !machine.is_paused {
             return;

@@ -13,7 +13,7 @@ use quorate_store::{BlockedId, BlockingEvent, Rule, Value};
 use super::collections::{
     Effect, {self},
 };
-use super::model::ReferenceModel;
+use super::model::{ReferenceModel, as_sent, is_denial};
 use super::streams;
 use super::violation::{Checked, fail};
 use crate::requests::{NUMBER_DIGITS, words};
@@ -74,7 +74,11 @@ impl ReferenceModel {
             return Ok(false);
         };
         let request = request_of(&inner);
-        let effect = self.take(&inner, false);
+        if self.is_forbidden(request) != is_denial(value) {
+            return fail("C12", format!("request {request} in entry {index} has the reply {value:?}"));
+        }
+        let denial = is_denial(value).then(|| Effect { changes: Vec::new(), reply: as_sent(value) });
+        let effect = denial.or_else(|| self.take(&inner, false));
         match (effect, events.next()) {
             (Some(effect), Some((_, BlockingEvent::Executed))) => {
                 self.serve(index, request, effect, value)?;
@@ -113,6 +117,17 @@ impl ReferenceModel {
     /// Gives elements to the clients that have waited longest, and checks that the store did the same.
     pub(super) fn serve_waiting(&mut self, index: u64, events: &mut Events) -> Checked {
         loop {
+            // A client that has lost its permission learns that when its key changes.
+            if let Some((id, BlockingEvent::Served(value))) = events.as_slice().first()
+                && let Some(position) = self.waiting.iter().position(|waiting| waiting.id == *id)
+                && is_denial(value)
+                && self.is_forbidden(self.waiting[position].number)
+            {
+                let number = self.waiting.remove(position).number;
+                self.record_served(index, number, as_sent(value))?;
+                events.next();
+                continue;
+            }
             let mut ready = self.waiting.iter().enumerate().filter_map(|(position, waiting)| {
                 let command = waiting.command.commands().next()?;
                 Some((position, self.take(&command, true)?))
@@ -147,7 +162,7 @@ impl ReferenceModel {
     /// Handles a request that has taken an element: checks its reply, and applies its effect to the model.
     fn serve(&mut self, index: u64, number: u64, effect: Effect, value: &Value) -> Checked {
         let Effect { changes, reply } = effect;
-        let value = super::model::as_sent(value);
+        let value = as_sent(value);
         if value != reply {
             let text = format!("request {number} gets {value:?} in entry {index}, expected {reply:?}");
             return fail("C15", text);

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_commands::{Batch, Invocation, Update, read};
-use quorate_store::{Store, Value};
+use quorate_store::{DEFAULT_USER, Store, UserId, Value};
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::violation::{Checked, Violation, fail};
@@ -49,7 +49,9 @@ impl Expected {
     }
 
     fn allow_state(&mut self, store: &Store) {
-        let reply = read(store, &self.invocation());
+        let mut invocation = self.invocation();
+        invocation.user = Some(UserId { name: DEFAULT_USER, created: 0 });
+        let reply = read(store, &invocation);
         self.allow(&reply);
     }
 

@@ -41,7 +41,7 @@ use quorate_raft::{
     AppendOutcome, Entry, Envelope, HardState, Index, LogAppend, LogWrite, Membership, Message, NodeId,
     Payload, Position, Recovered, SnapshotId, SnapshotOutcome, Status, Term, WriteAck,
 };
-use quorate_store::{ClusterTime, Store, Value};
+use quorate_store::{ClusterTime, ClusterVersion, Store, Value};
 pub(super) use scripts::{ScriptUsage, memory_of_last_script};
 use view::{Link, LogView, PendingWrite};
 pub(super) use violation::{Checked, fail};
@@ -214,6 +214,25 @@ impl Oracle {
         let Payload::Command(bytes) = &entry.payload else { return None };
         let update = Update::decode(bytes).expect("a leader encoded it");
         (!model::has_key_prefix(entry, b"test:panic:all")).then_some((update, *stamped))
+    }
+
+    /// The content of the committed entry at this index.
+    pub(super) fn committed_entry(&self, index: Index) -> Option<&Entry> {
+        Some(&self.chain.get(&(index, self.committed_at(index)?.link.term))?.entry)
+    }
+
+    pub(super) fn last_committed_term(&self) -> Option<Term> {
+        self.committed.last().map(|last| last.link.term)
+    }
+
+    /// The requests and evictions that were executed since the last call, with their replies.
+    pub(super) fn take_executed(&mut self) -> Vec<(Batch, Value)> {
+        std::mem::take(&mut self.model.executed)
+    }
+
+    /// For an injected bug: demands of this version what only later ones guarantee.
+    pub(super) fn expect_whole_transactions_in(&mut self, version: ClusterVersion) {
+        self.model.latest_version = Some(version);
     }
 
     /// The committed entry at this index.

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_commands::{Batch, Invocation, Update};
 use quorate_raft::{Entry, Payload};
-use quorate_store::{Bytes, Database, MemoryLimit, Rule, Store, Value};
+use quorate_store::{Bytes, ClusterVersion, Database, MemoryLimit, Rule, Store, Value};
 use quorate_wire::resp::errors::UndoneTransaction;
 use quorate_wire::resp::number::format_f64;
 
@@ -30,7 +30,8 @@ use super::streams;
 use super::violation::{Checked, Violation, fail};
 use crate::bug::Bug;
 use crate::command_bugs::apply_with_bug;
-use crate::requests::{is_checked, is_cut, is_limit, reached_limit, token_of};
+use crate::random_scripts::is_random_call;
+use crate::requests::{add_copy, is_checked, is_cut, is_limit, lacks_room, reached_limit, token_of};
 
 /// A client request.
 #[derive(Clone, Debug)]
@@ -90,6 +91,10 @@ pub(super) struct ReferenceModel {
     pub(super) waiting: Vec<Waiting>,
     /// What the scripts in a log entry have used, for all entries with scripts.
     pub(super) script_usage: BTreeMap<u64, ScriptUsage>,
+    /// The executed requests and evictions with their replies, until the history takes them.
+    pub(super) executed: Vec<(Batch, Value)>,
+    /// For an injected bug: an earlier version that stands for the latest one.
+    pub(super) latest_version: Option<ClusterVersion>,
 }
 
 /// Whether the first key of an entry begins like this. Such keys select injected bugs.
@@ -160,6 +165,11 @@ impl ReferenceModel {
             || self.needs_no_permission(&request.batch, state)
     }
 
+    /// Whether the request with this number must be denied now.
+    pub(super) fn is_forbidden(&self, number: u64) -> bool {
+        self.requests.get(&number).is_some_and(|request| !self.is_allowed(request, self.state))
+    }
+
     /// Records the value that a client has received for the key that its request watches.
     pub(super) fn set_watched_value(&mut self, number: u64, key: &str, value: &Value) {
         if let Some(request) = self.requests.get_mut(&number) {
@@ -190,6 +200,9 @@ impl ReferenceModel {
             for (invocation, value) in update.commands.zip(&values) {
                 note_success(&mut self.successful_commands, &invocation, value);
             }
+            if !self.has_only_store && { update.commands }.any(|it| it.command.name == "_evict") {
+                self.check_eviction(index)?;
+            }
             if self.has_only_store {
                 self.digests.push(self.store.digest());
                 return self.generated.check_entry(&self.store, &update, &values);
@@ -202,7 +215,7 @@ impl ReferenceModel {
                 self.state += 1;
                 let token = token_of(&update, &invocation).and_then(|id| number_in(&id.token.0));
                 if invocation.command.name == "_evict" {
-                    self.evict(index, &invocation)?;
+                    self.evict(&invocation);
                 }
                 if self.check_blocking(index, &invocation, value, &mut events)? {
                     // `check_blocking` has done all checks.
@@ -214,6 +227,8 @@ impl ReferenceModel {
                 }
                 self.serve_waiting(index, &mut events)?;
             }
+            // A command whose reply needs a permit is undone, and proposed again.
+            update.commands.skip(values.len()).for_each(|it| self.note_scripts_of_undone(&it));
             if let Some(event) = events.next() {
                 let text = format!("the store reports {event:?}, but no client should be served");
                 return fail("C15", format!("entry {index}: {text}"));
@@ -226,19 +241,25 @@ impl ReferenceModel {
         Ok(())
     }
 
-    /// C16: checks that the memory had exceeded its limit before an entry evicts keys, and removes the keys
-    /// from the model.
-    fn evict(&mut self, index: u64, invocation: &Invocation<'_>) -> Checked {
+    /// C16: checks that the memory had exceeded its limit before an entry evicts keys.
+    fn check_eviction(&mut self, index: u64) -> Checked {
         let (peak, limit) = (std::mem::take(&mut self.memory_peak), self.memory_limit.bytes);
         if peak as u64 <= limit {
             let what = format!("entry {index} evicts keys, but there were at most {peak} of {limit} bytes");
             return fail("C16", what);
         }
+        Ok(())
+    }
+
+    /// Removes evicted keys from the model.
+    fn evict(&mut self, invocation: &Invocation<'_>) {
+        let mut eviction = Batch::default();
+        add_copy(&mut eviction, invocation);
+        self.executed.push((eviction, Value::Okay));
         invocation.arguments().iter().for_each(|key| self.fields.remove(key));
         for key in invocation.arguments().iter().filter(|key| is_checked(key)) {
             self.set_value(key, Value::Nil);
         }
-        Ok(())
     }
 
     /// B8, at the end of a run: the memory does not exceed its limit, if there are keys to evict. Returns the
@@ -292,7 +313,8 @@ impl ReferenceModel {
         }
         // If the memory is full, a function is refused before it reaches a forbidden command.
         let is_refused = invocation.is_memory_full && invocation.command.name == "fcall" && !is_denial(value);
-        let is_allowed = is_refused || self.is_allowed(&request, self.state);
+        let needs_no_key = is_random_call(invocation) && !is_denial(value);
+        let is_allowed = is_refused || needs_no_key || self.is_allowed(&request, self.state);
         if is_allowed == is_denial(value) {
             let permission = if is_allowed { "allowed" } else { "forbidden" };
             return fail(
@@ -342,7 +364,8 @@ impl ReferenceModel {
         }
         let expected = self.execute(invocation, value);
         check_value(expected.as_ref(), value, "C2", || format!("request {number} in entry {index}"))?;
-        self.set_effect(number, expected)
+        self.executed.push((request.batch.clone(), value.clone()));
+        self.set_effect(number, expected.or_else(|| is_out_of_memory(value).then(|| value.clone())))
     }
 
     /// Records that a request took effect in the present state, with this reply.
@@ -430,7 +453,7 @@ impl ReferenceModel {
         states.sort_unstable();
         let is_right = |state: &u64| match self.is_allowed(request, *state) {
             true => self.is_possible(*state, invocation, value) && !is_denial(value),
-            false => is_denial(value),
+            false => is_denial(value) || is_random_call(invocation),
         };
         states.into_iter().find(is_right)
     }
@@ -495,6 +518,11 @@ impl ReferenceModel {
     fn execute(&mut self, invocation: &Invocation<'_>, actual: &Value) -> Option<Value> {
         let args = invocation.arguments();
         match invocation.command.name {
+            // The model does not know the sizes of keys. Later replies show whether anything has remained.
+            _ if matches!(actual, Value::Error(text) if lacks_room(text)) => {
+                self.note_scripts_of_undone(invocation);
+                Some(actual.clone())
+            }
             "publish" => Some(Value::Integer(0)),
             // The administrator either grants access to all keys, or revokes it.
             "acl|setuser" => {
@@ -528,8 +556,10 @@ impl ReferenceModel {
                 pairs.map(|(inner, reply)| self.execute(&inner, reply)).collect::<Option<_>>()?
             }
         };
+        let version = self.store.version();
+        let must_be_whole = version.has(Rule::WholeTransactions) || self.latest_version == Some(version);
         match replies.iter().enumerate().find(|(_, reply)| is_limit(reply)) {
-            Some((position, Value::Error(error))) if self.store.version().has(Rule::WholeTransactions) => {
+            Some((position, Value::Error(error))) if must_be_whole => {
                 self.keys.values_mut().for_each(|values| values.retain(|(since, _)| *since < self.state));
                 commands.for_each(|inner| self.note_stored_script(&inner, true));
                 Some(Value::Error(UndoneTransaction { error, position }.text()))
@@ -568,7 +598,7 @@ pub(super) fn as_sent(value: &Value) -> Value {
 }
 
 /// Whether a reply says that the user lacks a permission.
-fn is_denial(value: &Value) -> bool {
+pub(super) fn is_denial(value: &Value) -> bool {
     matches!(value, Value::Error(text) if is_denial_text(text))
 }
 

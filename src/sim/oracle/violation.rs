@@ -130,6 +130,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("L13", "While the good copies of the entries are enough, nodes with damaged files elect a leader."),
     ("L14", "With a leader, all damaged logs and snapshots are repaired."),
     ("L15", "While a majority has its disks, the voters become the running nodes in the setting peers."),
+    ("L20", "While the calls of one node on its files hang, another node leads and commits."),
     ("L12", "The memory of a node that is down or cut off does not limit writes."),
 ];
 

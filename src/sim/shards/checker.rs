@@ -33,6 +33,8 @@ pub(super) struct Checker {
     executed: BTreeMap<RequestId, (u16, usize)>,
     /// The checked keys that `FLUSHALL` or an eviction has deleted, until the caller takes them.
     pub(super) flushed: Vec<Vec<u8>>,
+    /// The executed writes of strings and counters with their replies, until the history takes them.
+    pub(super) writes: Vec<(Batch, Value)>,
     /// The rules of the confirmed changes of the user.
     confirmed: Vec<Vec<u8>>,
     pub(super) counters: ShardCounters,
@@ -90,6 +92,7 @@ impl Checker {
             shards,
             executed: BTreeMap::new(),
             flushed: Vec::new(),
+            writes: Vec::new(),
             confirmed: Vec::new(),
             counters: ShardCounters::default(),
             generated: GeneratedReplies::default(),
@@ -120,6 +123,12 @@ impl Checker {
     pub(super) fn generated_for(&mut self, tag: usize) -> (&mut GeneratedReplies, &Store) {
         let owner = self.owner(slot_of(tag)).unwrap_or_default();
         (&mut self.generated, &self.shards[owner].store)
+    }
+
+    /// Whether a shard serves the slot of this key, and does not have the key.
+    pub(super) fn is_missing(&self, key: &[u8]) -> bool {
+        let owner = self.shards.iter().find(|record| record.served.contains_key(key));
+        owner.is_some_and(|it| it.store.databases().get(Database::default()).peek(&Key::new(key)).is_none())
     }
 
     /// Whether a shard has the stream of this hash tag.
@@ -261,6 +270,10 @@ impl Checker {
         let waiting = store.blocked().waiting().count();
         let replies = apply_with_bug(self.bug, store, &update);
         self.generated.check_entry(store, &update, &replies)?;
+        let new = update.commands.zip(&replies).zip(&repeated).filter(|(_, is_repeated)| !**is_repeated);
+        self.writes.extend(
+            new.filter_map(|((it, reply), _)| Some((super::workload::as_checked(&it)?, reply.clone()))),
+        );
         let after = Contents::of(store, &guarded);
         let what = |text: &str| format!("entry {index} of shard {at} ({name}): {text:.600}");
         if let Some(change) = contents.change_to(&after) {

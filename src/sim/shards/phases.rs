@@ -71,10 +71,7 @@ impl ShardSet {
         self.schedule_attempt(0, Span(0));
         self.settle(&majorities, self.settings.idle_phase)?;
         self.check_keys()?;
-        let is_decided = self.history.is_linearizable()?;
-        summary.sometimes.histories_checked += u64::from(is_decided);
-        summary.sometimes.histories_undecided += u64::from(!is_decided);
-        Ok(())
+        self.history.check(&mut summary.sometimes)
     }
 
     /// Runs until nothing is left to do, and the shards have sent each other nothing for the time `idle`.

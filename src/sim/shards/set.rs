@@ -236,6 +236,10 @@ impl ShardSet {
                 self.hide_join_from_follower(shard);
             }
             self.change_user_at_cut_off_follower();
+            for (batch, reply) in self.checker.writes.drain(..) {
+                batch.commands().for_each(|write| self.history.note_executed(&write, &reply, self.events));
+            }
+            self.history.note_missing_keys(|key| self.checker.is_missing(key));
             for key in self.checker.flushed.drain(..) {
                 self.history.add_deletion(self.clients.len(), &key, self.events);
                 self.queues.note_deletion(&key);

@@ -4,12 +4,15 @@
 //! have all types and expiry times, and are compared when they move.
 
 use quorate_base::prng::Prng;
-use quorate_commands::Batch;
+use quorate_commands::{Batch, Invocation};
 
 use super::settings::SetSettings;
 
 /// The user that the clients change.
 pub(super) const USER: &str = "guest";
+
+/// The script that the history has as `INCRBY`.
+const INCREMENT: &[u8] = b"return redis.call('incrby', KEYS[1], 1)";
 
 /// What matters about a request.
 #[derive(Clone, Debug)]
@@ -142,6 +145,22 @@ pub(super) fn first_request(prng: &mut Prng, settings: &SetSettings, tag: usize,
     Request { tag, commands: transaction(commands), kind: Kind::Unchecked }
 }
 
+/// A command of a log entry as it is in the history, if it writes a string or a counter.
+pub(super) fn as_checked(invocation: &Invocation<'_>) -> Option<Batch> {
+    if let Some(commands) = invocation.transaction() {
+        let mut inner = Batch::default();
+        for command in commands {
+            inner.append(&as_checked(&command)?);
+        }
+        return quorate_commands::transaction(&[], &inner).ok();
+    }
+    match &crate::requests::words(invocation)[..] {
+        [b"eval", INCREMENT, _, key] => Some(Batch::one(&[b"incrby", *key, b"1"])),
+        words @ [b"set" | b"append" | b"incrby", [.., b'}', b'v' | b'c'], _] => Some(Batch::one(words)),
+        _ => None,
+    }
+}
+
 /// A read of the string and the counter.
 pub(super) fn read_request(tag: usize) -> Request {
     let command = words(&format!("mget {} {}", key(tag, "v"), key(tag, "c")));
@@ -168,7 +187,7 @@ pub(super) fn random_request(prng: &mut Prng, settings: &SetSettings, number: u6
         3 => checked(fill("set @v #;")),
         4 => checked(fill("append @v #;")),
         5 if settings.has_scripts => {
-            let script = b"return redis.call('incrby', KEYS[1], 1)".to_vec();
+            let script = INCREMENT.to_vec();
             (checked(fill("incrby @c 1")).0, [words("eval"), vec![script], fill("1 @c")].concat())
         }
         5 | 6 => checked(fill("incrby @c 1")),

@@ -1,0 +1,114 @@
+//! Deep runs, which commit thousands of entries, and small limits, which a few short keys reach.
+
+use quorate_base::lower_limits::Sizes;
+use quorate_base::prng::Prng;
+use quorate_base::time::Span;
+use quorate_store::{EvictionPolicy, MemoryLimit};
+
+use crate::feature::Feature;
+use crate::options::RunOptions;
+use crate::oracle::Checked;
+use crate::settings::{ELECTION_TIMEOUT, Settings};
+use crate::world::World;
+
+/// Together with the seed of a run, these decide whether it is deep, and which limits it has.
+const DEPTH_SEED: u64 = 0xDEE9;
+const LIMITS_SEED: u64 = 0x5A11;
+
+/// The faults of a deep run stop after this many entries, events, or this time.
+const ENTRIES_MAX: u64 = 3_000;
+const EVENTS_MAX: u64 = 120_000;
+const DURATION_MAX: Span = ELECTION_TIMEOUT.times(200);
+
+/// From this many entries on, a run has [`Feature::LongLog`].
+const LONG_LOG_ENTRIES: u64 = 1_000;
+
+/// Whether runs have the new limits and combinations.
+fn is_enabled() -> bool {
+    std::env::var_os("QUORATE_SIM_DEPTH").is_some()
+}
+
+impl Settings {
+    /// Removes the combinations that are not enabled.
+    pub(crate) fn separate_features(&mut self, options: &RunOptions) {
+        if is_enabled() || options.bug.is_some() {
+            return;
+        }
+        self.injected_faults.retain(|fault| *fault != crate::Fault::HangFiles);
+        let clients = &mut self.clients;
+        if clients.has_generated {
+            (clients.has_users, clients.has_cache, clients.use_etcd) = (false, false, false);
+            self.memory_limit = MemoryLimit::default();
+        }
+        if clients.has_users || self.memory_limit.bytes > 0 {
+            (clients.has_blocking, clients.use_etcd, clients.random_scripts) = (false, false, None);
+        }
+    }
+
+    /// In some runs, lets many clients write without pauses, and leaves the cluster time between faults.
+    pub(crate) fn choose_depth(&mut self, options: &RunOptions) {
+        let is_possible = options.bug.is_none() && options.shards.is_none() && !self.hides_failures;
+        self.is_deep = is_enabled() && is_possible && Prng::new(options.seed ^ DEPTH_SEED).chance(40);
+        if !self.is_deep {
+            return;
+        }
+        let Settings { clients, network, config, .. } = self;
+        (clients.count, clients.reads, clients.gap) = (options.clients.unwrap_or(12), 100, Span(2_000));
+        // Hundreds of mebibytes would take seconds. A lower limit reaches the same code.
+        clients.has_large_values = false;
+        (network.lost, network.delayed) = (network.lost.min(10), network.delayed.min(2));
+        (network.delay, network.delay_min) =
+            (network.delay.min(Span(1_000)), network.delay_min.min(Span(200)));
+        config.append_bytes_max = config.append_bytes_max.max(1_000);
+        config.inflight_bytes_max = config.inflight_bytes_max.max(2_000);
+        (self.disk.sync, self.disk.stalls) = (self.disk.sync.min(Span(5_000)), self.disk.stalls.min(2));
+        (self.chunk_bytes, self.read_back_bytes) =
+            (self.chunk_bytes.max(4_000), self.read_back_bytes.max(1_000));
+        self.heal_weight = self.heal_weight.max(self.injected_faults.len() / 3);
+        self.fault_gap = self.fault_gap.max(ELECTION_TIMEOUT.times(2));
+    }
+
+    /// In some runs, lowers the size of large values, and that of the memory and the disks.
+    pub(crate) fn choose_small_limits(&mut self, options: &RunOptions) {
+        if !is_enabled() || options.bug.is_some() || options.shards.is_some() {
+            return;
+        }
+        let mut prng = Prng::new(options.seed ^ LIMITS_SEED);
+        let large = prng.chance(300).then_some(prng.pick(&[60, 150, 400]));
+        self.sizes.large = large;
+        // Writes that wait for memory may be refused in a failover.
+        if self.hides_failures {
+            return;
+        }
+        if prng.chance(150) {
+            let capacity = prng.pick(&[300, 1_000, 4_000]);
+            self.sizes = Sizes { large, capacity: Some(capacity), room: Some(capacity / 2) };
+            self.small_machine.get_or_insert(prng.place(self.nodes.into()));
+        }
+        self.disk_bytes = prng.chance(250).then_some(prng.pick(&[8 << 10, 32 << 10, 256 << 10]));
+        if prng.chance(300) {
+            let policy = prng.pick(&EvictionPolicy::ALL[1..6]);
+            self.memory_limit = MemoryLimit { bytes: prng.pick(&[200, 200, 500, 20_000]), policy };
+        }
+    }
+}
+
+impl World {
+    /// The phase with faults of a deep run.
+    pub(crate) fn run_deep(&mut self) -> Checked {
+        let end = self.now + DURATION_MAX;
+        while self.oracle.committed() < ENTRIES_MAX && self.events < EVENTS_MAX && self.step(end)? {}
+        Ok(())
+    }
+
+    /// The features of this file that the run has used.
+    pub(crate) fn features_of_depth(&self) -> impl Iterator<Item = Feature> {
+        let has_replies = self.sometimes.replies_received > 0;
+        let features = [
+            (Feature::LongLog, self.oracle.committed() >= LONG_LOG_ENTRIES),
+            (Feature::LargeValues, has_replies && self.settings.sizes.large.is_some()),
+            (Feature::SmallDisks, has_replies && self.settings.disk_bytes.is_some()),
+        ];
+        features.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature))
+    }
+}

@@ -35,6 +35,16 @@ named! {
     OlderVersion = "older-version",
     /// An administrator upgrades a node.
     ReleaseTooOld = "release-too-old",
+    /// A client gets an error because of another shard, although its own hides all failures.
+    OtherShardSilent = "other-shard-silent",
+    /// A move may change revisions and expiry times, its receiver is upgraded, or a recovery is left out.
+    OlderShard = "older-shard",
+    /// Replies about the slots of a lost shard, generated requests and changes of users are not checked.
+    ShardRecovered = "shard-recovered",
+    /// A recovery of a shard is left out.
+    NoShardToAsk = "no-shard-to-ask",
+    /// An administrator sends `SHARD.RESUME`.
+    SlotsResumed = "slots-resumed",
 }
 
 impl Excuse {
@@ -59,6 +69,11 @@ impl Excuse {
             Excuse::UndecidedEntry => {
                 "An entry that no voter can execute waits if a client may have got its reply."
             }
+            Excuse::OtherShardSilent => "A request that needs a shard which does not answer gets an error.",
+            Excuse::OlderShard => "Exact moves and safe recoveries need cluster version 7 in all shards.",
+            Excuse::ShardRecovered => "A recovered shard lacks the writes that only its old nodes have.",
+            Excuse::NoShardToAsk => "To confirm its slots, it must know a shard that was never recovered.",
+            Excuse::SlotsResumed => "Slots whose arrival it has missed wait for quorate shard resume.",
             Excuse::OlderVersion => "These protections are complete from cluster version 7 on.",
             Excuse::ReleaseTooOld => "A node whose release does not support the cluster's version stays out.",
         }

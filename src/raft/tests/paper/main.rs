@@ -14,7 +14,7 @@ mod flow_control;
 mod leadership_transfer;
 mod low_latency;
 mod membership;
-#[path = "../mode.rs"]
+#[path = "../mode/mod.rs"]
 mod mode;
 mod modes;
 mod node;

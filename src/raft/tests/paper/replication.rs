@@ -203,7 +203,7 @@ fn r3_entries_without_a_reply_are_resent() {
         node.advance(RETRY.times(4));
         if mode() != Mode::Library {
             assert_eq!(appends_to(&node.take_sent(), 1), []);
-            // The course now prefers follower 2. On a stream, only a reply to a later message proves the loss.
+            // The course now prefers follower 2. On a stream, only a later reply proves the loss.
             node.advance(HEARTBEAT);
         }
         if mode() == Mode::Server {
@@ -449,7 +449,10 @@ fn r10_a_late_append_does_not_replace_a_higher_acknowledgement() {
         node.receive(1, 1, append(at(0, 0), &[1, 1, 1], 0));
         node.receive(1, 1, append(at(0, 0), &[1], 0));
         node.settle();
-        let best = |one: &Envelope| matches!(one.message, Message::AppendReply { outcome, .. } if outcome == matched(3));
+        let best = |one: &Envelope| match one.message {
+            Message::AppendReply { outcome, .. } => outcome == matched(3),
+            _ => false,
+        };
         assert!(node.take_sent().iter().any(best), "otherwise the leader would send entries 2 and 3 again");
     });
 }

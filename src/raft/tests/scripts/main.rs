@@ -39,7 +39,7 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "these are tests, which read files")]
 
 mod cluster;
-#[path = "../mode.rs"]
+#[path = "../mode/mod.rs"]
 mod mode;
 mod words;
 

@@ -1,5 +1,5 @@
 //! The ways in which programs set up the consensus core. The tests of the paper, the scripts and the model
-//! checker share this file.
+//! checker share this file. Tests of the server and the course compare their settings with it.
 
 use quorate_base::limits::{COURSE_APPEND_BYTES_MAX, FOLLOWER_INFLIGHT_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
 

@@ -50,3 +50,6 @@ pub fn raft_config(id: NodeId, voters: &[NodeId]) -> Config {
         ..Config::new(id, voters.to_vec())
     }
 }
+
+#[cfg(test)]
+mod raft_mode_tests;

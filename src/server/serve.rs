@@ -336,3 +336,7 @@ fn raft_config(settings: &Settings, founders: Vec<NodeId>) -> Config {
 pub(crate) fn read_peer_secret(settings: &Settings) -> Result<Vec<u8>, Failure> {
     password::read_peer_secret(&settings.peer_secret_file, settings.is_new_cluster())
 }
+
+#[cfg(test)]
+#[path = "raft_mode_tests.rs"]
+mod raft_mode_tests;

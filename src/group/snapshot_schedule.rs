@@ -164,6 +164,11 @@ impl SnapshotSchedule {
         self.held_writes.pop_front_if(|_| !self.holds_log)
     }
 
+    /// The newest log write that waits for the snapshot.
+    pub fn last_held_write(&self) -> Option<&LogWrite> {
+        self.held_writes.back()
+    }
+
     /// Whether `admit` would return a write that has waited.
     pub(super) fn can_release_write(&self) -> bool {
         !self.holds_log && !self.held_writes.is_empty()

@@ -16,7 +16,7 @@ const DEPTH_SEED: u64 = 0xDEE9;
 const LIMITS_SEED: u64 = 0x5A11;
 
 /// The faults of a deep run stop after this many entries, events, or this time.
-const ENTRIES_MAX: u64 = 3_000;
+const ENTRIES_MAX: u64 = 2_500;
 const EVENTS_MAX: u64 = 120_000;
 const DURATION_MAX: Span = ELECTION_TIMEOUT.times(200);
 
@@ -47,8 +47,8 @@ impl Settings {
 
     /// In some runs, lets many clients write without pauses, and leaves the cluster time between faults.
     pub(crate) fn choose_depth(&mut self, options: &RunOptions) {
-        let is_possible = options.bug.is_none() && options.shards.is_none() && !self.hides_failures;
-        self.is_deep = is_enabled() && is_possible && Prng::new(options.seed ^ DEPTH_SEED).chance(40);
+        let is_possible = options.bug.is_none() && !self.hides_failures;
+        self.is_deep = is_enabled() && is_possible && Prng::new(options.seed ^ DEPTH_SEED).chance(70);
         if !self.is_deep {
             return;
         }
@@ -64,13 +64,19 @@ impl Settings {
         (self.disk.sync, self.disk.stalls) = (self.disk.sync.min(Span(5_000)), self.disk.stalls.min(2));
         (self.chunk_bytes, self.read_back_bytes) =
             (self.chunk_bytes.max(4_000), self.read_back_bytes.max(1_000));
+        self.burst = Some(1);
         self.heal_weight = self.heal_weight.max(self.injected_faults.len() / 3);
         self.fault_gap = self.fault_gap.max(ELECTION_TIMEOUT.times(2));
     }
 
+    /// Whether the data can reach `maxmemory` or a capacity, so that writes wait for each other.
+    pub(crate) fn limits_data(&self) -> bool {
+        self.memory_limit.bytes > 0 || self.sizes.capacity.is_some() || self.disk_bytes.is_some()
+    }
+
     /// In some runs, lowers the size of large values, and that of the memory and the disks.
     pub(crate) fn choose_small_limits(&mut self, options: &RunOptions) {
-        if !is_enabled() || options.bug.is_some() || options.shards.is_some() {
+        if !is_enabled() || options.bug.is_some() {
             return;
         }
         let mut prng = Prng::new(options.seed ^ LIMITS_SEED);
@@ -85,10 +91,13 @@ impl Settings {
             self.sizes = Sizes { large, capacity: Some(capacity), room: Some(capacity / 2) };
             self.small_machine.get_or_insert(prng.place(self.nodes.into()));
         }
-        self.disk_bytes = prng.chance(250).then_some(prng.pick(&[8 << 10, 32 << 10, 256 << 10]));
+        self.disk_bytes = prng.chance(250).then_some(prng.pick(&[4 << 10, 16 << 10, 256 << 10]));
+        if let Some(bytes) = self.disk_bytes {
+            self.options.segment_bytes = self.options.segment_bytes.min(bytes / 4);
+        }
         if prng.chance(300) {
             let policy = prng.pick(&EvictionPolicy::ALL[1..6]);
-            self.memory_limit = MemoryLimit { bytes: prng.pick(&[200, 200, 500, 20_000]), policy };
+            self.memory_limit = MemoryLimit { bytes: prng.pick(&[150, 150, 400, 20_000]), policy };
         }
     }
 }

@@ -31,7 +31,9 @@ pub(crate) fn measure(_plenty: u64) -> DiskSpace {
 impl World {
     /// Lets [`measure`] return the space of this machine.
     pub(crate) fn select_disk(&self, at: usize) {
-        SPACE.set(self.settings.disk_bytes.map(|bytes| self.space_of(at, bytes)).unwrap_or_default());
+        // The shards in a run with a bug have their parameters from plain seeds.
+        let bytes = self.settings.disk_bytes.filter(|_| self.settings.tested_bug.is_none());
+        SPACE.set(bytes.map(|bytes| self.space_of(at, bytes)).unwrap_or_default());
     }
 
     fn space_of(&self, at: usize, disk_bytes: u64) -> DiskSpace {

@@ -14,7 +14,7 @@ use quorate_node::Node;
 use quorate_node::turn::{
     Step, Surroundings, {self},
 };
-use quorate_raft::{NodeId, Status};
+use quorate_raft::{NodeId, Status, WriteSequence};
 use quorate_storage::node_files::{MemberIdentity, NodeFiles};
 use quorate_store::UnsupportedVersion;
 
@@ -51,6 +51,8 @@ struct SimulatedMachine<'a> {
     /// Whether the last log write still waits for the log worker. Then the node creates no other write, and
     /// executes nothing.
     was_write_blocked: bool,
+    /// The last write that has waited for a snapshot before this turn. The oracle has seen it already.
+    held_write: Option<WriteSequence>,
     /// The last step.
     step: Step,
     /// The steps of all scripts before this turn.
@@ -91,13 +93,13 @@ impl SimulatedMachine<'_> {
 
     /// Checks what the consensus core has decided.
     fn check_processed(&mut self) -> Checked {
-        let SimulatedMachine { world, at, stamped, was_write_blocked, .. } = self;
+        let SimulatedMachine { world, at, stamped, was_write_blocked, held_write, .. } = self;
         let replica = world.running(*at).replica();
         let (status, reads) = (replica.status(), replica.awaited_reads.len());
         world.sometimes.follower_reads += reads as u64;
         // A write that still waits for the log worker was checked in an earlier turn.
         if !*was_write_blocked {
-            world.check_turn(*at, *stamped, &status)?;
+            world.check_turn(*at, *stamped, &status, *held_write)?;
         }
         crate::latency_bugs::release_replies(world.bug, &mut world.running(*at).node);
         world.check_messages(*at)?;
@@ -292,6 +294,7 @@ impl World {
         let Machine { process, write_blocked_since, .. } = &mut self.machines[at];
         let Some(Process { node, .. }) = process else { return Ok(()) };
         let was_write_blocked = node.storage.write.is_some();
+        let held_write = node.group.snapshots.last_held_write().map(|write| write.sequence);
         // While a write is blocked, new commands already get their timestamps. The next write contains them,
         // so its timestamps can be from this whole time.
         let stamped = StampInterval { from: write_blocked_since.unwrap_or(self.now), until: self.now };
@@ -301,6 +304,7 @@ impl World {
             at,
             stamped,
             was_write_blocked,
+            held_write,
             step: Step::Processed,
             script_steps: 0,
             has_reads: false,
@@ -325,14 +329,21 @@ impl World {
 
     /// Passes the results of a turn to the oracle, which checks them. Also counts the rare events in this
     /// turn.
-    fn check_turn(&mut self, at: usize, stamped: StampInterval, status: &Status) -> Checked {
+    fn check_turn(
+        &mut self,
+        at: usize,
+        stamped: StampInterval,
+        status: &Status,
+        held_write: Option<WriteSequence>,
+    ) -> Checked {
         let now = self.local_time(at);
         let Machine { process, data, process_number, .. } = &self.machines[at];
         let Some(Process { node, .. }) = process else { return Ok(()) };
         let clock_term = node.group.replica.clock_reading(now).time.map(|(term, _)| term);
         let membership = node.group.replica.membership();
-        let (id, process_number, write) =
-            (data.settings.config.id, *process_number, node.storage.write.as_ref());
+        let (id, process_number) = (data.settings.config.id, *process_number);
+        let newest = node.group.snapshots.last_held_write().or(node.storage.write.as_ref());
+        let write = newest.filter(|write| Some(write.sequence) != held_write);
         let turn = Turn { at, id, process_number, status: *status, membership, write, stamped, clock_term };
         let events = self.oracle.check_turn(&turn)?;
         for (batch, reply) in self.oracle.take_executed() {

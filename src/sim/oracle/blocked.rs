@@ -25,6 +25,8 @@ pub(super) struct Waiting {
     /// The number of its request.
     number: u64,
     command: Batch,
+    /// Whether its key was evicted. As after an expiry, a consumer learns that only with a later write.
+    has_lost_key: bool,
 }
 
 /// What the store has done with requests that can block, in the order of the log.
@@ -43,6 +45,13 @@ impl ReferenceModel {
     /// Whether clients of these nodes wait for an element.
     pub(super) fn has_blocked(&self, nodes: &[u16]) -> bool {
         self.waiting.iter().any(|waiting| nodes.contains(&waiting.id.node))
+    }
+
+    /// Marks the clients that wait for these keys.
+    pub(super) fn note_evicted_keys(&mut self, keys: &[&[u8]]) {
+        for waiting in &mut self.waiting {
+            waiting.has_lost_key |= waiting.keys().iter().any(|key| keys.contains(&&key[..]));
+        }
     }
 
     /// Checks the internal commands `_block`, which contains a command such as `BLPOP`, and
@@ -90,7 +99,7 @@ impl ReferenceModel {
                     *words.last_mut().expect("it has a name") = last.as_bytes();
                     command = Batch::one(&words);
                 }
-                self.waiting.push(Waiting { id, number: request, command });
+                self.waiting.push(Waiting { id, number: request, command, has_lost_key: false });
             }
             (effect, event) => {
                 let expected = effect.map(|effect| effect.reply);
@@ -130,7 +139,10 @@ impl ReferenceModel {
             }
             let mut ready = self.waiting.iter().enumerate().filter_map(|(position, waiting)| {
                 let command = waiting.command.commands().next()?;
-                Some((position, self.take(&command, true)?))
+                let effect = self.take(&command, true)?;
+                let is_told = matches!(events.as_slice(), [(id, BlockingEvent::Served(Value::Error(_))), ..] if *id == waiting.id);
+                let may_wait = waiting.has_lost_key && matches!(effect.reply, Value::Error(_));
+                (is_told || !may_wait).then_some((position, effect))
             });
             // The first client in the queue for which there is an element.
             let Some(mut found) = ready.next() else { return Ok(()) };

@@ -253,6 +253,7 @@ impl ReferenceModel {
 
     /// Removes evicted keys from the model.
     fn evict(&mut self, invocation: &Invocation<'_>) {
+        self.note_evicted_keys(&invocation.arguments());
         let mut eviction = Batch::default();
         add_copy(&mut eviction, invocation);
         self.executed.push((eviction, Value::Okay));

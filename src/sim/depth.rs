@@ -15,40 +15,21 @@ use crate::world::World;
 const DEPTH_SEED: u64 = 0xDEE9;
 const LIMITS_SEED: u64 = 0x5A11;
 
-/// The faults of a deep run stop after this many entries, events, or this time.
-const ENTRIES_MAX: u64 = 2_500;
-const EVENTS_MAX: u64 = 120_000;
-const DURATION_MAX: Span = ELECTION_TIMEOUT.times(200);
+/// The faults of a deep run stop after this many entries or events.
+const ENTRIES_MAX: u64 = 2_200;
+const EVENTS_MAX: u64 = 100_000;
+
+/// They also stop after this time without a commit: the cluster may need an administrator.
+const STANDSTILL_MAX: Span = ELECTION_TIMEOUT.times(30);
 
 /// From this many entries on, a run has [`Feature::LongLog`].
-const LONG_LOG_ENTRIES: u64 = 1_000;
-
-/// Whether runs have the new limits and combinations.
-fn is_enabled() -> bool {
-    std::env::var_os("QUORATE_SIM_DEPTH").is_some()
-}
+const LONG_LOG_ENTRIES: u64 = 500;
 
 impl Settings {
-    /// Removes the combinations that are not enabled.
-    pub(crate) fn separate_features(&mut self, options: &RunOptions) {
-        if is_enabled() || options.bug.is_some() {
-            return;
-        }
-        self.injected_faults.retain(|fault| *fault != crate::Fault::HangFiles);
-        let clients = &mut self.clients;
-        if clients.has_generated {
-            (clients.has_users, clients.has_cache, clients.use_etcd) = (false, false, false);
-            self.memory_limit = MemoryLimit::default();
-        }
-        if clients.has_users || self.memory_limit.bytes > 0 {
-            (clients.has_blocking, clients.use_etcd, clients.random_scripts) = (false, false, None);
-        }
-    }
-
     /// In some runs, lets many clients write without pauses, and leaves the cluster time between faults.
     pub(crate) fn choose_depth(&mut self, options: &RunOptions) {
         let is_possible = options.bug.is_none() && !self.hides_failures;
-        self.is_deep = is_enabled() && is_possible && Prng::new(options.seed ^ DEPTH_SEED).chance(70);
+        self.is_deep = is_possible && Prng::new(options.seed ^ DEPTH_SEED).chance(50);
         if !self.is_deep {
             return;
         }
@@ -66,7 +47,7 @@ impl Settings {
             (self.chunk_bytes.max(4_000), self.read_back_bytes.max(1_000));
         self.burst = Some(1);
         self.heal_weight = self.heal_weight.max(self.injected_faults.len() / 3);
-        self.fault_gap = self.fault_gap.max(ELECTION_TIMEOUT.times(2));
+        self.fault_gap = self.fault_gap.max(ELECTION_TIMEOUT.times(4));
     }
 
     /// Whether the data can reach `maxmemory` or a capacity, so that writes wait for each other.
@@ -76,7 +57,7 @@ impl Settings {
 
     /// In some runs, lowers the size of large values, and that of the memory and the disks.
     pub(crate) fn choose_small_limits(&mut self, options: &RunOptions) {
-        if !is_enabled() || options.bug.is_some() {
+        if options.bug.is_some() {
             return;
         }
         let mut prng = Prng::new(options.seed ^ LIMITS_SEED);
@@ -105,8 +86,12 @@ impl Settings {
 impl World {
     /// The phase with faults of a deep run.
     pub(crate) fn run_deep(&mut self) -> Checked {
-        let end = self.now + DURATION_MAX;
-        while self.oracle.committed() < ENTRIES_MAX && self.events < EVENTS_MAX && self.step(end)? {}
+        let (mut committed, mut end) = (0, self.now + STANDSTILL_MAX);
+        while committed < ENTRIES_MAX && self.events < EVENTS_MAX && self.step(end)? {
+            if self.oracle.committed() > committed {
+                (committed, end) = (self.oracle.committed(), self.now + STANDSTILL_MAX);
+            }
+        }
         Ok(())
     }
 

@@ -41,7 +41,7 @@ named! {
     ClientCache = "client-cache",
     /// Clients of the etcd port.
     Etcd = "etcd",
-    /// At least 1,000 entries were committed.
+    /// At least 500 entries were committed.
     LongLog = "long-log",
     /// The nodes measure small disks, which other programs share.
     SmallDisks = "small-disks",

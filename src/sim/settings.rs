@@ -346,7 +346,6 @@ impl Settings {
         }
         settings.choose_random_scripts(options);
         settings.choose_generated_requests(options);
-        settings.separate_features(options);
         settings
     }
 

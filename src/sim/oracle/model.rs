@@ -606,6 +606,7 @@ pub(super) fn is_denial(value: &Value) -> bool {
 /// Whether an error says that the user lacks a permission for a command, or for one in a script.
 pub(crate) fn is_denial_text(error: &str) -> bool {
     error.contains("NOPERM")
+        || error.contains("denied due to insufficient ACL permissions")
         || error.contains("ACL failure in script")
         || error.contains("The user executing the script can't")
 }

@@ -25,6 +25,9 @@ BUGS = {
     "keep-conflicts": "diverged-log",
     "apply-twice": "repeated-put",
     "always-truncate": "late-append",
+    "vote-twice": "double-vote",
+    "commit-old-term": "figure-8",
+    "first-put-wins": "put-and-get",
     "no-hello": "first-read",
 }
 NO_LEADER = BROADCAST = "FFFF"
@@ -99,7 +102,7 @@ class Replica:
         if self.bug == "vote-by-length":
             is_current = message["last"][1] >= len(self.log) - 1
         granted = (is_current and message["term"] == self.term
-                   and self.voted_for in (None, message["src"]))
+                   and (self.voted_for in (None, message["src"]) or self.bug == "vote-twice"))
         if granted:
             self.voted_for = message["src"]
             self.restart_timer()
@@ -162,7 +165,7 @@ class Replica:
         self.matched[peer] = max(self.matched[peer], message["index"])
         followers = self.majority - (2 if self.bug == "small-quorum" else 1)
         index = sorted(self.matched.values())[-followers]
-        if self.log[index]["term"] == self.term:
+        if self.log[index]["term"] == self.term or self.bug == "commit-old-term":
             self.commit_to(index)
 
     # Clients.
@@ -192,6 +195,8 @@ class Replica:
             self.commit += 1
             entry = self.log[self.commit]
             is_new = entry.get("MID") not in self.applied_mids or self.bug == "apply-twice"
+            if self.bug == "first-put-wins" and entry.get("key") in self.store:
+                is_new = False
             if entry.get("type") == "put" and is_new:
                 self.store[entry["key"]] = entry["value"]
                 self.applied_mids.add(entry["MID"])

@@ -7,6 +7,7 @@ loop), `checks` and `linearizability` (grading), `results` and `report` (statist
 is the process of one simulation, and `campaign` starts several of them. `course_runs`,
 `random_runs` and `scenario_runs` are the commands of `run.py`.
 
-`journal` records a run, for `explanation` and `picture`. `scripted` runs the `scenarios`, and
-`dialect_probe` finds the dialect of a program.
+`journal` records a run, for `explanation` and `picture`. `evidence` and `contents` read it, and
+`diagnosis` derives hints from that. `scripted` runs the `scenarios`, which are made of `steps`,
+and `dialect_probe` finds the dialect of a program.
 """

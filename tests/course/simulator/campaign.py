@@ -13,7 +13,7 @@ import subprocess
 import sys
 from collections import deque
 from dataclasses import dataclass
-from typing import Any, Callable, Deque, Dict, List, Optional
+from typing import Any, Callable, Deque, Dict, List, Optional, Sequence
 
 from developer import build, interruption
 
@@ -38,8 +38,10 @@ class Run:
     about: str = ""
     is_graded: bool = True
     scenario: Optional[str] = None
-    # Only tests whether the program connects.
+    passed_scenarios: Sequence[str] = ()
+    # Only tests whether the program connects, and whether it gets a long time for that.
     is_probe: bool = False
+    is_patient: bool = False
     # The file for the picture, which is written if the run fails, or always.
     picture: Optional[str] = None
     always_draws: bool = False
@@ -51,6 +53,7 @@ class Run:
                 "seed": self.seed, "replica": replica, "silence": silence, "progress": progress,
                 "phase": phase, "label": self.label, "is_graded": self.is_graded,
                 "scenario": self.scenario, "is_probe": self.is_probe,
+                "passed_scenarios": self.passed_scenarios, "is_patient": self.is_patient,
                 "picture": None if phase else self.picture, "always_draws": self.always_draws}
 
 

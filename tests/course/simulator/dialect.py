@@ -73,3 +73,8 @@ def thresholds(config: Config, dialect: Dialect) -> Dict[str, List[float]]:
 def names() -> Tuple[str, ...]:
     """The names of the dialects, for the command line."""
     return tuple(DIALECTS)
+
+
+def supported() -> List[str]:
+    """The dialects whose sockets this system has."""
+    return [name for name in DIALECTS if name != "seqpacket" or wire.has_seqpacket()]

@@ -1,19 +1,25 @@
-"""Keeps the end of a replica's stderr, which usually says why the replica has exited."""
+"""Keeps the end of a replica's output, for the picture, and to say why the replica has exited."""
 
 import os
 import re
 import tempfile
-from typing import Optional
+import time
+from collections import deque
+from typing import Deque, List, Optional, Tuple
 
 TAIL_BYTES = 8192
-FILE_BYTES_MAX = 1 << 20
+FILE_BYTES_MAX = KEPT_BYTES_MAX = 1 << 20
+CHUNK_OVERHEAD = 100
+LINES_MAX = 10_000
+LINE_BYTES_MAX = 500
 # The main line of a stack trace in Python, Java, JavaScript, Go or Rust.
 ERROR = re.compile(r"(?!\s).*(Error\b|Exception\b|panic:|panicked)")
 
 
 class ErrorOutput:
     def __init__(self) -> None:
-        self._tail = b""
+        self._chunks: Deque[Tuple[float, bytes]] = deque()
+        self._bytes = self._offset = 0
         self._file: Optional[int] = None
 
     def open_file(self) -> int:
@@ -23,20 +29,40 @@ class ErrorOutput:
         return self._file
 
     def add(self, chunk: bytes) -> None:
-        self._tail = (self._tail + chunk)[-TAIL_BYTES:]
+        self._chunks.append((time.monotonic(), chunk))
+        self._bytes += len(chunk) + CHUNK_OVERHEAD
+        while self._bytes > KEPT_BYTES_MAX and len(self._chunks) > 1:
+            self._bytes -= len(self._chunks.popleft()[1]) + CHUNK_OVERHEAD
 
-    def trim_file(self, bytes_max: int = FILE_BYTES_MAX) -> None:
-        if self._file is not None and (size := os.fstat(self._file).st_size) > bytes_max:
-            self.add(os.pread(self._file, TAIL_BYTES, max(0, size - TAIL_BYTES)))
+    def read_file(self) -> None:
+        if self._file is None or (size := os.fstat(self._file).st_size) == self._offset:
+            return
+        # A replica that opens /dev/stderr can shorten the file.
+        start = max(self._offset if size > self._offset else 0, size - KEPT_BYTES_MAX)
+        self.add(os.pread(self._file, size - start, start))
+        self._offset = size
+        if size > FILE_BYTES_MAX:
             os.ftruncate(self._file, 0)
+            self._offset = 0
+
+    def lines(self) -> List[Tuple[float, str]]:
+        """The last lines, each with the time at which its end was read."""
+        found: Deque[Tuple[float, bytes]] = deque(maxlen=LINES_MAX)
+        moment, rest = 0.0, b""
+        for moment, chunk in self._chunks:
+            *complete, rest = (rest[:LINE_BYTES_MAX] + chunk).split(b"\n")
+            found.extend((moment, line) for line in complete)
+        return [(at, line[:LINE_BYTES_MAX].decode("utf-8", "replace"))
+                for at, line in (*found, (moment, rest)) if line.strip()]
 
     def close(self) -> None:
-        self.trim_file(bytes_max=0)
+        self.read_file()
         if self._file is not None:
             os.close(self._file)
             self._file = None
 
     def last_error(self) -> str:
         """The last line that names an error, or else the last line."""
-        lines = self._tail.decode("utf-8", "replace").strip().split("\n")
+        tail = b"".join(chunk for _, chunk in self._chunks)[-TAIL_BYTES:]
+        lines = tail.decode("utf-8", "replace").strip().split("\n")
         return next(filter(ERROR.match, reversed(lines)), lines[-1])

@@ -1,7 +1,6 @@
 """Explains a failed run in ten lines: what went wrong first, what led to it, and the broken rule.
 
-The simulator does not understand the messages between replicas. So a rule is a fact about the
-history, and a hint only names the usual cause.
+The rule and what was seen are facts. `diagnosis` decides whether they justify a hint.
 """
 
 import json
@@ -10,10 +9,13 @@ from collections import Counter
 from typing import Any, List, NamedTuple, Optional, Sequence, Tuple
 
 from .client import Operation
-from .journal import CUT, LEADER, MESSAGE_BYTES_MAX, Mistake, fields_of, type_of
+from .diagnosis import OldValue, of_stall
+from .evidence import Evidence, end_of
+from .journal import LEADER, MESSAGE_BYTES_MAX, Mistake, fields_of, type_of
 from .simulation import Simulation
 from .wire import RECEIVE_MAX
 
+LINES = 10
 HISTORY_LINES = 7
 VALUE_LENGTH = 10
 MESSAGE_LENGTH = 160
@@ -60,17 +62,13 @@ def explain(simulation: Simulation, wrong_get: Optional[Operation],
             failed_checks: Sequence[str]) -> Optional[Explanation]:
     """Explains the first failure of a run; None if it has passed."""
     mistake = simulation.journal.mistake
-    if wrong_get and not (mistake and mistake.time < _end(wrong_get)):
+    if wrong_get and not (mistake and mistake.time < end_of(wrong_get)):
         return _wrong_value(simulation, wrong_get)
     if mistake:
         return _protocol(simulation, mistake)
     if simulation.ended_early and failed_checks:
         return _too_many_messages(simulation)
     return _no_progress(simulation, failed_checks[0]) if failed_checks else None
-
-
-def _end(operation: Operation) -> float:
-    return operation.invoked if operation.answered is None else operation.answered
 
 
 def _short(value: Any) -> str:
@@ -93,9 +91,9 @@ def _line(operation: Operation) -> Line:
         reply = _short(operation.result)
     if operation.replier not in (None, operation.replica):
         reply += " from %s" % operation.replier
-    if _end(operation) - operation.invoked > 0.1:
-        reply += ", after %.1f s" % (_end(operation) - operation.invoked)
-    return _end(operation), "client %s: %s at %s -> %s" % (
+    if end_of(operation) - operation.invoked > 0.1:
+        reply += ", after %.1f s" % (end_of(operation) - operation.invoked)
+    return end_of(operation), "client %s: %s at %s -> %s" % (
         operation.client, request, operation.replica, reply)
 
 
@@ -111,51 +109,64 @@ def _context(simulation: Simulation, until: float, focus: float) -> List[Line]:
 
 
 def _compose(simulation: Simulation, headline: str, history: List[Line], rule: str,
-             hint: str = "") -> Explanation:
+             hint: str = "", facts: Sequence[str] = ()) -> Explanation:
     """`history` has the most relevant lines first, beginning with the failure itself."""
-    kept = sorted(list(dict.fromkeys(history))[:HISTORY_LINES])
+    ending = ["Seen: " + fact for fact in facts] + ["Rule: " + rule]
+    ending += ["Hint: " + hint] if hint else []
+    kept = sorted(list(dict.fromkeys(history))[:min(HISTORY_LINES, LINES - 1 - len(ending))])
     lines = [headline]
     lines += ["%9.3f s  %s" % (moment - simulation.started, text) for moment, text in kept]
-    lines += ["Rule: " + rule] + (["Hint: " + hint] if hint else [])
+    lines += ending
     # A replica's message must not break lines or control the terminal.
     lines = ["".join(c if c.isprintable() else ascii(c)[1:-1] for c in line) for line in lines]
     return Explanation(lines, history[0][0], kept[0][0])
 
 
 def _wrong_value(simulation: Simulation, get: Operation) -> Explanation:
-    earlier = sorted((other for other in simulation.counters.operations
-                      if other.key == get.key and other is not get and other.invoked < _end(get)),
-                     key=_end, reverse=True)
-    done = [other for other in earlier if other.outcome == "ok" and _end(other) < _end(get)]
+    earlier = sorted((other for other in simulation.counters.operations if other is not get
+                      and other.key == get.key and other.invoked < end_of(get)),
+                     key=end_of, reverse=True)
+    done = [other for other in earlier if other.outcome == "ok" and end_of(other) < end_of(get)]
     # The last put, or else the last get, that the wrong value contradicts.
     newer = [other for other in done if _value(other) != get.result]
     sources = [other for other in done + earlier
                if other.kind == "put" and other.value == get.result][:1]
     puts = [other for other in newer
-            if other.kind == "put" and not (sources and _end(other) < sources[0].invoked)]
+            if other.kind == "put" and not (sources and end_of(other) < sources[0].invoked)]
     witness = (puts + newer)[:1]
+    if simulation.is_scenario:
+        # A request that overlaps the get contradicts nothing.
+        witness = [other for other in puts + newer if end_of(other) < get.invoked][:1] or witness
     values = [get.result, *map(_value, witness)]
     # A value that was never put can differ from the right one anywhere.
     texts = [_short(value) if sources else _excerpt(json.dumps(value)) for value in values]
     headline = "Key %s: replica %s returned %s." % (
         get.key, get.replier, " instead of ".join(texts))
-    history = [(_end(get), _line(get)[1] + "   <-- wrong"), *map(_line, witness + sources)]
-    history += _context(simulation, _end(get), _end((witness + [get])[0]))
+    history = [(end_of(get), _line(get)[1] + "   <-- wrong"), *map(_line, witness + sources)]
+    history += _context(simulation, end_of(get), end_of((witness + [get])[0]))
     history += map(_line, done)
+    facts: List[str] = []
+    hint = ""
     if not sources and get.result != "":
-        rule, hint = "A get returns a value that was put for its key.", ""
+        rule = "A get returns a value that was put for its key."
+        facts = ["That value was put for the key %s." % put.key
+                 for put in simulation.counters.operations
+                 if put.kind == "put" and put.value == get.result][:1]
     elif sources and sources[0] not in done and not simulation.is_scenario:
         rule = "A put that takes effect gets its ok before a get returns its value."
-        hint = _overflow(simulation) or (
-            "Apply only committed entries. Never redirect a put that is in the log: the leader "
-            "that commits it answers it.")
+        hint = _overflow(simulation)
     else:
         rule = "Once a value was acknowledged or read, no later get returns an older one."
-        hint = _cause_of_old_value(simulation, get, witness)
+        missed = [put for it in witness for put in (it, *earlier)
+                  if put.kind == "put" and put.value == _value(it)]
+        if missed and not simulation.journal.omitted:
+            case = OldValue(Evidence(simulation), get, witness[0], missed[0],
+                            simulation.passed_scenarios)
+            facts, hint = case.facts(_short(missed[0].value)), case.hint()
     replies = [moment for moment, _, receiver, _, _ in simulation.journal.messages
-               if receiver == get.client and moment <= _end(get)]
-    return _compose(simulation, headline, history, rule, hint)._replace(
-        time=max(replies, default=_end(get)), lane=get.replier, key=get.key)
+               if receiver == get.client and moment <= end_of(get)]
+    return _compose(simulation, headline, history, rule, hint, facts)._replace(
+        time=max(replies, default=end_of(get)), lane=get.replier, key=get.key)
 
 
 def _overflow(simulation: Simulation) -> str:
@@ -166,30 +177,6 @@ def _overflow(simulation: Simulation) -> str:
 
 def _value(operation: Operation) -> Any:
     return operation.value if operation.kind == "put" else operation.result
-
-
-def _cause_of_old_value(simulation: Simulation, get: Operation, witness: List[Operation]) -> str:
-    journal = simulation.journal
-
-    def was_in_minority(operation: Operation) -> bool:
-        return all(journal.was(operation.replier, CUT, moment)
-                   for moment in (operation.invoked, _end(operation)))
-
-    if witness and witness[0].kind == "put" and was_in_minority(witness[0]):
-        return ("%s acknowledged the put in a minority. Reply only when a majority of all "
-                "replicas has the entry (Raft, 5.3)." % witness[0].replier)
-    if not journal.was(get.replier, LEADER, _end(get)):
-        return ("%s answered although it was not the leader. A follower can be behind, so it "
-                "redirects (Raft, 8)." % get.replier)
-    if was_in_minority(get):
-        return ("%s answered in a minority. Before a read, a majority must confirm that the leader "
-                "still leads (Raft, 8)." % get.replier)
-    if simulation.is_scenario:
-        return simulation.hint
-    if witness and witness[0].replier != get.replier:
-        return ("The new leader lacks the put, or has not applied it yet (Raft, 5.4 and 8). "
-                "'./run.py scenarios' tests the usual causes.")
-    return "Apply entries once and in order, and send the replies in the same order."
 
 
 def _protocol_hint(simulation: Simulation, mistake: Mistake, error: str) -> str:
@@ -245,21 +232,22 @@ def _too_many_messages(simulation: Simulation) -> Explanation:
         simulation, "The replicas sent too many messages.",
         [(end, "the run is stopped"), *_context(simulation, end, end)],
         "A run ends after %d messages between replicas." % simulation.config.max_packets,
-        "The most frequent types: " + ", ".join("%s (%d)" % it for it in types.most_common(3)))
+        facts=["The most frequent types: "
+               + ", ".join("%s (%d)" % it for it in types.most_common(3))])
 
 
 def _misdirected_reply(simulation: Simulation) -> str:
     """Describes the last reply that went to a replica, or that led a client in a circle."""
+    if any(operation.outcome == "ok" for operation in simulation.counters.operations):
+        return ""  # Replicas may pass replies on, and a leader may redirect to itself.
     for _, sender, receiver, raw, _ in reversed(simulation.journal.messages):
         fields = fields_of(raw) if b'"MID"' in raw else {}
         kind, leader = fields.get("type"), fields.get("leader")
-        if kind == "ok" and receiver in simulation.clients:
-            break
         if kind in ("ok", "redirect") and receiver in simulation.replicas:
             return "%s sent its %s to replica %s. The dst of a reply is the src of the request." % (
                 sender, kind, receiver)
         if kind == "redirect" and leader == sender:
-            return "%s redirected a client to itself. The field leader says where to ask." % sender
+            return "%s redirected a client to itself, and no request got an ok." % sender
     return ""
 
 
@@ -270,21 +258,29 @@ def _no_progress(simulation: Simulation, check: str) -> Explanation:
     if "messages between replicas" in check or not operations:
         return _compose(simulation, headline, [(end, "the run ends")],
                         "Every put is sent to other replicas, through the simulator.")
-    first = operations[-1] if simulation.is_scenario else (waiting + operations)[0]
-    history = [(_end(first), "%s (key %s)" % (_line(first)[1], first.key))]
+    stall = simulation.stall
+    if stall and stall.is_busy:
+        return _compose(simulation, "No verdict: %s." % check, [(end, "the run ends")],
+                        "Time counts only while the machine keeps up. Try again with less load.",
+                        facts=["The simulator itself was delayed again and again."])
+    if stall:
+        operations = [operation for operation in operations if operation.invoked >= stall.since]
+        first = (operations + [it for it in waiting if it.invoked >= stall.since])[-1]
+    else:
+        first = (waiting + operations)[0]
+    history = [(end_of(first), "%s (key %s)" % (_line(first)[1], first.key))]
     history += _context(simulation, end, first.invoked)
+    facts, hint = of_stall(Evidence(simulation), stall.replicas if stall else simulation.running,
+                           stall.since if stall else first.invoked, end)
     outcomes = Counter(operation.outcome or "no reply" for operation in operations)
-    hint = "The requests got: %s." % ", ".join("%s (%d)" % it for it in outcomes.most_common())
-    if any(getattr(replica.endpoint, "buffer", b"") for replica in simulation.replicas.values()):
-        hint += " In the dialect stream, each message must end with } and a line feed."
-    elif misdirected := _misdirected_reply(simulation):
-        hint += " " + misdirected
-    elif not any(change.kind == LEADER for change in simulation.journal.states):
-        hint += " No replica has named itself in the field leader."
-    elif _overflow(simulation):
-        hint += " " + _overflow(simulation)
-    elif simulation.is_scenario and simulation.journal.events:
-        hint += " " + simulation.hint
+    facts.append(
+        "The requests got: %s." % ", ".join("%s (%d)" % it for it in outcomes.most_common()))
+    if any(b"}{" in getattr(it.endpoint, "buffer", b"")
+           or getattr(it.endpoint, "buffer", b"").rstrip().endswith(b"}")
+           for it in simulation.replicas.values()):
+        hint = "In the dialect stream, each message must end with } and a line feed."
+    else:
+        hint = _misdirected_reply(simulation) or (hint if stall else _overflow(simulation))
     rule = "While a majority is connected, it elects a leader and answers requests."
-    return _compose(simulation, headline, history, rule, hint)._replace(
+    return _compose(simulation, headline, history, rule, hint, facts)._replace(
         lane=first.replica, key=first.key)

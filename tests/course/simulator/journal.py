@@ -17,8 +17,10 @@ MESSAGE_OVERHEAD = 150
 
 LEADER, CUT, DOWN = "leader", "cut", "down"
 DELIVERED, REPEATED = "", "a copy of an earlier message"
+HELD, LATE, LOST = "held back", "was held back", "lost by the scenario"
+ARRIVED = (DELIVERED, REPEATED, LATE)
 
-# Time, sender, receiver, content, and fate: DELIVERED, REPEATED, or why it was not delivered.
+# Time, sender, receiver, content, and fate: one of ARRIVED, or why it was not delivered.
 Message = Tuple[float, str, str, bytes, str]
 
 
@@ -40,12 +42,23 @@ class Mistake(NamedTuple):
     about: str
 
 
+class Stall(NamedTuple):
+    """Connected replicas have not answered since this time. If `is_busy`, that proves nothing."""
+
+    text: str
+    replicas: Sequence[str]
+    since: float
+    is_busy: bool
+
+
 class Journal:
     def __init__(self) -> None:
         self.messages: Deque[Message] = deque()
         self.omitted = 0
         self.states: List[StateChange] = []
         self.events: List[Tuple[float, str]] = []
+        # The times at which the network was cut or healed.
+        self.partitions: List[float] = []
         self.mistake: Optional[Mistake] = None
         # The first reply with another value than a client of the course expects.
         self.wrong_reply: Optional[Dict[str, Any]] = None
@@ -79,6 +92,7 @@ class Journal:
                       connects: Callable[[str, str], bool]) -> None:
         """Records a change of the network, and marks the replicas that reach no majority."""
         now = self.add_event(text)
+        self.partitions.append(now)
         for replica in replicas:
             reached = sum(other == replica or connects(replica, other) for other in replicas)
             state = "" if 2 * reached > len(replicas) else "in a minority"
@@ -88,6 +102,9 @@ class Journal:
         if self._current.get((replica, kind), "") != text:
             self._current[replica, kind] = text
             self.states.append(StateChange(now or time.monotonic(), replica, kind, text))
+
+    def is_now(self, replica: str, kind: str) -> bool:
+        return bool(self._current.get((replica, kind)))
 
     def was(self, replica: Optional[str], kind: str, moment: float) -> bool:
         """Whether a replica had a state of this kind at that time."""

@@ -1,20 +1,22 @@
 """Writes the picture of a run. `quorate-sim` uses the same page; its model.js describes the data.
 """
 
-import base64
 import json
 import os
 import re
-from typing import Any, Dict, Optional
+from typing import Any, Dict, List, Optional
 
 from developer import build
 
+from . import contents
 from .dialect import thresholds
 from .explanation import Explanation
-from .journal import DELIVERED, REPEATED, fields_of, type_of
+from .journal import ARRIVED, fields_of, type_of
 from .simulation import Simulation
 
 PAGE = os.path.join(build.REPOSITORY, "src", "sim", "picture", "page")
+# The values of the scenarios and of the course.
+VALUE = re.compile(rb"v\d+-[0-9a-f]{4}|[0-9a-f]{32}")
 
 
 def html(data: Dict[str, Any]) -> str:
@@ -28,12 +30,11 @@ def html(data: Dict[str, Any]) -> str:
     return re.sub(r"\{\{([a-z.]+)\}\}", lambda found: part(found[1]), part("page.html"))
 
 
-def _encoded_words(text: Any) -> str:
-    """The readable parts of base64. This is how quorate's appends contain keys."""
-    try:
-        return b" ".join(re.findall(rb"[ -~]{4,}", base64.b64decode(text + "=="))).decode()
-    except (TypeError, ValueError):
-        return ""
+def _values_in(raw: bytes, known: Dict[str, str]) -> List[str]:
+    """The values of puts that a message visibly contains."""
+    layers = [raw] if VALUE.search(raw) and b'"key"' in raw else contents.layers(raw)
+    found = (value.decode() for layer in layers for value in VALUE.findall(layer))
+    return [value for value in dict.fromkeys(found) if value in known]
 
 
 def data_of(simulation: Simulation, title: str, failure: Optional[Explanation]) -> Dict[str, Any]:
@@ -41,17 +42,26 @@ def data_of(simulation: Simulation, title: str, failure: Optional[Explanation]) 
         return round((moment - simulation.started) * 1e6)
 
     journal = simulation.journal
-    keys = {operation.mid: operation.key for operation in simulation.counters.operations}
+    key_of_value = {put.value: put.key for put in simulation.counters.operations if put.value}
+    key_of_mid: Dict[str, str] = {}
     lanes = {client: "client " + client for client in simulation.clients}
     messages = []
     for moment, sender, receiver, raw, fate in journal.messages:
         fields = fields_of(raw)
+        if sender in lanes:
+            key_of_mid[fields["MID"]] = fields["key"]
+        if sender in lanes or receiver in lanes:
+            values = ["%.40s" % (fields["value"],)] if "value" in fields else []
+            about = key_of_mid.get(str(fields.get("MID")), "")
+        else:
+            values = _values_in(raw, key_of_value)
+            about = " ".join(values + [key_of_value[value] for value in values])
         messages.append({
             "time": micros(moment), "kind": type_of(fields),
             "from": lanes.get(sender, sender), "to": lanes.get(receiver, receiver),
-            "arrived": micros(moment) if fate in (DELIVERED, REPEATED) else None,
+            "arrived": micros(moment) if fate in ARRIVED else None,
             "text": raw.decode("utf-8", "replace"), "note": fate,
-            "about": keys.get(str(fields.get("MID"))) or _encoded_words(fields.get("raft", "")),
+            "about": about, "values": values,
         })
     limits = thresholds(simulation.config, simulation.dialect)["total_msgs"]
     grade = ("The grade counts %d, a broadcast once for each receiver. Bonus: below %g. Full "
@@ -62,6 +72,9 @@ def data_of(simulation: Simulation, title: str, failure: Optional[Explanation]) 
         "replicas": simulation.identities, "messages": messages, "omitted": journal.omitted,
         "states": [dict(change._asdict(), time=micros(change.time)) for change in journal.states],
         "events": [(micros(moment), text) for moment, text in journal.events],
+        "logs": sorted(((micros(moment), name, text) for name, it in simulation.replicas.items()
+                        if it.process for output in (it.process.errors, it.process.printed)
+                        for moment, text in output.lines()), key=lambda line: line[0]),
         "failure": failure and dict(
             failure._asdict(), time=micros(failure.time), since=micros(failure.since)),
         "grade": grade if simulation.is_graded else None,

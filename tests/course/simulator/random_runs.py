@@ -11,7 +11,7 @@ from developer.command_options import EXIT_FAILED, EXIT_PASSED, UsageError, at_l
 
 from . import common_options, random_config, report
 from .campaign import Campaign, Run
-from .dialect import names
+from .dialect import names, supported
 from .dialect_probe import dialects_of, preferred
 from .progress import Progress
 from .results import UNGRADED_CHECKS
@@ -102,7 +102,7 @@ def main(arguments: List[str]) -> int:
     replica = common_options.find_replica(options.replica)
     chosen = options.dialect
     if chosen is None:
-        found = dialects_of(replica) if options.replica else names()
+        found = dialects_of(replica) if options.replica else supported()
         chosen = random_config.MIXED if len(found) == len(names()) else preferred(found)
     runs = []
     for seed in seeds:

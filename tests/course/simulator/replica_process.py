@@ -24,11 +24,13 @@ class ReplicaProcess:
         self.process: Optional[subprocess.Popen] = None
         self.ended = False
         self.errors = ErrorOutput()
+        self.printed = ErrorOutput()
 
     def start(self, command: List[str], output: str) -> None:
         """Starts the process. `output` is "inherit", "silence" or "pipe"."""
-        target = {"inherit": None, "silence": subprocess.DEVNULL, "pipe": subprocess.PIPE}[output]
-        errors = self.errors.open_file() if output == "silence" else target
+        target = errors = subprocess.PIPE if output == "pipe" else None
+        if output == "silence":
+            target, errors = self.printed.open_file(), self.errors.open_file()
         with interruption.deferred():
             self.process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=target, stderr=errors,
@@ -36,6 +38,10 @@ class ReplicaProcess:
         if output == "pipe":
             self._watch(self.process.stdout)
             self._watch(self.process.stderr)
+
+    def read_files(self) -> None:
+        self.errors.read_file()
+        self.printed.read_file()
 
     def _watch(self, pipe) -> None:
         os.set_blocking(pipe.fileno(), False)
@@ -55,8 +61,7 @@ class ReplicaProcess:
             self._print("crashed (closed its output)")
 
     def _on_output(self, pipe: IO[bytes], chunk: bytes) -> None:
-        if pipe is self.process.stderr:
-            self.errors.add(chunk)
+        (self.errors if pipe is self.process.stderr else self.printed).add(chunk)
         self._print(chunk.decode("utf-8", "replace"))
 
     def _print(self, text: str) -> None:
@@ -107,6 +112,7 @@ class ReplicaProcess:
         self._signal(signal.SIGKILL)  # other processes in the group, if a launcher started them
         self._close_pipes()
         self.errors.close()
+        self.printed.close()
         return willing
 
     def _signal(self, number: int) -> None:

@@ -129,7 +129,8 @@ def summarise(simulation: Simulation) -> Tuple[Dict[str, Any], Optional[Explanat
     if simulation.journal.mistake or simulation.is_scenario:
         checks = [check for check in checks if check.name in MISTAKE_CHECKS]
     if simulation.is_scenario and (simulation.stall or simulation.ended_early):
-        checks.append(Check("progress", False, simulation.stall or "too many messages"))
+        checks.append(Check(
+            "progress", False, simulation.stall.text if simulation.stall else "too many messages"))
     passed = all(check.passed for check in checks)
     reached = tiers(thresholds(simulation.config, simulation.dialect), record) if passed else None
     verdict, wrong_get = _judge_history(simulation)
@@ -146,6 +147,7 @@ def summarise(simulation: Simulation) -> Tuple[Dict[str, Any], Optional[Explanat
         replicas=simulation.config.replicas,
         requests=simulation.config.requests,
         passed=passed,
+        too_busy=bool(simulation.stall and simulation.stall.is_busy),
         checks=[{"name": check.name, "passed": check.passed, "text": check.text}
                 for check in checks],
         tiers=None if simulation.is_scenario else reached,

@@ -1,7 +1,9 @@
 """`run.py scenarios`: runs the scenarios that aim at the classic mistakes."""
 
 import argparse
-from typing import Any, Dict, List
+import itertools
+from dataclasses import replace
+from typing import Any, Callable, Dict, List
 
 from developer import command_options
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, UsageError, at_least
@@ -10,11 +12,12 @@ from . import common_options, report
 from .campaign import Campaign, Run
 from .dialect import names
 from .dialect_probe import UNSCHEDULED, dialects_of, preferred
-from .scenarios import SCENARIOS
+from .scenarios import LAST_PLAIN_STAGE, SCENARIOS
 
 DESCRIPTION = """\
 Leads five replicas into the situations in which the classic mistakes in Raft show. A scenario
 passes if the history is linearizable, and a connected majority answers. There are no grades.
+Without names, the two plain scenarios run first, and the others only if these pass.
 
 """ + "\n".join("  %-17s %s" % (name, it.description) for name, it in SCENARIOS.items())
 
@@ -40,8 +43,22 @@ def run_of(name: str, dialect: str, replica: str, seed: int, silence: bool) -> R
 
 
 def _print_result(run: Run, result: Dict[str, Any]) -> None:
-    lines = ["%s %s: %s" % ("PASS" if report.verdict(result) else "FAIL", run.label, run.about)]
+    word = "PASS" if report.verdict(result) else "BUSY" if result["too_busy"] else "FAIL"
+    lines = ["%s %s: %s" % (word, run.label, run.about)]
     print("\n     ".join(lines + report.explanation_lines(result)), flush=True)
+
+
+def in_stages(runs: List[Run], execute: Callable[[List[Run]], List[Dict[str, Any]]],
+              stops: bool) -> List[Dict[str, Any]]:
+    """Tells each stage what has passed before. If it `stops`, a plain failure is the last."""
+    results: List[Dict[str, Any]] = []
+    for stage, group in itertools.groupby(runs, lambda run: SCENARIOS[run.name].stage):
+        failed = {result["label"] for result in results if not report.verdict(result)}
+        passed = sorted({result["label"] for result in results} - failed)
+        results += execute([replace(run, passed_scenarios=passed) for run in group])
+        if stops and stage <= LAST_PLAIN_STAGE and not all(map(report.verdict, results)):
+            break
+    return results
 
 
 def main(arguments: List[str]) -> int:
@@ -54,10 +71,17 @@ def main(arguments: List[str]) -> int:
     runs = [run_of(name, dialect, replica, options.seed + repetition, options.silence)
             for name in options.scenarios or SCENARIOS for repetition in range(options.repeat)]
     common_options.plan_pictures(runs, options.html)
-    results = Campaign(options.jobs, False, on_finish=_print_result).run(runs)
+    results = in_stages(
+        runs, lambda stage: Campaign(options.jobs, False, on_finish=_print_result).run(stage),
+        stops=not options.scenarios)
     passed = sum(map(report.verdict, results))
     print("\nPassed %d out of %d scenarios (%s, seed %d)" % (
         passed, len(results), dialect, options.seed))
+    if len(results) < len(runs):
+        print("%d more were not run, because a plain scenario did not pass. To run one anyway, "
+              "name it." % (len(runs) - len(results)))
+    elif options.scenarios and passed < len(results):
+        print("Some hints need the results of other scenarios. Without names, all of them run.")
     command_options.write_json(options.json, results)
     common_options.check_pictures(results, options.html)
     return EXIT_PASSED if passed == len(results) else EXIT_FAILED

@@ -16,7 +16,7 @@ from . import message_form, wire
 from .client import WRONG_VALUE, Client, Counters
 from .config import EVENT_TYPES, Config
 from .dialect import Dialect, Schedule, schedule
-from .journal import DELIVERED, LEADER, Journal
+from .journal import DELIVERED, LEADER, Journal, Stall
 from .network import BROADCAST, UNKNOWN, Network
 from .replica_process import ReplicaProcess, end_all
 from .timeline import FINISH, REQUEST, timeline
@@ -51,9 +51,9 @@ class Simulation:
                  is_graded: bool = True):
         self.is_graded = is_graded
         self.journal = Journal()
-        # Only in scenarios: the usual cause of a wrong value, and the request that got no ok.
-        self.hint = ""
-        self.stall = ""
+        # Only in scenarios: those that the program has passed, and the request that got no ok.
+        self.passed_scenarios: Sequence[str] = ()
+        self.stall: Optional[Stall] = None
         self.config = config
         self.dialect = dialect
         self.program = program
@@ -116,7 +116,7 @@ class Simulation:
                 replica.endpoint.enlarge_buffer()
             replica.process = ReplicaProcess(identity, self.poller)
             self.replicas[identity] = replica
-        output = "pipe" if self.dialect.reads_output else "inherit"
+        output = "pipe" if self.dialect.reads_output or self.is_scenario else "inherit"
         for identity, replica in list(self.replicas.items())[:count]:
             others = [other for other in self.identities if other != identity]
             self._chance.shuffle(others)
@@ -150,9 +150,10 @@ class Simulation:
                 self.on_check(now)
         self.ended = clock()
 
-    def probe(self) -> bool:
+    def probe(self, is_patient: bool) -> bool:
         """Whether the first replica connects."""
-        return not self._unconnected_after(PROBE_TIMEOUT, [self.replicas[self.identities[0]]])
+        return not self._unconnected_after(CONNECT_TIMEOUT if is_patient else PROBE_TIMEOUT,
+                                           [self.replicas[self.identities[0]]])
 
     def _await_connections(self) -> None:
         self.started = time.monotonic()
@@ -325,7 +326,7 @@ class Simulation:
     def _check_processes(self) -> None:
         for identity in list(self.running):
             replica = self.replicas[identity]
-            replica.process.errors.trim_file()
+            replica.process.read_files()
             if replica.process.exit_text():
                 self._lose(replica, "is not running")
 

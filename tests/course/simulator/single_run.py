@@ -19,7 +19,7 @@ from typing import Any, Dict
 from developer import interruption
 
 from . import config, picture
-from .dialect import DIALECTS
+from .dialect import DIALECTS, supported
 from .results import summarise
 from .scenarios import SCENARIOS
 from .scripted import ScriptedRun
@@ -74,7 +74,7 @@ def new_simulation(parameters: Dict[str, Any]) -> Simulation:
     if parameters["scenario"] is None:
         return Simulation(*arguments)
     scenario = SCENARIOS[parameters["scenario"]]
-    return ScriptedRun(scenario.play, scenario.hint, *arguments)
+    return ScriptedRun(scenario.play, parameters["passed_scenarios"], *arguments)
 
 
 def conclude(simulation: Simulation, parameters: Dict[str, Any]) -> Dict[str, Any]:
@@ -92,9 +92,14 @@ def conclude(simulation: Simulation, parameters: Dict[str, Any]) -> Dict[str, An
 
 def run_simulation(parameters: Dict[str, Any], parent: Parent) -> Dict[str, Any]:
     """Starts, runs and grades a simulation in the current directory."""
+    if parameters["dialect"] not in supported():
+        raise StartFailed("this system lacks the sockets of the dialect " + parameters["dialect"])
     simulation = new_simulation(parameters)
     simulation.poller.watch(parent.fileno(), parent.gone)
     next_report = [0.0]
+    if simulation.is_scenario:
+        # So the lines that a replica in Python prints have their times in the picture.
+        os.environ["PYTHONUNBUFFERED"] = "1"
 
     def send_progress(now: float) -> None:
         if now >= next_report[0]:
@@ -109,7 +114,8 @@ def run_simulation(parameters: Dict[str, Any], parent: Parent) -> Dict[str, Any]
         except OSError as error:
             raise StartFailed(str(error)) from error
         if parameters["is_probe"]:
-            return {"connected": simulation.probe(), "checks": []}
+            return {"connected": simulation.probe(parameters["is_patient"]),
+                    "stopped": simulation.finished, "checks": []}
         wait_for_phase(parameters["phase"])
         parent.send("started", [time.monotonic(), simulation.schedule.spacing])
         gc.collect()

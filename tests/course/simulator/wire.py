@@ -154,6 +154,15 @@ class SeqpacketEndpoint(_UnixEndpoint):
         return SENT
 
 
+def has_seqpacket() -> bool:
+    """macOS has the constant, but no such Unix sockets."""
+    try:
+        socket.socket(socket.AF_UNIX, SeqpacketEndpoint.kind).close()
+    except OSError:
+        return False
+    return True
+
+
 class StreamEndpoint(_UnixEndpoint):
     """Version 2 of autumn 2021: a byte stream, in which each message ends with `}` and a newline.
     """
@@ -211,7 +220,9 @@ class UdpEndpoint(_Endpoint):
             self.on_lost("sent an empty datagram")
 
     def enlarge_buffer(self) -> None:
-        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, LARGE_BUFFER)
+        # Linux reduces a size above its limit. Other systems refuse it, and keep their default.
+        with contextlib.suppress(OSError):
+            self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, LARGE_BUFFER)
 
     def close(self) -> None:
         if self.socket is not None and sys.platform == "linux":

@@ -7,6 +7,7 @@ const FONT = "12px system-ui, sans-serif";
 // With more visible messages, arrows have no heads.
 const HEADS_MAX = 1500;
 const PIXELS_PER_LABEL = 14;
+const VALUE_LENGTH = 10;
 // With more visible faults, they only get a mark on the axis.
 const EVENT_LINES_MAX = 12;
 
@@ -42,18 +43,19 @@ function line(pen, x1, y1, x2, y2) {
   pen.stroke();
 }
 
-// Returns a function that writes a label, unless it would cover an earlier one.
+// Returns a function that writes a label, unless it would cover an earlier one, and says whether it did.
 function labeler(pen) {
   const taken = [];
   return (text, wanted, y, color, background = theme("card")) => {
     const width = pen.measureText(text).width + 6;
     const x = Math.max(plot.left, Math.min(wanted, plot.left + plot.width - width));
-    if (taken.some(box => Math.abs(box.y - y) < 14 && x < box.x + box.width && box.x < x + width)) return;
+    if (taken.some(box => Math.abs(box.y - y) < 14 && x < box.x + box.width && box.x < x + width)) return false;
     taken.push({ x, y, width });
     pen.fillStyle = background;
     pen.fillRect(x, y - 7, width, 14);
     pen.fillStyle = color;
     pen.fillText(text, x + 3, y + 1);
+    return true;
   };
 }
 
@@ -148,6 +150,36 @@ function drawMarks(pen, label) {
   }
 }
 
+function labelOf({ kind, values = [] }) {
+  if (!values.length) return kind;
+  const last = values.at(-1), shown = last.length > VALUE_LENGTH ? `${last.slice(0, VALUE_LENGTH - 2)}..` : last;
+  return `${kind} "${shown}"${values.length > 1 ? ` +${values.length - 1}` : ""}`;
+}
+
+// Labels with values get their place first, those of clients before others, and the wrong reply before all.
+function labelMessages(label) {
+  const fits = messages => messages.length <= plot.width / PIXELS_PER_LABEL;
+  const hasClient = ({ from, to }) => !isReplica(from) || !isReplica(to);
+  const valued = view.visible.filter(message => message.values?.length);
+  const wrong = valued.filter(({ time }) => time === run.failure?.time);
+  for (const message of new Set([wrong, valued.filter(hasClient), valued, view.visible].filter(fits).flat())) {
+    const [x1, y1, x2, y2] = arrowOf(message), height = Math.abs(y2 - y1);
+    if (x1 < plot.left) continue;
+    for (let distance = Math.min(26, height / 2); distance < height; distance += REPLICA_HEIGHT) {
+      const part = distance / height;
+      const isPlaced = label(labelOf(message), x1 + (x2 - x1) * part + 2, y1 + (y2 - y1) * part, message.group.color);
+      if (isPlaced || !message.values?.length) break;
+    }
+  }
+}
+
+function drawLogMarks(pen) {
+  pen.fillStyle = theme("text");
+  for (const [time, lane] of view.logs.length <= HEADS_MAX ? view.logs : []) {
+    pen.fillText("▾", xOf(time) - 3, centers.get(lane) - 12);
+  }
+}
+
 function drawChart() {
   const canvas = byId("chart");
   canvas.style.height = `${chartHeight}px`;
@@ -175,11 +207,8 @@ function drawChart() {
   for (const { kind, text, x, y, width } of boxes.reverse()) {
     if (pen.measureText(text).width + 10 < width) label(text, x + 3, y + 9, theme("text"), theme(kind));
   }
-  for (const message of view.visible.length <= plot.width / PIXELS_PER_LABEL ? view.visible : []) {
-    const [x1, y1, x2, y2] = arrowOf(message);
-    const part = Math.min(0.5, 24 / Math.abs(y2 - y1));
-    if (x1 >= plot.left) label(message.kind, x1 + (x2 - x1) * part + 2, y1 + (y2 - y1) * part, message.group.color);
-  }
+  drawLogMarks(pen);
+  labelMessages(label);
   drawMarks(pen, label);
 }
 

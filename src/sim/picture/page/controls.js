@@ -54,6 +54,24 @@ function listMessages(first) {
   if (next < view.visible.length) list.append(element("button", { onclick }, "Show more"));
 }
 
+// Lists the last lines of the visible time, because those lead to the violation.
+function listLogs(count = ROWS_AT_ONCE) {
+  const chosen = byId("log-lane").value, list = byId("logs");
+  const lines = view.logs.filter(([, lane]) => !chosen || lane === chosen);
+  byId("log-count").textContent = `${number(lines.length)} of ${number(run.logs.length)}`;
+  list.replaceChildren(...lines.slice(-count).map(
+    ([time, lane, text]) => element("pre", {}, `${seconds(time, 3)}  ${lane}  ${text}`)));
+  if (count < lines.length) list.prepend(element("button", { onclick: () => listLogs(2 * count) }, "Show earlier"));
+  if (count === ROWS_AT_ONCE) list.scrollTop = list.scrollHeight;
+}
+
+function fillLogs() {
+  byId("output").hidden = !run.logs.length;
+  byId("log-lane").append(...run.replicas.map(name => element("option", {}, name)));
+  byId("log-lane").onchange = () => listLogs();
+  if (run.logs.length) byId("legend").append(element("span", {}, "▾ log line"));
+}
+
 function show(from = view.from, to = view.to) {
   setRange(from, to);
   drawChart();
@@ -61,6 +79,7 @@ function show(from = view.from, to = view.to) {
   byId("count").textContent = `${number(view.visible.length)} of ${number(run.messages.length)}`;
   byId("messages").replaceChildren();
   listMessages(0);
+  listLogs();
 }
 
 // Without a center, zooms at the selected message or the violation, if one is visible.
@@ -82,11 +101,15 @@ function applyFilter() {
   show(view.from, view.to > run.end ? timeOf(last + (last - positionOf(view.from)) * MARGIN) : view.to);
 }
 
+// Shows the history of the violation, but only as many messages before it as can have labels.
 function showFailure() {
-  const { time, since } = run.failure;
-  const first = Math.max(0, Math.min(since ?? run.messages.at(-60)?.time ?? 0, time - 2000));
-  const last = positionOf(time), span = last - positionOf(first);
-  show(timeOf(last - span * 1.05), timeOf(last + span * 0.1));
+  const { time, since, lane } = run.failure;
+  const earlier = view.matching.filter(message => message.time <= time);
+  const count = Math.ceil(byId("chart").clientWidth / PIXELS_PER_LABEL / 2);
+  const first = Math.max(0, Math.min(since ?? 0, time - 2000), earlier.at(-count)?.time ?? 0);
+  const last = positionOf(time), span = last - positionOf(Math.min(first, time - SPAN_MIN));
+  show(timeOf(last - span * 1.05), timeOf(last + span * 0.15));
+  select(earlier.findLast(message => message.time === time && message.from === lane) ?? null);
 }
 
 // Calls `onDrag` with the first, the previous and the current x of a drag, and `onClick` with x and y.
@@ -132,6 +155,7 @@ function connectControls() {
   byId("only-key").onclick = () => {
     byId("filter").value = run.failure.key;
     applyFilter();
+    show(Math.min(view.from, run.failure.since ?? view.from));
   };
   window.onresize = matchMedia("(prefers-color-scheme: dark)").onchange = () => show();
 }
@@ -186,6 +210,7 @@ function fillTotals() {
 
 fillHeader();
 fillLegend();
+fillLogs();
 fillEvents();
 fillTotals();
 connectControls();

@@ -2,8 +2,10 @@
 //
 //   title, end
 //   replicas   the names of their lanes. All other senders and receivers are clients
-//   messages   {time, arrived, from, to, kind, text, about?, note?}. `arrived` is null if the message was not
-//              delivered, and `note` says why. `about` is further text for the filter
+//   messages   {time, arrived, from, to, kind, text, about?, note?, values?}. `arrived` is null if the message
+//              was not delivered, and `note` says why. `about` is further text for the filter, and `values`
+//              are the values of puts and gets in it
+//   logs?      [time, lane, text]: the lines that the replicas have printed
 //   omitted    the number of messages that were not kept
 //   states     {time, lane, kind, text}. The kinds are leader, cut and down; an empty text ends the state
 //   events     [time, text]
@@ -15,6 +17,7 @@
 const byId = id => document.getElementById(id);
 const run = JSON.parse(byId("data").textContent);
 run.messages.sort((a, b) => a.time - b.time);
+run.logs ??= [];
 run.end = Math.max(run.end, run.messages.at(-1)?.time ?? 0, 1000);
 
 const COLORS = ["#3b7ddd", "#8fb0d9", "#9b59d0", "#e07b1a", "#12a192", "#d6559b", "#7f9420", "#a0693f",
@@ -81,7 +84,7 @@ const spans = findSpans();
 linkReplies();
 
 // `matching` are the messages that pass the filters, and `visible` those of them between `from` and `to`.
-const view = { from: 0, to: run.end, matching: run.messages, visible: [], selected: null };
+const view = { from: 0, to: run.end, matching: run.messages, visible: [], logs: [], selected: null };
 
 // Messages come in bursts, which would cover each other. With even spacing, the times in `steps` have equal
 // distances on the axis. Otherwise `steps` has only the start and the end.
@@ -118,6 +121,7 @@ function setRange(from, to) {
   view.from = timeOf(view.first);
   view.to = timeOf(view.first + view.span);
   view.visible = view.matching.filter(({ time, arrived }) => time <= view.to && (arrived ?? time) >= view.from);
+  view.logs = run.logs.filter(([time]) => view.from <= Math.max(time, 0) && Math.min(time, run.end) <= view.to);
 }
 
 function setFilter(text) {

@@ -87,6 +87,24 @@ class Page(unittest.TestCase):
         self.click("#legend button")
         self.assertEqual(self.text("count"), "3 of 12")
 
+    def test_it_opens_at_the_violation_with_values_and_log_lines(self):
+        simulation = started()
+        exchange(simulation, "0000", "put", "k", "v1-abcd")
+        simulation.replicas["0002"].process.errors.add(b"long ago\n")
+        for _ in range(1000):
+            send_message(simulation, "0000", "0002", "0000", "append", data=b"v1-abcd".hex())
+        simulation.replicas["0001"].process.printed.add(HTML.encode() + b"\n")
+        exchange(simulation, "0001", "get", "k", "other")
+        self.open(picture.data_of(simulation, "k", explained(simulation)))
+        self.assertIn('"value": "other"', self.text("detail"))
+        labels = self.evaluate("var all = []; labelMessages(text => all.push(text)); all")
+        self.assertEqual(labels[0], 'ok "other"')
+        self.assertIn('append "v1-abcd"', labels)
+        self.assertIn("0001  " + HTML, self.text("logs"))
+        self.assertNotIn("long ago", self.text("logs"))
+        self.click("#whole")
+        self.assertIn("0002  long ago", self.text("logs"))
+
     def test_the_mouse_selects_zooms_and_moves(self):
         self.open(failed_run())
         self.click("#even")

@@ -1,11 +1,15 @@
 """Explanations of failed runs, without processes."""
 
+import base64
+import gzip
+import os
 import socket
 import time
 import unittest
 from unittest import mock
 
 from course.simulator import journal, report, wire
+from course.simulator.error_output import ErrorOutput
 from course.simulator.results import summarise
 from course.simulator.tests.test_routing import make, send_message
 
@@ -48,10 +52,37 @@ class Explanations(unittest.TestCase):
         lines = explained(simulation).lines
         self.assertEqual(len(lines), 10)
         self.assertEqual(lines[0], 'Key k: replica 0001 returned "old" instead of "new".')
-        self.assertEqual([line.split(" s  ")[1] for line in lines[3:8]], [
+        self.assertEqual([line.split(" s  ")[1] for line in lines[2:7]], [
             'client 0015: put "old" at 0000 -> ok', 'client 0015: put "new" at 0000 -> ok',
             "0000 is killed", "0001 becomes leader",
             'client 0015: get at 0001 -> "old"   <-- wrong'])
+        self.assertIn("it can have reached at most 0000", lines[7])
+        self.assertEqual(
+            lines[8], "Seen: 0001 became leader after that, and had not received the value.")
+
+    def test_the_way_of_a_value_is_found_in_each_encoding(self):
+        raw = b"\x01\xff a new value " * 4
+        for body, fact in (
+                (raw.decode("latin-1"), "had reached"), (raw.hex(), "had reached"),
+                (list(raw), "had reached"), (base64.b85encode(raw).decode(), "had reached"),
+                (base64.b64encode(gzip.compress(raw)).decode(), "had reached"),
+                (raw[::-1].hex(), "can have reached at most")):
+            simulation = started()
+            put = exchange(simulation, "0000", "put", "k", "new value", outcome=None)
+            for follower in ("0002", "0003"):
+                send_message(simulation, "0000", follower, "0000", body={"entries": [body]})
+            send_message(simulation, "0000", "0015", "0000", "ok", MID=put.mid)
+            exchange(simulation, "0001", "get", "k", "")
+            self.assertIn(fact + " 0000 0002 0003.", "\n".join(explained(simulation).lines))
+
+    def test_hidden_output_is_kept_in_whole_lines(self):
+        output = ErrorOutput()
+        descriptor = output.open_file()
+        for chunk in (b"old\n" * 300_000, b"one\nt", b"wo\nthree"):
+            os.write(descriptor, chunk)
+            output.read_file()
+        output.close()
+        self.assertEqual([text for _, text in output.lines()], ["one", "two", "three"])
 
     def test_each_kind_of_wrong_value_has_its_rule(self):
         for value, rule in (("", "an older one"), ("2", "gets its ok before"),

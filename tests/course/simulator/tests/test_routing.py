@@ -35,6 +35,10 @@ class FakeProcess:
 
     def __init__(self):
         self.errors = ErrorOutput()
+        self.printed = ErrorOutput()
+
+    def read_files(self):
+        pass
 
     def exit_text(self, timeout=0.0):
         return None

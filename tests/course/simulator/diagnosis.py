@@ -1,0 +1,278 @@
+"""Derives facts and hints from the evidence of a run. Without enough evidence, there is no hint.
+
+Many mistakes lose a put in the same way. So a hint names the narrowest rule that all of them break,
+or it needs other scenarios to have passed, which exclude the other mistakes.
+"""
+
+from collections import Counter
+from typing import Collection, List, Optional, Sequence, Tuple
+
+from .client import Operation
+from .evidence import Evidence, before, end_of, listed
+from .journal import CUT, DELIVERED, LATE, REPEATED, fields_of, type_of
+from .linearizability import NEVER
+
+# If these scenarios pass, elections and the usual replication keep a committed put.
+ELECTIONS = ("stale-candidate", "longer-log", "minority-election")
+REPLICATION = ("first-read", "lagging-follower", "minority-write")
+
+
+class OldValue:
+    """A get has missed the value of `put`, although `witness` had acknowledged or read it."""
+
+    def __init__(self, evidence: Evidence, get: Operation, witness: Operation, put: Operation,
+                 passed: Collection[str]):
+        self.evidence, self.get, self.witness, self.put = evidence, get, witness, put
+        self.passed = set(passed)
+        self.reader, self.writer = str(get.replier), str(witness.replier)
+        self.read_at, self.written_at = end_of(get), end_of(witness)
+        self.reading = evidence.leadership(self.reader, self.read_at)
+        self.writing = evidence.leadership(self.writer, self.written_at)
+        self.spread = evidence.spread(put)
+        self.holders = before(self.spread.possible, self.written_at)
+        self.is_replicated = len(self.holders) >= evidence.majority
+        # The leaders from the witness to the wrong get.
+        self.successors = [it for it in evidence.leaderships
+                           if self.written_at < it.start <= self.read_at]
+        self.is_new_leader = self.reading in self.successors and self.reader != self.writer
+
+    def facts(self, value: str) -> List[str]:
+        moment = "Before its ok" if self.witness is self.put else "Before it was read"
+        seen = before(self.spread.seen, self.written_at)
+        if self.spread.is_readable:
+            first = "%s, %s had reached %s%s." % (
+                moment, value, "" if seen == self.holders else "at least ", listed(seen))
+        else:
+            first = ("No message between replicas shows %s. %s, it can have reached at most %s."
+                     % (value, moment, listed(self.holders)))
+        if not self.reading:
+            role = "did not name itself as the leader"
+        elif self.reading == self.writing:
+            role = "was the leader all the time"
+        elif self.reading in self.successors:
+            role = "became leader after that"
+        else:
+            role = "had become leader earlier"
+        if self.reader in before(self.spread.seen, self.read_at):
+            role += ", and a message with the value had reached it"
+        elif self.reader not in before(self.spread.possible, self.read_at):
+            role += ", and had not received the value"
+        return [first, "%s %s." % (self.reader, role)]
+
+    def hint(self) -> str:
+        """The first hint that applies. Causes come before what can follow from them."""
+        causes = (self._early_ok, self._uncommitted_read, self._elected_by_minority,
+                  self._two_leaders, self._read_at_follower, self._read_in_minority,
+                  self._applied_twice, self._read_before_applying, self._replaced_leader_obeyed,
+                  self._cut_by_old_append, self._earlier_term_committed, self._outdated_winner,
+                  self._conflicts_kept)
+        return next(filter(None, (cause() for cause in causes)), "")
+
+    def _have_passed(self, *scenarios: str) -> bool:
+        return self.passed.issuperset(scenarios)
+
+    def _is_stranded(self, put: Operation, until: float) -> bool:
+        """Whether a leader got the put in a minority, and was still there at this time."""
+        return bool(put.kind == "put" and self.evidence.leadership(put.replica, put.invoked)
+                    and self.evidence.stayed_in_minority(put.replica, put.invoked, until))
+
+    def _early_ok(self) -> Optional[str]:
+        evidence = self.evidence
+        if self.reader == self.writer:
+            return None
+        suspects = [put for put in evidence.operations
+                    if put.outcome == "ok" and self._is_stranded(put, end_of(put))][-3:]
+        if (self.witness is self.put and self.spread.is_readable and self.writing
+                and self.writing.start < self.put.invoked
+                and not evidence.leaders_heard(self.writer, self.put.invoked, self.written_at)):
+            suspects.append(self.put)
+        for put in suspects:
+            holders = before(evidence.spread(put).possible, end_of(put))
+            if len(holders) < evidence.majority:
+                return ("%s acknowledged a put that at most %s had. Reply only when a majority of "
+                        "all replicas has confirmed this very entry (Raft, 5.3)." % (
+                            put.replier, listed(holders)))
+        return None
+
+    def _uncommitted_read(self) -> Optional[str]:
+        if (self.witness is self.put or self.is_replicated
+                or not self._is_stranded(self.put, self.written_at)):
+            return None
+        return ("%s returned a value that no majority had. Apply an entry only when it is "
+                "committed (Raft, 5.3)." % self.writer)
+
+    def _elected_by_minority(self) -> Optional[str]:
+        evidence, reading = self.evidence, self.reading
+        if not (reading and evidence.shows_elections and evidence.acknowledged(*reading)
+                and evidence.journal.was(self.reader, CUT, reading.start)):
+            return None
+        cut = max(time for time in evidence.journal.partitions if time <= reading.start)
+        asked = {message[2] for message in evidence.sent(self.reader, cut, reading.start)}
+        if len(asked) < len(evidence.replicas) - 1:
+            return None  # The election may have begun before the partition.
+        return ("%s became leader in a minority. A candidate needs a majority of all replicas, and "
+                "counts only votes for its current term, each voter once (Raft, 5.2)."
+                % self.reader)
+
+    def _two_leaders(self) -> Optional[str]:
+        evidence, reading, writing = self.evidence, self.reading, self.writing
+        if not (reading and writing and evidence.shows_elections and self.reader != self.writer
+                and reading.start < self.written_at):
+            return None
+        term = evidence.term(reading)
+        if term is None or term != evidence.term(writing):
+            return None
+        return ("%s and %s both became leader of term %d. A replica has one vote in a term, also "
+                "as a candidate, and a leader needs those of a majority (Raft, 5.2)." % (
+                    self.reader, self.writer, term))
+
+    def _read_at_follower(self) -> Optional[str]:
+        if (self.reading or not self.writing or self.reader == self.writer
+                or self.evidence.leadership(self.reader, self.get.invoked)
+                or self.evidence.sent(self.reader, self.get.invoked, self.read_at)
+                or self.get.replica != self.reader):
+            return None
+        return ("%s answered by itself although it was not the leader. A follower can be behind, "
+                "so it redirects (Raft, 8)." % self.reader)
+
+    def _read_in_minority(self) -> Optional[str]:
+        if not (self.reading and self.reader not in before(self.spread.possible, self.read_at)
+                and self.reading.start < self.put.invoked
+                and self.evidence.stayed_in_minority(self.reader, self.put.invoked, self.read_at)):
+            return None
+        return ("%s answered in a minority. Before a read, a majority must confirm that the leader "
+                "still leads; a lease must end before another can be elected (Raft, 8)."
+                % self.reader)
+
+    def _right_reads(self) -> List[Operation]:
+        """The gets to which the same leader returned the missing value."""
+        return [get for get in self.evidence.operations
+                if (get.kind, get.key, get.result) == ("get", self.put.key, self.put.value)
+                and self.reading
+                and self.evidence.leadership(get.replier, end_of(get)) == self.reading]
+
+    def _applied_twice(self) -> Optional[str]:
+        right = min(map(end_of, self._right_reads()), default=NEVER)
+        if not any(fate == REPEATED and right < time < self.read_at
+                   and sender not in self.evidence.replicas
+                   and fields_of(raw).get("value") == self.get.result
+                   for time, sender, _, raw, fate in self.evidence.journal.messages):
+            return None
+        return ("The old value came back after the copy of its put. All replicas remember the MIDs "
+                "that they have applied, and skip repetitions (Raft, 8).")
+
+    def _read_before_applying(self) -> Optional[str]:
+        right = self._right_reads()
+        if not (self.reading and self.is_new_leader and right
+                and all(get.invoked > self.read_at for get in right)
+                and sum(put.value == self.put.value for put in self.evidence.operations) == 1
+                and not self.evidence.acknowledged(self.reader, self.reading.start, self.read_at)):
+            return None
+        return ("%s returned the right value later. A new leader commits and applies an entry of "
+                "its own term before it answers a get (Raft, 8)." % self.reader)
+
+    def _replaced_leader_obeyed(self) -> Optional[str]:
+        evidence, writing = self.evidence, self.writing
+        if not (writing and self.is_replicated and evidence.shows_elections
+                and self._have_passed("first-read", "stale-candidate")):
+            return None
+        for holder in sorted(self.holders):
+            for old in evidence.leaders_heard(holder, self.written_at, self.read_at):
+                # An old leader that has won again may also have kept conflicting entries.
+                if (evidence.acknowledged(old.replica, old.start, writing.start)
+                        and not evidence.received(old.replica, writing.start, self.read_at)):
+                    return ("The put was lost after messages of the replaced leader %s had "
+                            "arrived. Reject appends with an older term (Raft, 5.1)." % old.replica)
+        return None
+
+    def _cut_by_old_append(self) -> Optional[str]:
+        copies = [message for message in self.evidence.between(self.written_at, self.read_at)
+                  if message[4] == REPEATED and message[1] == self.writer]
+        if not (copies and self.is_new_leader and self._have_passed(*ELECTIONS, *REPLICATION)):
+            return None
+        return ("The put survives this failover unless old messages of the leader arrive again. A "
+                "follower cuts its log only at an entry with another term (Raft, figure 2).")
+
+    def _earlier_term_committed(self) -> Optional[str]:
+        evidence, writing = self.evidence, self.writing
+        if not (writing and self.put.invoked < writing.start and self.is_new_leader
+                and self.is_replicated and self._have_passed(*ELECTIONS, *REPLICATION)
+                and self._have_passed("late-reply", "reelected-leader", "double-vote", "old-leader")
+                and not evidence.acknowledged(*writing)
+                and not evidence.leaders_heard(self.writer, self.put.invoked, self.written_at)):
+            return None
+        # The winner's log must come from a leader between the put and its commit.
+        rivals = {it for it in evidence.leaderships if self.put.invoked < it.start < writing.start}
+        heard = evidence.leaders_heard(self.reader, self.put.invoked, self.read_at)
+        if heard - rivals or not (heard or any(it.replica == self.reader for it in rivals)):
+            return None
+        return ("%s committed a put of an earlier term, and %s won with a newer entry. Count "
+                "replicas only for entries of the current term (Raft, 5.4.2 and figure 8)." % (
+                    self.writer, self.reader))
+
+    def _outdated_winner(self) -> Optional[str]:
+        evidence, reading, writing = self.evidence, self.reading, self.writing
+        if not (reading and writing and self.is_new_leader and self.is_replicated
+                and writing.start < self.put.invoked and self.reader not in self.holders
+                and self.reader not in before(self.spread.seen, self.read_at)):
+            return None
+        if self._have_passed("failover") and not self._have_passed("first-read"):
+            return None  # Puts may get lost without an outdated candidate.
+        since = (self.put.invoked, reading.start)
+        voters = evidence.contacts(self.reader, self.written_at, self.read_at) & self.holders
+        stranded = [put for put in evidence.operations if self._is_stranded(put, put.invoked)]
+        # Exclude that the winner has got the entry, and that a voter has lost it or never took it.
+        if (not voters or len(self.holders) > evidence.majority
+                or any(it.start >= writing.start
+                       for it in evidence.leaders_heard(self.reader, *since))
+                or any(message[4] in (LATE, REPEATED) for message in evidence.between(*since))
+                or any(evidence.leaders_heard(voter, *since) - {writing} for voter in voters)
+                or any(evidence.journal.was(voter, CUT, put.invoked)
+                       for voter in voters for put in stranded)):
+            return None
+        return ("%s won an election without a committed entry. It needs granted votes of a "
+                "majority, and a voter grants one only if the candidate's log is at least as up to "
+                "date: by the terms of the last entries, then by length (Raft, 5.2 and 5.4.1)."
+                % self.reader)
+
+    def _conflicts_kept(self) -> Optional[str]:
+        evidence, writing = self.evidence, self.writing
+        if not (writing and self.is_new_leader and self.is_replicated
+                and self._have_passed(*ELECTIONS, *REPLICATION, "old-leader", "figure-8")
+                and evidence.leaders_heard(self.reader, self.written_at, self.read_at)):
+            return None
+        stranded = [put for put in evidence.operations
+                    if put.invoked < writing.start and self._is_stranded(put, self.written_at)]
+        if not any(self.reader in before(evidence.spread(put).possible, self.written_at)
+                   for put in stranded[:1]):
+            return None
+        return ("%s had uncommitted entries of an earlier leader. A follower replaces conflicts, "
+                "and commits and applies only entries that it has matched with the leader's log, "
+                "by index and term (Raft, 5.3)." % self.reader)
+
+
+def of_stall(evidence: Evidence, replicas: Sequence[str], start: float,
+             end: float) -> Tuple[List[str], str]:
+    """Facts about a time in which these replicas did not answer, and a hint."""
+    leaders = [it for it in evidence.leaderships if it.replica in replicas and it.end > start]
+    elected = [it.replica for it in leaders if it.start > start]
+    current = listed(it.replica for it in leaders if it.end > end)
+    if elected:
+        fact = "Leaders elected meanwhile: %d (%s). At the end, %s led." % (
+            len(elected), listed(set(elected)), current)
+    elif leaders:
+        fact = "Nobody was elected meanwhile. At the end, %s still led." % current
+    else:
+        fact = "Nobody was elected: none of them named itself in the field leader."
+    if evidence.journal.omitted:
+        return [fact], ""
+    recent = [it for it in evidence.between((start + end) / 2, end) if it[1] in replicas]
+    types = Counter(type_of(fields_of(it[3])) for it in recent if it[4] == DELIVERED)
+    traffic = "In the second half of that time, they exchanged: %s." % (
+        ", ".join("%s (%d)" % it for it in types.most_common(4)) or "nothing")
+    hint = ""
+    is_alive = any(it.outcome and it.invoked > (start + end) / 2 for it in evidence.operations)
+    if evidence.leaderships and is_alive and not leaders and not recent:
+        hint = ("Without a leader, they stayed silent. Followers and candidates start an election "
+                "whenever their timer expires, also while requests arrive (Raft, 5.2).")
+    return [fact, traffic], hint

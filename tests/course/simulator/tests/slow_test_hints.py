@@ -1,0 +1,76 @@
+"""All scenarios with each bug and with many habits: bugs are found, and no hint is wrong."""
+
+import itertools
+import os
+import unittest
+from functools import partial
+
+from course import small_replica
+from course.simulator.report import verdict
+from course.simulator.scenarios import SCENARIOS
+from course.simulator.tests import test_scenarios
+from course.simulator.tests.test_scenarios import CAUSES, simulate_all, varied
+
+SEEDS = range(int(os.environ.get("SCENARIO_RUNS", "1")))
+HABITS = ["plain", "bounce,zlib,read-index", "slow,batch,step-back,fail", "opaque,no-noop",
+          "fast,forward,hex,small-batch"]
+# These can hide a bug.
+OTHER_HABITS = ["pre-vote,forget-clients", "candidate-claims,keep-leader,empty-heartbeats",
+                "slow,term-resets-timer"]
+
+EARLY_OK, CONFLICTS = "has confirmed this very entry", "commits and applies only entries"
+ONE_VOTE, OUTDATED = "one vote in a term", "granted votes of a majority"
+MINORITY = "became leader in a minority"
+# Each bug of the varied replica, and parts of the hints that are right for it.
+RIGHT_HINTS = {
+    "ignore-second-put": [], "answer-only-last": [], "followers-skip": [], "apply-only-last": [],
+    "keep-vote": [], "wait-for-all": [], "never-go-back": [], "never-step-down": [],
+    "drop-uncommitted": [], "new-term-cuts-log": [],
+    "one-election": ["whenever their timer expires"],
+    "vote-by-term": [OUTDATED], "vote-by-length": [OUTDATED],
+    "vote-twice": [ONE_VOTE], "no-own-vote": [ONE_VOTE], "append-clears-vote,no-noop": [ONE_VOTE],
+    "count-refusals": [ONE_VOTE, OUTDATED], "two-votes-win": [ONE_VOTE, OUTDATED, MINORITY],
+    "count-old-votes": [MINORITY], "count-votes-twice": [MINORITY],
+    "keep-match": [EARLY_OK], "match-whole-log": [EARLY_OK], "small-quorum": [EARLY_OK],
+    "answer-by-index": [EARLY_OK],
+    "no-previous-term": [CONFLICTS], "commit-unmatched,empty-heartbeats": [CONFLICTS],
+    "apply-on-append": [CONFLICTS],
+    "obey-old-term": ["Reject appends with an older term"],
+    "always-truncate": [CAUSES["always-truncate"]],
+    "commit-old-term": [CAUSES["commit-old-term"]],
+    "early-read,no-noop": [CAUSES["early-read"]],
+}
+
+
+class Hints(unittest.TestCase):
+    def assert_found(self, results, right_hints):
+        for result in results:
+            for line in result["explanation"]:
+                if line.startswith("Hint:"):
+                    self.assertTrue(any(part in line for part in right_hints),
+                                    "\n".join([result["label"], *result["explanation"]]))
+        self.assertFalse(all(map(verdict, results)), "not found")
+
+    def test_bugs_of_the_varied_replica(self):
+        for (number, bug), seed in itertools.product(enumerate(RIGHT_HINTS), SEEDS):
+            traits = bug + "," + HABITS[(number + seed) % len(HABITS)]
+            with self.subTest(traits=traits, seed=seed):
+                self.assert_found(simulate_all(varied(traits), seed), RIGHT_HINTS[bug])
+
+    def test_bugs_of_the_small_replica(self):
+        # With a small quorum, the replica can exit, which virtual time does not simulate.
+        for bug, seed in itertools.product(sorted(set(CAUSES) - {"small-quorum"}), SEEDS):
+            right = [CAUSES[bug], *[CAUSES["early-read"]] * (bug == "local-read")]
+            with self.subTest(bug=bug, seed=seed):
+                self.assert_found(simulate_all(partial(small_replica.Replica, bug), seed), right)
+
+    def test_correct_replicas_pass(self):
+        for habits, seed in itertools.product(HABITS + OTHER_HABITS, SEEDS):
+            for result in simulate_all(varied(habits), seed):
+                with self.subTest(habits=habits, seed=seed, scenario=result["label"]):
+                    self.assertTrue(verdict(result), "\n".join(result["explanation"]))
+
+
+class Processes(test_scenarios.WithPrograms):
+    def test_quorate_passes_all_scenarios(self):
+        self.assert_correct_replicas_pass(SCENARIOS)

@@ -146,6 +146,7 @@ def _second_tests(tests: list[Test], bug_seed: str = "") -> Iterator[Job]:
     yield _run_py(CLIENTS, DEFAULT_PORTS, "checked", CLIENT_LIBRARIES.name)
     yield from _python("bench/**/test_*.py", CLIENT_LIBRARIES.name)
     yield from _python("**/browser_test_*.py", CHROMIUM.name)
+    yield from _python("**/slow_test_*.py")
 
 
 def _third_tests(tests: list[Test]) -> Iterator[Job]:

@@ -1,12 +1,12 @@
-//! The snapshot with which a cluster begins after a restore, a recovery or an import.
+//! The snapshot and the log with which a cluster begins after a restore, a recovery or an import.
 
 use quorate_base::codec;
 use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
 use quorate_base::time::WallClock;
-use quorate_raft::{Index, Membership, Position};
+use quorate_raft::{HardState, Index, LogStart, LogWrite, Membership, Position, WriteSequence};
 use quorate_storage::disk::Disk;
 use quorate_storage::snapshot::{SnapshotError, Snapshots};
-use quorate_storage::wal::Identity;
+use quorate_storage::wal::{Identity, WriteError, Writer};
 use quorate_store::Store;
 
 /// Writes the first snapshot of a cluster whose only voter has this identity. `store` is the result of all
@@ -36,4 +36,33 @@ pub fn write_first_snapshot<D: Disk>(
         snapshots.append_block(&block)?;
     }
     snapshots.finish(&[]).map(drop)
+}
+
+/// Lets the new log of that cluster start after its snapshot. Otherwise, a node that loses the snapshot
+/// before its first start would look like one that has never had data.
+///
+/// # Errors
+///
+/// If the disk fails or is full.
+pub fn begin_first_log<D: Disk>(writer: &mut Writer<D>, last: Position) -> Result<(), WriteError> {
+    if last == Position::default() {
+        return Ok(());
+    }
+    replace_log(writer, HardState { term: last.term, vote: None }, last)
+}
+
+/// Makes a log empty, with its start after this entry.
+pub(crate) fn replace_log<D: Disk>(
+    writer: &mut Writer<D>,
+    hard_state: HardState,
+    after: Position,
+) -> Result<(), WriteError> {
+    let write = LogWrite {
+        sequence: WriteSequence::default(),
+        hard_state: Some(hard_state),
+        start: Some(LogStart { after, keeps_tail: false }),
+        entries: None,
+        then_send: Vec::new(),
+    };
+    writer.write(&mut vec![write]).map(drop)
 }

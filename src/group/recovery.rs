@@ -21,9 +21,7 @@ use std::fmt;
 use quorate_base::codec;
 use quorate_base::time::Span;
 use quorate_commands as commands;
-use quorate_raft::{
-    HardState, Index, LogStart, LogWrite, Membership, Payload, Position, Recovered, SnapshotId, WriteSequence,
-};
+use quorate_raft::{HardState, Index, Membership, Payload, Position, Recovered, SnapshotId};
 use quorate_replica::Replica;
 pub use quorate_replica::journal;
 use quorate_replica::journal::{FATAL_ENTRY, Journal};
@@ -35,7 +33,8 @@ use quorate_storage::wal::{
 };
 use quorate_store::{Restorer, Store, SupportedVersions, UnsupportedVersion};
 
-pub use crate::new_cluster::write_first_snapshot;
+use crate::new_cluster::replace_log;
+pub use crate::new_cluster::{begin_first_log, write_first_snapshot};
 pub use crate::replay::FailedEntry;
 use crate::replay::{Plan, Replay, find_skips};
 
@@ -359,14 +358,7 @@ fn begin_log_after_snapshot<D: Disk>(
         log.hard_state = HardState { term: snapshot.term, vote: None };
     }
     (log.start, log.last, log.commit) = (snapshot, snapshot.index, snapshot.index);
-    let write = LogWrite {
-        sequence: WriteSequence::default(),
-        hard_state: Some(log.hard_state),
-        start: Some(LogStart { after: snapshot, keeps_tail: false }),
-        entries: None,
-        then_send: Vec::new(),
-    };
-    writer.write(&mut vec![write]).map(drop).map_err(StorageError::LogStart)
+    replace_log(writer, log.hard_state, snapshot).map_err(StorageError::LogStart)
 }
 
 /// The index and term of the entry at `index`, if the log contains this entry or starts directly after it.

@@ -29,8 +29,8 @@ use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_console::{Failure, lock_failure, ownership};
 use quorate_net::Address;
 use quorate_node::recovery::journal::Executor;
-use quorate_node::recovery::{Precautions, Storage, StorageError};
-use quorate_raft::{Index, NodeId};
+use quorate_node::recovery::{Precautions, Storage, StorageError, begin_first_log};
+use quorate_raft::{Index, NodeId, Position};
 use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::disk::{Directory, sync_directories_above};
 use quorate_storage::node_files::{FileError, IDENTITY, NodeFiles, NodeIdentity, PEERS};
@@ -251,6 +251,16 @@ pub(super) fn format(
     files: &mut NodeFiles<Directory>,
     node: &NodeIdentity,
 ) -> Result<(), Failure> {
+    format_after(data, files, node, Position::default())
+}
+
+/// Formats a directory that has a snapshot up to `last`.
+fn format_after(
+    data: &Path,
+    files: &mut NodeFiles<Directory>,
+    node: &NodeIdentity,
+    last: Position,
+) -> Result<(), Failure> {
     let cannot_create =
         |error| Failure::io(format!("cannot create a directory in {}: {error}", data.display()));
     for name in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY] {
@@ -259,7 +269,9 @@ pub(super) fn format(
     // The data directory may be new. If it were missing after a power failure, the node could vote again.
     sync_directories_above(data).map_err(cannot_create)?;
     let disk = Directory::open(&data.join(LOG_DIRECTORY)).map_err(|error| lock_failure(&error))?;
-    drop(wal::create(disk, node.identity, space::log_sizes(data)).map_err(|error| wal_failure(&error))?);
+    let mut log =
+        wal::create(disk, node.identity, space::log_sizes(data)).map_err(|error| wal_failure(&error))?;
+    begin_first_log(&mut log, last).map_err(|error| Failure::io(error.to_string()))?;
     // The identity marks the directory as formatted, so it is written last.
     files
         .write_identity(node)

@@ -16,7 +16,7 @@ use quorate_storage::node_files::{NodeFiles, NodeIdentity};
 use quorate_storage::wal;
 use quorate_store::Store;
 
-use crate::data_directory::{SNAPSHOT_DIRECTORY, format, snapshot_failure};
+use crate::data_directory::{SNAPSHOT_DIRECTORY, format_after, snapshot_failure};
 
 /// Clocks of different machines may differ by this much without a warning.
 const CLOCK_ERROR_MILLISECONDS_MAX: u64 = 60_000;
@@ -53,7 +53,7 @@ pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Resu
              'Revisions' in docs/backups.md."
         );
     }
-    format(data, &mut files, &NodeIdentity { identity, founders: Vec::new() })
+    format_after(data, &mut files, &NodeIdentity { identity, founders: Vec::new() }, last)
 }
 
 /// Tells the user how to start the node of the new cluster, and how to add another node.

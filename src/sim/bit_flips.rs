@@ -45,11 +45,7 @@ impl World {
     /// Tests the effect of some flipped bits on copies of a node's disks, and flips one of them on the disk
     /// itself. Does nothing if the other nodes with intact disks are no majority.
     pub(super) fn flip_bits(&mut self, at: usize) -> Checked {
-        let lost =
-            (0..self.machines.len()).filter(|other| *other != at && self.is_unrecoverable(*other)).count();
-        let majority_remains = (lost + 1) * 2 < self.machines.len();
-        if !majority_remains {
-            self.coverage.excuse(Excuse::MajoritySpared);
+        if !self.has_directory(at) || !self.may_lose_directory(at) {
             return Ok(());
         }
         // The trials need intact files to compare with. `damage.rs` adds damage to damage.
@@ -141,7 +137,7 @@ impl World {
 
     /// Whether a node is down for the rest of the run, or will be when it reads a flipped bit.
     pub(super) fn is_unrecoverable(&self, at: usize) -> bool {
-        self.machines[at].is_lost || self.machines[at].has_flipped_bit()
+        self.machines[at].is_lost || self.machines[at].has_flipped_bit() && self.has_directory(at)
     }
 
     /// A random bit in one of the durable files of a node; `None` if the file is empty or there are none.

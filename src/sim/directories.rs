@@ -162,37 +162,39 @@ impl World {
         Ok(())
     }
 
-    /// Takes the directory of a machine away for a while, and sometimes those of others, too.
+    /// Takes the directory of a machine away for a while, or those of some or all other machines.
     pub(crate) fn unmount_directories(&mut self, first: usize) -> Checked {
-        let (others, waits) = (self.prng.pick(&[0, 0, 500]), self.prng.chance(500));
+        let (others, waits) = (self.prng.pick(&[0, 0, 500, 1_000]), self.prng.chance(500));
+        let timeouts_max = self.prng.pick(&[4, 4, 20, 200]);
         for at in 0..self.machines.len() {
             let is_possible = self.has_directory(at) && !self.lifecycle.directories.away.contains_key(&at);
-            if is_possible && (at == first || self.prng.chance(others)) {
+            let is_chosen = if at == first { others == 0 } else { self.prng.chance(others) };
+            if is_possible && is_chosen {
                 self.wipe(at)?;
                 self.trace_line(|| format!("the directory of node {at} is only away"));
                 self.coverage.note(Fault::UnmountDirectory);
                 let saved = self.save_directory(at);
                 self.lifecycle.directories.away.insert(at, saved);
                 self.lifecycle.directories.waiting.extend(waits.then_some(at));
-                self.schedule_return(at);
+                self.schedule_return(at, timeouts_max);
             }
         }
         self.call_administrator();
         Ok(())
     }
 
-    fn schedule_return(&mut self, at: usize) {
-        let span_max = ELECTION_TIMEOUT.times(self.prng.pick(&[4, 30]));
-        let span = up_to(&mut self.prng, span_max);
+    fn schedule_return(&mut self, at: usize, timeouts_max: u64) {
+        let span = up_to(&mut self.prng, ELECTION_TIMEOUT.times(timeouts_max));
         self.enqueue(span, Event::ReturnDirectory(at));
     }
 
     /// After a recovery, the directories of the old cluster are still away, and may return.
     pub(crate) fn expect_directories(&mut self, old: Directories) {
+        let waits = self.prng.chance(700);
         for (at, saved) in old.away {
             self.lifecycle.directories.away.insert(at, saved);
-            self.lifecycle.directories.waiting.extend(self.prng.chance(500).then_some(at));
-            self.schedule_return(at);
+            self.lifecycle.directories.waiting.extend(waits.then_some(at));
+            self.schedule_return(at, 8);
         }
     }
 

@@ -124,7 +124,11 @@ impl World {
         if let Some(report) = report {
             self.note_snapshot(at, &report)?;
             self.note_checked_snapshot(&report);
+            let is_received = matches!(report, SnapshotReport::Received(..));
             self.report(at, Report::Snapshot(report));
+            if is_received {
+                self.inject_fault_after_snapshot(at)?;
+            }
         }
         self.start_worker_steps(at);
         Ok(())

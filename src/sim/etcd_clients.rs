@@ -280,6 +280,14 @@ impl World {
                 self.etcd_disconnected(at, wire);
                 return Ok(());
             }
+            // The revisions of a restored cluster begin above all earlier ones.
+            let compacted = body["result"]["compact_revision"].as_str().and_then(|text| text.parse().ok());
+            let is_restored = self.settings.origin != crate::settings::Origin::Empty;
+            if let Some(first) = compacted.filter(|_| is_restored && self.etcd[at].watch.last == 0) {
+                self.etcd[at].watch.last = first;
+                self.etcd_disconnected(at, wire);
+                return Ok(());
+            }
             if at == WATCHER {
                 self.check_events(&body["result"])?;
             } else {

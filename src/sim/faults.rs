@@ -28,6 +28,23 @@ impl World {
             }
             return Ok(());
         }
+        self.inject_numbered_fault(None)
+    }
+
+    /// While members change, a node often gets a fault between a snapshot and the entries after it.
+    pub(super) fn inject_fault_after_snapshot(&mut self, at: usize) -> Checked {
+        let is_possible = crate::origins::IS_ON
+            && self.settings.changes_members()
+            && self.settings.tested_bug.is_none()
+            && self.settings.shard.is_none();
+        if is_possible && !self.faults_stopped && self.prng.chance(500) {
+            self.inject_numbered_fault(Some(at))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn inject_numbered_fault(&mut self, target: Option<usize>) -> Checked {
         let number = self.injections;
         self.injections += 1;
         let is_excluded =
@@ -37,14 +54,14 @@ impl World {
         }
         let own = Prng::new(self.injection_seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
         let shared = std::mem::replace(&mut self.prng, own);
-        let outcome = self.inject_fault(number);
+        let outcome = self.inject_fault(number, target);
         self.prng = shared;
         outcome
     }
 
     /// Injects a random fault. Leaders are affected more often than other nodes, since most rules of Raft
     /// concern the state that a failed leader leaves behind.
-    fn inject_fault(&mut self, number: u64) -> Checked {
+    fn inject_fault(&mut self, number: u64, target: Option<usize>) -> Checked {
         if self.bug_waits_for_cluster() {
             return Ok(());
         }
@@ -52,9 +69,9 @@ impl World {
             self.trace_line(|| format!("-- fault {number}: aimed at the bug"));
             return Ok(());
         }
-        let any = self.prng.place(self.machines.len());
+        let any = target.unwrap_or(self.prng.place(self.machines.len()));
         let leader = (0..self.machines.len()).find(|at| self.leads(*at)).unwrap_or(any);
-        let at = if self.prng.chance(500) { leader } else { any };
+        let at = target.unwrap_or(if self.prng.chance(500) { leader } else { any });
         let kinds = self.settings.injected_faults.len();
         let kind = self.prng.place(kinds + self.settings.heal_weight);
         let fault = self.settings.injected_faults.get(kind).copied();

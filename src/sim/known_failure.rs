@@ -13,6 +13,8 @@ named! {
     OldShardAcknowledgesWrites = "old-shard-acknowledges-writes",
     /// An empty node creates a cluster while a member that it does not list calls it.
     CreationBesideUnlistedMembers = "creation-beside-unlisted-members",
+    /// A node votes as if an older copy of its directory were the latest.
+    VoteFromOlderCopy = "vote-from-older-copy",
     /// Damaged nodes have enough good copies, but reject each other.
     UnknownAfterDamage = "unknown-after-damage",
 }

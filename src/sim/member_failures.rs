@@ -9,11 +9,17 @@ use crate::world::World;
 impl World {
     pub(crate) fn known_failure_of_members(&self, violation: &Violation) -> Option<KnownFailure> {
         let any = |has_cause: &dyn Fn(usize) -> bool| (0..self.machines.len()).any(has_cause);
+        let is_voter_with_copy = |at: usize| {
+            let beginnings = [format!("node {at} had "), format!("n{at} votes twice")];
+            self.lifecycle.directories.rolled_back.contains(&at)
+                && beginnings.iter().any(|it| violation.detail.starts_with(it))
+        };
         match violation.id {
             "D10" | "D12" => self.lifecycle.cause,
             "S1" | "S5" | "S6" if any(&|at| self.leads_as_earlier_member(at)) => {
                 Some(KnownFailure::NewNodeLeadsAsEarlierMember)
             }
+            "D7" | "S2" if any(&is_voter_with_copy) => Some(KnownFailure::VoteFromOlderCopy),
             _ => None,
         }
     }

@@ -33,10 +33,8 @@ impl World {
 
     /// While members change, a node often gets a fault between a snapshot and the entries after it.
     pub(super) fn inject_fault_after_snapshot(&mut self, at: usize) -> Checked {
-        let is_possible = crate::origins::IS_ON
-            && self.settings.changes_members()
-            && self.settings.tested_bug.is_none()
-            && self.settings.shard.is_none();
+        let is_possible =
+            crate::origins::IS_ON && self.settings.changes_members() && self.settings.tested_bug.is_none();
         if is_possible && !self.faults_stopped && self.prng.chance(500) {
             self.inject_numbered_fault(Some(at))
         } else {

@@ -18,6 +18,7 @@ from .command_options import (
 ELSEWHERE = {
     "clients": "clients.clients_command",
     "cluster": "cluster.cluster_command",
+    "compare": "comparison.compare_command",
     "monitoring": "monitoring.monitoring_command",
     "package": "packaging.build_command",
     "packages": "packaging.packages_command",

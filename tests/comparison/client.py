@@ -1,0 +1,150 @@
+"""A client that records its errors and waits, and returns errors as values."""
+
+import contextlib
+import socket
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Optional, Union
+
+from cluster.ports import HOST
+from cluster.resp import Connection, ReplyError
+
+from .outcome import Harm, Recorder, Symptom
+from .plan import Way
+
+# Longer than a disk stays frozen.
+TIMEOUT_SECONDS = 90.0
+TEMPORARY = ("UNCERTAIN", "TRYAGAIN", "CLUSTERDOWN", "LOADING")
+# Executes the commands in ARGV, each of which follows its length.
+SCRIPT = """
+local replies, at = {}, 1
+while at <= #ARGV do
+  local last = at + tonumber(ARGV[at])
+  replies[#replies + 1] = redis.call(unpack(ARGV, at + 1, last))
+  at = last + 1
+end
+return replies
+"""
+
+Command = Sequence[Union[bytes, str, int]]
+
+
+class Aborted(Exception):
+    """The run is over, so a load must end."""
+
+
+@dataclass
+class Site:
+    """What the clients of a run share. The ports change only between phases."""
+
+    recorder: Recorder = field(default_factory=Recorder)
+    port: int = 0
+    etcd_port: int = 0
+    is_over: threading.Event = field(default_factory=threading.Event)
+
+
+def encode(command: Command) -> bytes:
+    words = [word if isinstance(word, bytes) else str(word).encode() for word in command]
+    return b"".join([b"*%d\r\n" % len(words), *[b"$%d\r\n%s\r\n" % (len(w), w) for w in words]])
+
+
+def failed(reply: object) -> bool:
+    return isinstance(reply, ReplyError)
+
+
+def is_temporary(reply: object) -> bool:
+    """Such a request may have been executed, or the rest of its pipeline."""
+    return failed(reply) and str(reply).startswith(TEMPORARY)
+
+
+class _Connection(Connection):
+    def __init__(self, port: int) -> None:
+        super().__init__((HOST, port), TIMEOUT_SECONDS)
+        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.descriptor = self._socket.fileno()
+
+
+class Client:
+    """Connects when it sends, also after a broken connection."""
+
+    def __init__(self, site: Site, load: str) -> None:
+        self._site = site
+        self._load = load
+        self._connection: Optional[_Connection] = None
+
+    @property
+    def descriptor(self) -> Optional[int]:
+        return self._connection.descriptor if self._connection else None
+
+    def close(self) -> None:
+        if self._connection:
+            self._connection.close()
+        self._connection = None
+
+    def ask(self, action: str, *command: Union[bytes, str, int]) -> Any:
+        return self.batch(action, [command])[0]
+
+    def batch(self, action: str, commands: Sequence[Command], way: Way = Way.PIPELINE) -> list[Any]:
+        """One reply for each command. The error of a transaction or script stands for all."""
+        sent = commands
+        if way is Way.MULTI:
+            sent = [["MULTI"], *commands, ["EXEC"]]
+        elif way is Way.SCRIPT:
+            keys = dict.fromkeys(command[1] for command in commands)
+            words = [word for command in commands for word in (len(command), *command)]
+            sent = [["EVAL", SCRIPT, len(keys), *keys, *words]]
+        request = b"".join(map(encode, sent))
+        with self.timed():
+            self.send(action, request)
+            replies = [self._read(action) for _ in sent]
+        if way is not Way.PIPELINE:
+            cause = next(filter(failed, replies), None)
+            replies = [cause] * len(commands) if failed(replies[-1]) else replies[-1]
+        self._record(action, replies)
+        return replies
+
+    def send(self, action: str, data: bytes) -> bool:
+        if self._site.is_over.is_set():
+            raise Aborted
+        try:
+            self._connection = self._connection or _Connection(self._site.port)
+            self._connection.send_raw(data)
+        except OSError as error:
+            self._break(action, error)
+        return self._connection is not None
+
+    def receive(self, action: str) -> Any:
+        reply = self._read(action)
+        if failed(reply):
+            self._record(action, [reply])
+        return reply
+
+    @contextlib.contextmanager
+    def timed(self) -> Iterator[None]:
+        began = time.monotonic()
+        yield
+        self._site.recorder.waited(self._load, time.monotonic() - began)
+
+    def _read(self, action: str) -> Any:
+        try:
+            if self._connection:
+                return self._connection.receive()
+        except OSError as error:
+            self._break(action, error)
+        return _BROKEN
+
+    def _break(self, action: str, error: OSError) -> None:
+        harm = Harm.UNAVAILABLE if isinstance(error, socket.timeout) else Harm.DISCONNECTED
+        self._site.recorder.count(Symptom(harm, self._load, action))
+        self.close()
+
+    def _record(self, action: str, replies: Sequence[object]) -> None:
+        """Each kind of error counts once for a batch."""
+        for text in {str(reply) for reply in replies if failed(reply) and reply is not _BROKEN}:
+            harm = Harm.UNAVAILABLE if text.startswith(TEMPORARY) else Harm.REFUSED
+            self._site.recorder.count(Symptom(harm, self._load, action, text))
+
+
+_BROKEN = ReplyError("UNCERTAIN the connection has ended")

@@ -1,0 +1,98 @@
+"""The verdict, with scripted outcomes in place of runs."""
+
+import unittest
+
+from comparison.compare_command import FAILED, KNOWN, NOT_COMPARED, PASSED, result_of
+from comparison.outcome import Harm, Outcome, Symptom
+from comparison.plan import Event
+from comparison.verdict import ETCD, OURS, VALKEY, Kind, Needs, Row, judge
+
+REFUSED = Symptom(Harm.REFUSED, "queue", "push", "OOM")
+LOST = Symptom(Harm.LOST, "queue", "jobs")
+DIED = Symptom(Harm.DIED, "node", "process")
+STALL = Symptom(Harm.STALLED, "queue", "fill")
+GOOD, REFUSES = {}, {REFUSED: 5}
+
+
+def play(ours, old=(GOOD,), last=(GOOD,), peer=(GOOD,), known=()):
+    """Returns the rows and the order of the runs. The last outcome of a program repeats."""
+    scripts = {OURS: ours, "old": old, "last": last, VALKEY: peer, ETCD: peer}
+    runs, order = {}, []
+    while len(order) < 20:
+        verdict = judge(runs, ["old", "last"], lambda each, _: "name" if each in known else None)
+        if not isinstance(verdict, Needs):
+            return verdict, order
+        order.append(verdict.program)
+        script, done = scripts[verdict.program], runs.setdefault(verdict.program, [])
+        done.append(Outcome(script[min(len(done), len(script) - 1)]))
+    raise AssertionError(f"no verdict after {order}")
+
+
+def kinds(*scripts, **named):
+    return [row.kind for row in play(*scripts, **named)[0]]
+
+
+class Verdict(unittest.TestCase):
+    def test_a_flawless_run_needs_no_other(self):
+        self.assertEqual(play([{STALL: 1.9}]), ([], [OURS]))
+
+    def test_each_harm_fails_when_it_repeats(self):
+        for harm in set(Harm) - {Harm.LOST}:
+            symptom = Symptom(harm, "queue", "push")
+            self.assertEqual(play([{symptom: 3}]), (
+                [Row(Kind.FAILURE, symptom, "old")], [OURS, "old", OURS, "old", OURS]))
+
+    def test_one_better_release_is_enough(self):
+        self.assertEqual(play([REFUSES], [REFUSES])[0], [Row(Kind.FAILURE, REFUSED, "last")])
+
+    def test_a_symptom_must_occur_in_three_of_four_runs(self):
+        self.assertEqual(kinds([REFUSES, GOOD]), [Kind.NOT_REPEATED])
+        self.assertEqual(kinds([REFUSES, REFUSES, GOOD]), [Kind.NOT_REPEATED])
+        self.assertEqual(kinds([REFUSES, GOOD, REFUSES]), [Kind.FAILURE])
+
+    def test_one_lucky_run_of_a_release_is_not_enough(self):
+        self.assertEqual(kinds([REFUSES], [GOOD, REFUSES], [REFUSES], [REFUSES]), [Kind.NO_WORSE])
+
+    def test_a_stall_must_be_ten_times_as_long(self):
+        others = [[{STALL: 3}]] * 3
+        self.assertEqual(kinds([{STALL: 29}], *others), [Kind.NO_WORSE])
+        self.assertEqual(kinds([{STALL: 30}], *others), [Kind.FAILURE])
+
+    def test_a_failover_is_no_stall(self):
+        failover = STALL._replace(action=Event.FROZEN_LEADER.value)
+        self.assertEqual(kinds([{failover: 4}]), [])
+        self.assertEqual(kinds([{failover: 60}], [{failover: 3}]), [Kind.FAILURE])
+
+    def test_the_action_is_compared_but_not_the_text(self):
+        self.assertEqual(kinds([REFUSES], *[[{REFUSED._replace(detail="ERR"): 5}]] * 3),
+                         [Kind.NO_WORSE])
+        self.assertEqual(kinds([REFUSES], *[[{REFUSED._replace(action="drain"): 5}]] * 3),
+                         [Kind.FAILURE])
+
+    def test_a_run_that_breaks_a_guarantee_does_not_count(self):
+        for broken in (LOST, DIED, Symptom(Harm.EVICTED_EARLY, "node", "keys")):
+            self.assertEqual(kinds([REFUSES], *[[{broken: 1}]] * 3), [Kind.NOT_COMPARED])
+            self.assertEqual(kinds([REFUSES], [{broken: 1}, GOOD], [REFUSES]), [Kind.FAILURE])
+
+    def test_a_better_peer_is_only_reported(self):
+        for symptom, peer in ((REFUSED, VALKEY), (REFUSED._replace(load="etcd"), ETCD)):
+            rows, _ = play(*[[{symptom: 1}]] * 3)
+            self.assertEqual(rows, [Row(Kind.PEER_IS_BETTER, symptom, peer)])
+            self.assertEqual(result_of(rows, is_strict=True), PASSED)
+
+    def test_nothing_excuses_a_loss(self):
+        self.assertEqual(kinds(*[[{LOST: 1}]] * 4, known=[LOST]), [Kind.FAILURE])
+        self.assertEqual(kinds([REFUSES, {LOST: 1}, GOOD]), [Kind.NOT_REPEATED, Kind.FAILURE])
+
+    def test_a_known_failure_is_not_repeated_and_hides_no_other(self):
+        self.assertEqual(play([REFUSES], known=[REFUSED]),
+                         ([Row(Kind.KNOWN, REFUSED, "name")], [OURS, "old"]))
+        other = REFUSED._replace(detail="ERR")
+        self.assertEqual(kinds([{REFUSED: 1, other: 1}], known=[REFUSED]),
+                         [Kind.KNOWN, Kind.FAILURE])
+
+    def test_the_worst_row_is_the_result_of_a_seed(self):
+        rows = [Row(kind, DIED) for kind in (Kind.FAILURE, Kind.KNOWN, Kind.NOT_COMPARED)]
+        self.assertEqual([result_of(rows[first:], is_strict=False) for first in range(4)],
+                         [FAILED, KNOWN, NOT_COMPARED, PASSED])
+        self.assertEqual(result_of(rows[2:], is_strict=True), FAILED)

@@ -1,0 +1,131 @@
+"""Decides from the runs so far which program must run next, or what the result of a seed is."""
+
+import enum
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple, Optional, Union
+
+from .outcome import Harm, Outcome, Symptom
+from .plan import Event
+
+OURS, VALKEY, ETCD = "this build", "Valkey", "etcd"
+# How many times as long or as often is worse. Anything is worse than nothing.
+FACTOR = 10
+# A symptom must occur in this many runs of ours, with at most one run without it.
+REPETITIONS = 3
+# It must be absent from this many runs of a release. After as many runs that do not count, the
+# release is given up.
+RELEASE_RUNS = 2
+# Shorter waits are not compared: a busy machine causes them, too.
+STALL_SECONDS_MIN = 2.0
+# No release replaces a hanging leader faster.
+ELECTION_SECONDS = 1.0
+
+Runs = Mapping[str, Sequence[Outcome]]
+Recognizer = Callable[[Symptom, Outcome], Optional[str]]
+
+
+class Kind(enum.Enum):
+    FAILURE = "FAILED"
+    KNOWN = "known failure"
+    PEER_IS_BETTER = "only another server does better"
+    NOT_REPEATED = "did not repeat"
+    NOT_COMPARED = "no run of a release counts"
+    NO_WORSE = "no worse"
+
+
+class Row(NamedTuple):
+    kind: Kind
+    symptom: Symptom
+    # The program that does better, or the name of the known failure.
+    name: str = ""
+
+
+class Needs(NamedTuple):
+    """The verdict needs another run of this program."""
+
+    program: str
+
+
+def flaws(outcome: Outcome) -> list[Symptom]:
+    """The symptoms in which another program could be better."""
+    def is_flaw(symptom: Symptom, amount: float) -> bool:
+        if symptom.harm is not Harm.STALLED:
+            return True
+        is_failover = symptom.action == Event.FROZEN_LEADER.value
+        return amount >= (FACTOR * ELECTION_SECONDS if is_failover else STALL_SECONDS_MIN)
+
+    return [symptom for symptom, amount in outcome.amounts.items() if is_flaw(symptom, amount)]
+
+
+def judge(runs: Runs, releases: Sequence[str], recognize: Recognizer) -> Union[Needs, list[Row]]:
+    """One row for each flaw of our first run, and for each loss in a repetition."""
+    if not runs.get(OURS):
+        return Needs(OURS)
+    first, *repetitions = runs[OURS]
+    losses = [each for run in repetitions for each in run.amounts if each.harm is Harm.LOST]
+    rows = []
+    for symptom in dict.fromkeys(flaws(first) + losses):
+        if symptom.harm is Harm.LOST:
+            row = _judge_loss(symptom, runs, releases)
+        else:
+            row = _judge_symptom(symptom, runs, releases, recognize(symptom, first))
+        if isinstance(row, Needs):
+            return row
+        rows.append(row)
+    return rows
+
+
+def _counting(outcomes: Sequence[Outcome]) -> list[Outcome]:
+    return [outcome for outcome in outcomes if not outcome.broken_guarantees]
+
+
+def _is_worse(symptom: Symptom, ours: Outcome, theirs: Sequence[Outcome]) -> bool:
+    return symptom in flaws(ours) and all(
+        ours.amounts[symptom] >= FACTOR * other.amount_like(symptom) for other in theirs)
+
+
+def _judge_loss(symptom: Symptom, runs: Runs, releases: Sequence[str]) -> Union[Needs, Row]:
+    """Neither a busy machine nor a known failure explains a loss, so a single one fails."""
+    for release in releases:
+        if not runs.get(release):
+            return Needs(release)
+        if _counting(runs[release]):
+            return Row(Kind.FAILURE, symptom, release)
+    return Row(Kind.FAILURE, symptom)
+
+
+def _judge_symptom(symptom: Symptom, runs: Runs, releases: Sequence[str],
+                   known: Optional[str]) -> Union[Needs, Row]:
+    ours = runs[OURS]
+    if known and symptom.harm is Harm.DIED:
+        return Row(Kind.KNOWN, symptom, known)
+    kind = Kind.NOT_COMPARED
+    for release in releases:
+        theirs = _counting(runs.get(release, ()))
+        if len(runs.get(release, ())) - len(theirs) >= (1 if known else RELEASE_RUNS):
+            continue
+        if not theirs:
+            return Needs(release)
+        worse = sum(_is_worse(symptom, run, theirs) for run in ours)
+        if not worse:
+            kind = Kind.NO_WORSE if kind is Kind.NOT_COMPARED else kind
+        elif known:
+            return Row(Kind.KNOWN, symptom, known)
+        elif len(ours) - worse > 1:
+            kind = Kind.NOT_REPEATED
+        elif len(theirs) < min(worse, RELEASE_RUNS):
+            # The programs take turns, so that both see the same load of the machine.
+            return Needs(release)
+        else:
+            return Needs(OURS) if worse < REPETITIONS else Row(Kind.FAILURE, symptom, release)
+    return Row(kind, symptom) if kind is Kind.NOT_REPEATED else _beside_peer(symptom, runs, kind)
+
+
+def _beside_peer(symptom: Symptom, runs: Runs, otherwise: Kind) -> Union[Needs, Row]:
+    peer = ETCD if symptom.load == "etcd" else VALKEY
+    if not runs.get(peer):
+        return Needs(peer)
+    theirs = _counting(runs[peer])
+    if theirs and _is_worse(symptom, runs[OURS][0], theirs):
+        return Row(Kind.PEER_IS_BETTER, symptom, peer)
+    return Row(otherwise, symptom)

@@ -7,6 +7,9 @@ use quorate_sim::{Bug, RunOptions, run};
 /// Most seeds find a bug. This many leave room for bad luck after a change of the timing.
 const SEEDS_MAX: u64 = 200;
 
+/// The same for a bug that gets no conditions of its own.
+const PLAIN_SEEDS_MAX: u64 = 3_000;
+
 /// The number of events after which the faults of a run stop.
 const EVENTS: u64 = 10_000;
 
@@ -47,6 +50,9 @@ fn failure_of(options: RunOptions) -> Option<Failure> {
 
 /// Whether the bug is found. Each seed that fails is repeated without the bug, and must then pass.
 fn is_found(bug: Bug) -> bool {
+    if bug.is_untuned() {
+        return is_found_by_plain_seeds(bug);
+    }
     (0..SEEDS_MAX).any(|seed| {
         let options = RunOptions { seed, bug: Some(bug), events: Some(EVENTS), ..RunOptions::default() };
         let Some(failure) = failure_of(options.clone()) else { return false };
@@ -57,6 +63,16 @@ fn is_found(bug: Bug) -> bool {
         let defused = run(&RunOptions { is_bug_disabled: true, events: Some(events), ..options });
         assert_eq!(defused.violation, None, "--bug {} --defused --events {events} --seed {seed}", bug.name());
         failure.is_expected_for(bug)
+    })
+}
+
+/// Whether a whole run fails only with the bug. A plain seed can also end at a known failure.
+fn is_found_by_plain_seeds(bug: Bug) -> bool {
+    (0..PLAIN_SEEDS_MAX).any(|seed| {
+        let plain = RunOptions { seed, ..RunOptions::default() };
+        let Some(failure) = failure_of(RunOptions { bug: Some(bug), ..plain.clone() }) else { return false };
+        println!("--bug {} --seed {seed}: {failure:?}", bug.name());
+        failure.is_expected_for(bug) && failure_of(plain).is_none()
     })
 }
 

@@ -103,6 +103,30 @@ fn the_simulator_names_invariants_as_the_documentation_does() {
     }
 }
 
+/// The words of a page, without line breaks, emphasis and the targets of links.
+fn plain_text(page: &str) -> String {
+    let mut parts = page.split("](");
+    let first = parts.next().into_iter();
+    let text: String = first.chain(parts.map(|part| part.split_once(')').unwrap().1)).collect();
+    text.replace(['[', '`', '*'], "").split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn the_guarantees_permit_each_excuse_of_the_simulator() {
+    let guarantees = plain_text(&read("docs/guarantees.md"));
+    for excuse in quorate_sim::Excuse::ALL {
+        assert!(guarantees.contains(excuse.sentence()), "docs/guarantees.md lacks: {}", excuse.sentence());
+    }
+}
+
+#[test]
+fn the_simulator_knows_exactly_the_listed_failures() {
+    let page = read("docs/internals/known-failures.md");
+    let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | simulator |"));
+    let listed: BTreeSet<&str> = rows.map(|(name, _)| name).collect();
+    assert_eq!(listed, quorate_sim::KnownFailure::ALL.iter().map(|failure| failure.name()).collect());
+}
+
 /// The commands of a group, as a table.
 fn command_table(group: &str) -> String {
     let rows = quorate_commands::COMMANDS.iter().filter(|command| command.group == group);

@@ -150,7 +150,8 @@ impl World {
     /// In a shard, moves go on after that, and can write faster than the smallest limits let a follower catch
     /// up. So there the count begins again if the node has continued with the log since its last snapshot.
     pub(super) fn count_received_snapshot(&mut self, at: usize, last: Index) -> Checked {
-        let is_counted = self.faults_stopped && !self.has_broken_commands() && !self.has_damaged_files();
+        // A halted node needs a snapshot for each entry at which it fails.
+        let is_counted = self.faults_stopped && !self.is_halted(at);
         let machine = &mut self.machines[at];
         let before = std::mem::replace(&mut machine.last_received_snapshot, last);
         let has_continued = machine.process.as_ref().is_some_and(|it| it.replica().status().applied > before);

@@ -73,6 +73,11 @@ impl World {
             return;
         }
         let key = (path, envelope.term);
+        // A follower that is halted or restarts for a repair lacks more than its log shows.
+        if self.is_halted(path.1) || self.machines[path.1].process.is_none() {
+            self.transfers.after_faults.remove(&key);
+            return;
+        }
         let is_faulty_term = envelope.term <= self.transfers.last_faulty_term;
         // If the leader was elected before the faults stopped, replies to it may have been lost. So it may
         // not know all entries that the follower has.
@@ -155,10 +160,7 @@ impl World {
     /// L5: a follower whose log was shorter when the faults stopped has received at most twice the data that
     /// it lacked, and one more message. Not checked for datagrams, which a leader repeats if a reply is late.
     pub(super) fn check_transferred_bytes(&self, majority: &[usize]) -> Checked {
-        if self.settings.config.transport == Transport::Datagram
-            || self.has_broken_commands()
-            || self.has_damaged_files()
-        {
+        if self.settings.config.transport == Transport::Datagram {
             return Ok(());
         }
         for ((path, term), sent) in &self.transfers.after_faults {

@@ -3,6 +3,7 @@
 use quorate_raft::ReadMode;
 
 use crate::coverage::Coverage;
+use crate::excuse::Excuse;
 use crate::fault::Fault;
 use crate::feature::Feature;
 use crate::known_failure::KnownFailure;
@@ -22,6 +23,11 @@ impl World {
     pub(crate) fn final_coverage(&self) -> Coverage {
         let (mut coverage, counted, settings) = (self.coverage.clone(), &self.sometimes, &self.settings);
         coverage.commands.extend(self.oracle.successful_commands());
+        if self.oracle.has_used_wrong_clocks() {
+            coverage.excuse(Excuse::WrongClocks);
+        }
+        // Generated requests have no counters.
+        let successes = |name: &str| u64::from(self.oracle.successful_commands().contains(name));
         let replies_if = |is_used: bool| if is_used { counted.replies_received } else { 0 };
         let features = [
             (Feature::Shards, u64::from(settings.shard.is_some())),
@@ -30,9 +36,9 @@ impl World {
             (Feature::Jobs, counted.jobs),
             (Feature::Users, replies_if(settings.clients.has_users)),
             (Feature::Collections, replies_if(settings.clients.has_collections)),
-            (Feature::Blocking, counted.elements_taken + counted.blocked_timeouts),
-            (Feature::Streams, counted.streams),
-            (Feature::Scripts, counted.scripts),
+            (Feature::Blocking, counted.elements_taken + counted.blocked_timeouts + successes("blpop")),
+            (Feature::Streams, counted.streams + successes("xadd")),
+            (Feature::Scripts, counted.scripts + successes("eval")),
             (Feature::AllCommands, replies_if(settings.clients.has_generated)),
             (Feature::ClientCache, counted.cached_values_invalidated),
             (Feature::Etcd, counted.etcd_requests),

@@ -33,6 +33,8 @@ named! {
     UndecidedEntry = "undecided-entry",
     /// The cluster version lacks a protection. So no command is broken, or an administrator upgrades.
     OlderVersion = "older-version",
+    /// The first timestamp after a restart of the voters is not checked, because wall clocks are wrong.
+    WrongClocks = "wrong-clocks",
     /// An administrator upgrades a node.
     ReleaseTooOld = "release-too-old",
     /// A client gets an error because of another shard, although its own hides all failures.
@@ -74,6 +76,9 @@ impl Excuse {
             Excuse::ShardRecovered => "A recovered shard lacks the writes that only its old nodes have.",
             Excuse::NoShardToAsk => "To confirm its slots, it must know a shard that was never recovered.",
             Excuse::SlotsResumed => "Slots whose arrival it has missed wait for quorate shard resume.",
+            Excuse::WrongClocks => {
+                "After all nodes were down, the leader uses the wall clocks if a majority agrees"
+            }
             Excuse::OlderVersion => "These protections are complete from cluster version 7 on.",
             Excuse::ReleaseTooOld => "A node whose release does not support the cluster's version stays out.",
         }

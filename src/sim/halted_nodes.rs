@@ -49,6 +49,10 @@ impl World {
         Ok(())
     }
 
+    pub(crate) fn is_halted(&self, at: usize) -> bool {
+        self.replica_at(at).is_some_and(|replica| replica.condition().is_halted())
+    }
+
     fn replica_at(&self, at: usize) -> Option<&Replica> {
         self.machines[at].process.as_ref().map(Process::replica)
     }

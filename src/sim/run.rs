@@ -113,7 +113,7 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
         }
         None if world.settings.is_deep => world.run_deep()?,
         None if world.settings.has_long_commands || world.settings.burst.is_some() => {
-            run_for(world, fault_phase.times(3))?
+            run_for(world, fault_phase.times(3))?;
         }
         None => run_for(world, fault_phase)?,
     }
@@ -124,8 +124,14 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
         return if world.recover(options)? { run_phases(world, options, recovery_time) } else { Ok(()) };
     }
     run_for(world, LEADER_TIMEOUT)?;
-    // Repairs cause further elections.
-    if world.leader_of(&majority).is_none() && !world.has_broken_commands() {
+    // Repairs cause further elections. Then the time for an election begins when they are complete.
+    if world.leader_of(&majority).is_none() && world.has_broken_commands() {
+        let end = world.now + RECOVERY_TIMEOUT;
+        while !world.are_repaired(&majority) && world.step(end)? {}
+        let end = world.now + LEADER_TIMEOUT;
+        while world.leader_of(&majority).is_none() && world.step(end)? {}
+    }
+    if world.leader_of(&majority).is_none() {
         let statuses = world.statuses(&majority);
         return fail("L1", format!("nodes {majority:?} have no common leader: {statuses:?}"));
     }

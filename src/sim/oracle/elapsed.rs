@@ -153,6 +153,11 @@ impl TimestampCheck {
         self.was_never_lost && (self.slowest, self.fastest) == (1_000, 1_000)
     }
 
+    /// Whether a leader had to use the wall clocks in a run in which some were wrong.
+    pub(super) fn has_used_wrong_clocks(&self) -> bool {
+        !self.was_never_lost && !self.are_all_correct
+    }
+
     /// Whether no wall clock has been wrong so far.
     pub(super) fn are_clocks_correct(&self) -> bool {
         self.are_all_correct

@@ -186,6 +186,11 @@ impl Oracle {
         self.elapsed.is_exact()
     }
 
+    /// Whether a timestamp may have had no limits, because wall clocks were wrong.
+    pub(super) fn has_used_wrong_clocks(&self) -> bool {
+        self.elapsed.has_used_wrong_clocks()
+    }
+
     /// The checker of generated requests, and the store after all committed entries.
     pub(super) fn generated(&mut self) -> (&mut GeneratedReplies, &Store) {
         (&mut self.model.generated, &self.model.store)

@@ -1,0 +1,72 @@
+//! Each fault and each feature meets all others in a run that passes.
+
+#![allow(clippy::print_stdout, reason = "the output of a test")]
+
+use quorate_sim::{CoverageReport, Factor, Feature, RunOptions, planned_factors, run_and_diagnose};
+
+/// Several times the number of runs that are usually needed.
+const RUNS_MAX: u64 = 1_500;
+
+/// Of this many seeds in a row, the one that may cover most of the missing pairs is run.
+const CANDIDATES: u64 = 200;
+
+const SHARDS: Factor = Factor::Feature(Feature::Shards);
+
+/// The pairs that no run can have.
+const IMPOSSIBLE: &[(&str, &str)] = &[
+    // A cluster begins in one way.
+    ("restore", "import"),
+];
+
+type Pair = (Factor, Factor);
+
+/// Runs seeds until all selected pairs have occurred. `choose` gets the number of the run, and the missing
+/// pairs.
+fn cover(is_selected: fn(&Pair) -> bool, choose: impl Fn(u64, &[Pair]) -> RunOptions) {
+    let names = |(first, second): &Pair| (first.name(), second.name());
+    let mut report = CoverageReport::default();
+    for run in 0.. {
+        let mut missing = report.missing_pairs();
+        let all_missing: Vec<_> = missing.iter().map(names).collect();
+        assert_eq!(IMPOSSIBLE.iter().find(|pair| !all_missing.contains(pair)), None, "this pair is possible");
+        missing.retain(|pair| is_selected(pair) && !IMPOSSIBLE.contains(&names(pair)));
+        if missing.is_empty() {
+            break;
+        }
+        let named: Vec<_> = missing.iter().map(names).collect();
+        assert!(run < RUNS_MAX, "these pairs never occurred: {named:?}");
+        let options = choose(run, &missing);
+        let examples = &named[..named.len().min(12)];
+        println!("run {run}, seed {}: {} pairs are missing, such as {examples:?}", options.seed, named.len());
+        let (result, coverage) = run_and_diagnose(&options);
+        assert_eq!(result.violation.filter(|_| coverage.known_failure.is_none()), None, "{options:?}");
+        report.add(options.seed, &coverage);
+    }
+    for (failure, found) in report.known_failures() {
+        println!("known failure: {} (runs: {})", failure.name(), found.runs);
+    }
+}
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn all_pairs_of_faults_and_features_occur() {
+    let choose = |run, missing: &[Pair]| {
+        let promise = |seed: &u64| {
+            let planned = planned_factors(*seed);
+            missing
+                .iter()
+                .filter(|(first, second)| planned.contains(first) && planned.contains(second))
+                .count()
+        };
+        let seed = (run * CANDIDATES..(run + 1) * CANDIDATES).max_by_key(promise);
+        RunOptions { seed: seed.expect("there are candidates"), ..RunOptions::default() }
+    };
+    cover(|pair| pair.0 != SHARDS && pair.1 != SHARDS, choose);
+}
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn shards_meet_all_faults_and_features() {
+    let choose = |seed, _: &[Pair]| RunOptions { seed, shards: Some((2, 5)), ..RunOptions::default() };
+    cover(|pair| pair.0 == SHARDS || pair.1 == SHARDS, choose);
+}

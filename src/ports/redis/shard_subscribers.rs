@@ -61,7 +61,11 @@ impl KnownShard {
             self.moved.push_back(MovedSlots { slots, moves: shard.directory.moves(), deadline });
         }
         // A lost shard may have confirmed messages that it has not sent.
-        let is_lost = |it: Arc<Shard>| it.directory.shards().any(|(id, _)| shard.directory.is_forgotten(id));
+        let is_lost = |it: Arc<Shard>| {
+            let is_gone =
+                |id| shard.directory.is_forgotten(id) || shard.directory.has_replaced(id, &it.directory);
+            it.directory.shards().any(|(id, _)| is_gone(id))
+        };
         has_gap || before.is_some_and(is_lost)
     }
 }

@@ -79,8 +79,10 @@ impl Announcements {
     }
 
     /// Repeats the announcements that were refused.
-    pub(crate) fn retry(&mut self) {
-        self.informed.retain(|shard| !self.refusals.contains_key(shard));
+    pub(crate) fn retry(&mut self, shard: &Shard) {
+        // Nobody tells a removed shard of a recovery, so it must ask the others for the new nodes.
+        let asks_all = shard.has_left() && self.problem(shard).is_some();
+        self.informed.retain(|other| !asks_all && !self.refusals.contains_key(other));
     }
 
     /// Repeats the announcement to a shard, to get its directory.
@@ -91,6 +93,13 @@ impl Announcements {
     /// Whether the present nodes of all other shards have replied, and their directories are in the log.
     pub(crate) fn has_all_replies(&self, shard: &Shard) -> bool {
         self.learned.is_none() && shard.has_all_replies(&self.replied)
+    }
+
+    /// Whether all other shards know this joining one. If they say that it owns slots, other nodes have
+    /// completed its join, before or after a recovery. It cannot merge such replies while it is joining.
+    pub(crate) fn is_known_to_all(&self, shard: &Shard) -> bool {
+        let owns_slots = |directory: &Directory| !directory.slots_of(shard.id).is_empty();
+        self.has_all_replies(shard) || self.learned.as_ref().is_some_and(owns_slots)
     }
 
     /// Why a shard does not accept the announcement.

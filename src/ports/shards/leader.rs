@@ -88,7 +88,7 @@ impl Leader {
         }
         if self.next_check <= now.monotonic {
             self.next_check = now.monotonic + CHECK_INTERVAL;
-            self.announcements.retry();
+            self.announcements.retry(shard);
             self.sharing.retry();
             self.relay.retry();
             self.probes.check(now.monotonic, shard);
@@ -120,7 +120,7 @@ impl Leader {
         }
         // A shard that does not know this one would confirm changes without it.
         let is_joining = cluster.store().versions().is_joining;
-        if is_joining && self.sharing.is_complete() && self.announcements.has_all_replies(shard) {
+        if is_joining && self.sharing.is_complete() && self.announcements.is_known_to_all(shard) {
             self.own.submit(now, Task::Join, &Operation::Share(Exchange::Complete), cluster);
         }
     }

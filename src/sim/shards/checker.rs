@@ -10,14 +10,18 @@ use quorate_base::limits::SHARD_CLOCKS_MILLISECONDS_MAX;
 use quorate_base::time::Instant;
 use quorate_commands::{Batch, Slots, Update, is_remembered, slots_of};
 use quorate_store::shards::{Departure, Operation, Shard, ShardId, SlotSet};
-use quorate_store::{ClusterTime, Database, EvictionPolicy, Key, RequestId, Store, Value};
+use quorate_store::{ClusterTime, Database, EvictionPolicy, Key, RequestId, Rule, Store, Value};
 use quorate_wire::resp::hash_slot::hash_slot;
 
 use super::contents::Contents;
+use super::generations::served_by;
 use super::store_bugs::{apply_with_bug, has_piece};
 use super::users::check_user;
 use super::workload::key;
 use crate::bug::Bug;
+use crate::coverage::Coverage;
+use crate::excuse::Excuse;
+use crate::feature::Feature;
 use crate::oracle::{Checked, GeneratedReplies, StampInterval, fail};
 use crate::requests::token_of;
 use crate::shard_counters::{MoveStep, ShardCounters, Situation};
@@ -28,7 +32,12 @@ const ROUNDING_MS: i64 = 10;
 
 /// The committed state of all shards.
 pub(super) struct Checker {
-    shards: Vec<Record>,
+    /// One for each world.
+    pub(super) clusters: Vec<Record>,
+    /// The slots in which a recovery may have lost writes.
+    pub(super) doubtful: SlotSet,
+    /// What belongs to no single world.
+    pub(super) coverage: Coverage,
     /// The slot and the shard of each request with `ONCE` that has taken effect.
     executed: BTreeMap<RequestId, (u16, usize)>,
     /// The checked keys that `FLUSHALL` or an eviction has deleted, until the caller takes them.
@@ -36,14 +45,21 @@ pub(super) struct Checker {
     /// The executed writes of strings and counters with their replies, until the history takes them.
     pub(super) writes: Vec<(Batch, Value)>,
     /// The rules of the confirmed changes of the user.
-    confirmed: Vec<Vec<u8>>,
+    pub(super) confirmed: Vec<Vec<u8>>,
     pub(super) counters: ShardCounters,
     pub(super) generated: GeneratedReplies,
     bug: Option<Bug>,
 }
 
 #[derive(Default)]
-struct Record {
+pub(super) struct Record {
+    pub(super) shard: usize,
+    /// Whether a recovery has replaced this cluster, which may not know that.
+    pub(super) is_old: bool,
+    /// The slots whose keys it has had from its beginning, or has adopted.
+    pub(super) stored: SlotSet,
+    /// Whether both shards had the cluster version for exact moves when its last departure began.
+    is_exact: bool,
     store: Store,
     /// The slots that it serves: those that it owns and has not sealed.
     served: SlotSet,
@@ -83,13 +99,24 @@ pub(super) fn slot_of(tag: usize) -> u16 {
     hash_slot(key(tag, "").as_bytes())
 }
 
-impl Checker {
+impl Record {
     /// The first cluster serves all slots even before it becomes a shard.
-    pub(super) fn new(count: usize, bug: Option<Bug>) -> Checker {
-        let mut shards: Vec<Record> = (0..count).map(|_| Record::default()).collect();
-        shards[0].served = SlotSet::all();
+    pub(super) fn new(shard: usize, store: Store) -> Record {
+        let (served, stored) = match store.shard() {
+            Some(state) => (served_by(state), state.slots().without(&state.recovery.lost)),
+            None if shard == 0 => (SlotSet::all(), SlotSet::all()),
+            None => Default::default(),
+        };
+        Record { shard, stored, store, served, ..Record::default() }
+    }
+}
+
+impl Checker {
+    pub(super) fn new(bug: Option<Bug>) -> Checker {
         Checker {
-            shards,
+            clusters: Vec::new(),
+            doubtful: SlotSet::default(),
+            coverage: Coverage::default(),
             executed: BTreeMap::new(),
             flushed: Vec::new(),
             writes: Vec::new(),
@@ -101,7 +128,7 @@ impl Checker {
     }
 
     pub(super) fn store(&self, at: usize) -> &Store {
-        &self.shards[at].store
+        &self.clusters[at].store
     }
 
     /// `None` if the cluster is not a shard yet.
@@ -110,43 +137,51 @@ impl Checker {
     }
 
     /// The clusters to which clients may connect.
+    pub(super) fn open_clusters(&self) -> Vec<usize> {
+        (0..self.clusters.len()).filter(|at| self.shard(*at).map_or(*at == 0, |it| !it.has_left())).collect()
+    }
+
+    /// Those of them that were not replaced.
     pub(super) fn members(&self) -> Vec<usize> {
-        (0..self.shards.len()).filter(|at| self.shard(*at).map_or(*at == 0, |it| !it.has_left())).collect()
+        self.open_clusters().into_iter().filter(|at| !self.is_old(*at)).collect()
     }
 
     /// The shard that serves a slot; `None` while it is sealed.
     pub(super) fn owner(&self, slot: u16) -> Option<usize> {
-        self.shards.iter().position(|record| record.served.contains(slot))
+        self.clusters.iter().position(|record| !record.is_old && record.served.contains(slot))
     }
 
     /// The checker of generated requests, and the store that serves a hash tag; any store during a seal.
     pub(super) fn generated_for(&mut self, tag: usize) -> (&mut GeneratedReplies, &Store) {
         let owner = self.owner(slot_of(tag)).unwrap_or_default();
-        (&mut self.generated, &self.shards[owner].store)
+        (&mut self.generated, &self.clusters[owner].store)
     }
 
     /// Whether a shard serves the slot of this key, and does not have the key.
     pub(super) fn is_missing(&self, key: &[u8]) -> bool {
-        let owner = self.shards.iter().find(|record| record.served.contains_key(key));
+        let owner =
+            self.clusters.iter().find(|it| it.served.contains_key(key) && !self.doubtful.contains_key(key));
         owner.is_some_and(|it| it.store.databases().get(Database::default()).peek(&Key::new(key)).is_none())
     }
 
     /// Whether a shard has the stream of this hash tag.
     pub(super) fn has_keys(&self, tag: usize) -> bool {
         let stream = key(tag, "t").as_str().into();
-        self.shards.iter().any(|it| it.store.databases().get(Database::default()).peek(&stream).is_some())
+        self.clusters.iter().any(|it| it.store.databases().get(Database::default()).peek(&stream).is_some())
     }
 
     /// A departure from this shard or to it, with its sender.
     fn move_of(&self, at: usize) -> Option<(usize, &Departure)> {
         let departure = |from: usize| Some((from, self.shard(from)?.departure.as_ref()?));
-        departure(at)
-            .or_else(|| (0..self.shards.len()).filter_map(departure).find(|(_, it)| it.to == id_of(at)))
+        departure(at).or_else(|| {
+            (0..self.clusters.len()).filter_map(departure).find(|(_, it)| self.cluster_of(it.to) == at)
+        })
     }
 
     /// The other shard of a move in which this one takes part.
     pub(super) fn partner_of(&self, at: usize) -> Option<usize> {
-        self.move_of(at).map(|(from, departure)| if from == at { departure.to.0 as usize } else { from })
+        self.move_of(at)
+            .map(|(from, departure)| if from == at { self.cluster_of(departure.to) } else { from })
     }
 
     /// The step of a move in which this shard takes part.
@@ -154,9 +189,10 @@ impl Checker {
         let Some((from, departure)) = self.move_of(at) else {
             return self.shard(at)?.cleanup.as_ref().map(|_| MoveStep::Cleaning);
         };
-        let arrival = self.shard(departure.to.0 as usize).and_then(|receiver| receiver.arrival.as_ref());
+        let arrival =
+            self.shard(self.cluster_of(departure.to)).and_then(|receiver| receiver.arrival.as_ref());
         Some(match departure.is_sealed {
-            true if self.shards[from].sealed.is_some() => MoveStep::Sealed,
+            true if self.clusters[from].sealed.is_some() => MoveStep::Sealed,
             true => MoveStep::Adopted,
             false if arrival.is_some_and(|arrival| arrival.number == departure.number) => MoveStep::Copying,
             false => MoveStep::Departed,
@@ -165,7 +201,7 @@ impl Checker {
 
     /// M2: a shard has answered a request, so it must have served the slot at some time since that was sent.
     pub(super) fn check_served(&self, at: usize, tag: usize, sent_at: Instant) -> Checked {
-        let (Record { served, given_up, .. }, slot) = (&self.shards[at], slot_of(tag));
+        let (Record { served, given_up, .. }, slot) = (&self.clusters[at], slot_of(tag));
         if served.contains(slot)
             || given_up.iter().any(|(slots, time)| *time >= sent_at && slots.contains(slot))
         {
@@ -178,7 +214,7 @@ impl Checker {
     pub(super) fn check_owned(&self, at: usize, tag: usize, sent_at: Instant) -> Checked {
         let was_lost = |(slots, time): &(SlotSet, Instant)| *time >= sent_at && slots.contains(slot_of(tag));
         let is_owned = self.shard(at).is_some_and(|shard| shard.slots().contains(slot_of(tag)));
-        if is_owned || self.shards[at].lost.iter().any(was_lost) {
+        if is_owned || self.clusters[at].lost.iter().any(was_lost) {
             return Ok(());
         }
         self.check_served(at, tag, sent_at)
@@ -200,9 +236,10 @@ impl Checker {
 
     /// A client has got the confirmation that the user has this rule.
     pub(super) fn confirm_change(&mut self, rule: &[u8]) -> Checked {
-        self.confirmed.push(rule.to_vec());
+        self.confirmed.extend((!self.has_recoveries()).then(|| rule.to_vec()));
+        self.coverage.note(Feature::Users);
         self.counters.count(Situation::UserChanged, true);
-        (0..self.shards.len()).try_for_each(|at| check_user(at, self.store(at), &self.confirmed))
+        (0..self.clusters.len()).try_for_each(|at| check_user(at, self.store(at), &self.confirmed))
     }
 
     /// Checks the evictions, expired keys and changes of the user in an entry.
@@ -232,10 +269,14 @@ impl Checker {
 
     /// M6: sealed keys that have expired are left to their next owner.
     fn check_sealed_keys(&self, at: usize) -> Checked {
-        let Record { store, sealed, evicted, .. } = &self.shards[at];
+        let Record { store, sealed, evicted, .. } = &self.clusters[at];
         let Some((sealed, slots)) = sealed.as_ref().zip(self.shard(at).and_then(Shard::sealed)) else {
             return Ok(());
         };
+        if !self.clusters[at].is_exact {
+            self.coverage.excuse(Excuse::OlderShard);
+            return Ok(());
+        }
         match sealed.unmatched(&Contents::of(store, slots)).filter(|_| evicted[0].is_empty()) {
             Some(key) => fail("M6", format!("shard {at} has deleted the sealed key {key:?}")),
             None => Ok(()),
@@ -245,7 +286,7 @@ impl Checker {
     fn note_eviction(&mut self, at: usize, key: &[u8]) {
         let arrival = self.shard(at).and_then(|shard| shard.arrival.as_ref());
         self.counters.count(Situation::Evicted, arrival.is_some_and(|it| it.slots.contains_key(key)));
-        self.shards[at].evicted.iter_mut().for_each(|keys| keys.extend([Key::new(key)]));
+        self.clusters[at].evicted.iter_mut().for_each(|keys| keys.extend([Key::new(key)]));
         self.flushed.extend(matches!(key, [.., b'}', b'v' | b'c' | b'q']).then(|| key.to_vec()));
     }
 
@@ -254,7 +295,7 @@ impl Checker {
         let Some((update, stamped)) = worlds[at].oracle.committed_update(index) else { return Ok(()) };
         worlds[at].trace_line(|| format!("commits {index}: {:.200}", describe(&update)));
         let name = { update.commands }.next().map_or("", |first| first.command.name);
-        let (step, Record { store, served, .. }) = (self.step_of(at), &mut self.shards[at]);
+        let (step, Record { store, served, .. }) = (self.step_of(at), &mut self.clusters[at]);
         store.advance(update.stamp);
         let (before, offset) = (store.shard().cloned(), store.wall_offset());
         // The slots whose keys this entry must not change.
@@ -270,7 +311,9 @@ impl Checker {
         let waiting = store.blocked().waiting().count();
         let replies = apply_with_bug(self.bug, store, &update);
         self.generated.check_entry(store, &update, &replies)?;
-        let new = update.commands.zip(&replies).zip(&repeated).filter(|(_, is_repeated)| !**is_repeated);
+        let new = update.commands.zip(&replies).zip(&repeated).filter(|((it, _), is_repeated)| {
+            !**is_repeated && !matches!(slots_of(it), Slots::One(slot) if self.doubtful.contains(slot))
+        });
         self.writes.extend(
             new.filter_map(|((it, reply), _)| Some((super::workload::as_checked(&it)?, reply.clone()))),
         );
@@ -288,7 +331,7 @@ impl Checker {
             self.flushed.extend(keys.filter(|key| served.contains_key(key)));
         }
         if store.wall_offset() != offset {
-            self.shards[at].offset_changed_at = worlds[at].now;
+            self.clusters[at].offset_changed_at = worlds[at].now;
         }
         self.check_effects(worlds, at, &update, &replies)?;
         self.counters.count(Situation::BlockedMoved, is_woken);
@@ -320,6 +363,9 @@ impl Checker {
             let (Some(id), Slots::One(slot)) = (token_of(update, &invocation), slots_of(&invocation)) else {
                 continue;
             };
+            if self.doubtful.contains(slot) {
+                continue;
+            }
             let earlier = self.executed.get(&id).map(|(_, shard)| *shard);
             let is_executed = invocation.command.is_write() && !matches!(reply, Value::Error(_));
             if *is_repeated {
@@ -341,14 +387,19 @@ impl Checker {
             return fail("M1", "it is not a shard any more".to_owned());
         };
         let gained = after.slots().without(&before.slots());
-        if !gained.is_empty() {
-            self.check_adoption(worlds, executed, &gained)?;
+        // After a recovery, it can also learn of moves that it has missed.
+        let is_recovered = self.clusters[self.shard_of(at)].is_old;
+        let has_part = || matches!(operation_in(executed.update), Some(Operation::Store(_)));
+        if !gained.is_empty() && (!is_recovered || has_part()) {
+            self.clusters[at].stored = self.clusters[at].stored.union(&gained);
+            if !self.is_old(at) {
+                self.check_adoption(worlds, executed, &gained)?;
+            }
         }
         self.note_operation(executed, &after);
         self.note_departure(executed, &after);
-        let served = after.slots().without(&after.sealed().cloned().unwrap_or_default());
-        let record = &mut self.shards[at];
-        let given_up = std::mem::replace(&mut record.served, served).without(&record.served);
+        let record = &mut self.clusters[at];
+        let given_up = std::mem::replace(&mut record.served, served_by(&after)).without(&record.served);
         record.given_up.extend((!given_up.is_empty()).then_some((given_up, worlds[at].now)));
         let lost = before.slots().without(&after.slots());
         record.lost.extend((!lost.is_empty()).then_some((lost, worlds[at].now)));
@@ -365,22 +416,29 @@ impl Checker {
         self.counters.count(Situation::GivenUp, is_full);
         if executed.name != "shard.cancel"
             && !is_full
+            && !self.is_old(at)
             && planned(before).without(&planned(&after)).overlaps(&after.slots())
         {
             return fail("M8", format!("the plan {:?} was given up: {}", before.plan, after.failure));
         }
         check_hidden_keys(self.store(at), &after)?;
-        self.check_owners(at)
+        self.check_owners(at)?;
+        self.check_service(at, before, &after, executed.name)
     }
 
-    /// M1: no other shard serves a slot of this one, and each slot has an owner.
-    fn check_owners(&self, at: usize) -> Checked {
-        let mut unowned = SlotSet::all();
-        for (other, record) in self.shards.iter().enumerate() {
-            if other != at && record.served.overlaps(&self.shards[at].served) {
+    /// M1: no other shard serves a slot of this one, and each slot has an owner. After a recovery, the
+    /// owner may not know that yet.
+    pub(super) fn check_owners(&self, at: usize) -> Checked {
+        let mut unowned = SlotSet::all().without(&self.doubtful);
+        for (other, record) in self.clusters.iter().enumerate() {
+            if other != at
+                && !record.is_old
+                && !self.is_old(at)
+                && record.served.overlaps(&self.clusters[at].served)
+            {
                 return fail(
-                    "M1",
-                    format!("it serves {}, and shard {other} {}", self.shards[at].served, record.served),
+                    if self.has_recoveries() { "M11" } else { "M1" },
+                    format!("it serves {}, and shard {other} {}", self.clusters[at].served, record.served),
                 );
             }
             unowned = unowned.without(&self.shard(other).map(Shard::slots).unwrap_or_default());
@@ -393,7 +451,7 @@ impl Checker {
         self.counters.count(Situation::Left, after.has_left() && !executed.before.has_left());
         match operation_in(executed.update) {
             Some(Operation::Close(from, number)) => {
-                let decided = self.shards[executed.at].decided.entry(from).or_default();
+                let decided = self.clusters[executed.at].decided.entry(from).or_default();
                 *decided = number.max(*decided);
             }
             Some(Operation::Store(part)) => {
@@ -409,7 +467,9 @@ impl Checker {
 
     /// Records when a departure begins, and its keys when they are sealed.
     fn note_departure(&mut self, executed: &Executed<'_>, after: &Shard) {
-        let (record, before) = (&mut self.shards[executed.at], executed.before);
+        let has_rule = |at: usize| self.store(at).version().has(Rule::ExactMoves);
+        let is_exact = has_rule(executed.at) && self.partner_of(executed.at).is_some_and(has_rule);
+        let (record, before) = (&mut self.clusters[executed.at], executed.before);
         if after.arrival.as_ref().is_some_and(|arrival| arrival.parts == 0) {
             record.evicted[1].clear();
         }
@@ -417,6 +477,7 @@ impl Checker {
             (None, Some(new)) => {
                 record.departed_at = (record.store.clock(), executed.stamped.from);
                 record.evicted[0].clear();
+                record.is_exact = is_exact;
                 self.counters.count(Situation::Batch, new.slots != after.plan[0].slots);
             }
             (Some(old), Some(new)) if new.is_sealed && !old.is_sealed => {
@@ -436,17 +497,23 @@ impl Checker {
         let Some((from, number)) = arrival.map(|arrival| (arrival.from.0 as usize, arrival.number)) else {
             return fail("M1", format!("it gets the slots {slots} without a move"));
         };
-        if self.shards[at].decided.insert(id_of(from), number).is_some_and(|decided| decided >= number) {
+        if self.clusters[at].decided.insert(id_of(from), number).is_some_and(|decided| decided >= number) {
             return fail("M4", format!("it adopts move {number} of shard {from} after a verdict about it"));
         }
-        let expected = Departure { number, to: id_of(at), slots: slots.clone(), is_sealed: true };
-        let departure = self.shard(from).and_then(|sender| sender.departure.clone());
-        let Some(sealed) = self.shards[from].sealed.take().filter(|_| departure == Some(expected)) else {
-            return fail("M4", format!("it adopts move {number} of shard {from}, which has {departure:?}"));
+        let expected = Departure { number, to: executed.before.id, slots: slots.clone(), is_sealed: true };
+        let has_departure = |it: &Shard| it.id == id_of(from) && it.departure.as_ref() == Some(&expected);
+        let sender = (0..self.clusters.len()).find(|it| self.shard(*it).is_some_and(has_departure));
+        let Some((from, sealed)) = sender.and_then(|it| Some((it, self.clusters[it].sealed.take()?))) else {
+            // Old nodes end their departure when they learn of their successor.
+            if self.is_old(from) && slots.without(&self.doubtful).is_empty() {
+                return Ok(());
+            }
+            return fail("M4", format!("it adopts move {number} of {:?}", self.shard(from)));
         };
         self.compare_keys(worlds, executed, (from, sealed), slots)?;
-        let Record { store, given_up, .. } = &self.shards[at];
-        let mut moved = self.executed.iter().filter(|(_, (slot, _))| slots.contains(*slot));
+        let Record { store, given_up, .. } = &self.clusters[at];
+        let certain = slots.without(&self.doubtful);
+        let mut moved = self.executed.iter().filter(|(_, (slot, _))| certain.contains(*slot));
         if let Some((id, _)) = moved.find(|(id, _)| !is_remembered(store, id)) {
             return fail("M5", format!("the reply to {id:?} is missing after the move from shard {from}"));
         }
@@ -463,7 +530,7 @@ impl Checker {
         (from, mut sealed): (usize, Contents),
         slots: &SlotSet,
     ) -> Checked {
-        let (sender, receiver) = (&self.shards[from], &self.shards[executed.at]);
+        let (sender, receiver) = (&self.clusters[from], &self.clusters[executed.at]);
         let (adopted, (clock, departed_at)) = (Contents::of(&receiver.store, slots), sender.departed_at);
         sender.evicted[0].iter().chain(&receiver.evicted[1]).for_each(|key| sealed.excuse(key, &adopted));
         // The clocks were compared after the departure had begun.
@@ -472,6 +539,11 @@ impl Checker {
         let elapsed = ((executed.stamped.until - departed_at).0 / 1_000).cast_signed();
         let is_exact = [from, executed.at].iter().all(|shard| worlds[*shard].oracle.is_cluster_time_exact());
         let gain_min = if is_exact { -elapsed - error } else { i64::MIN };
+        if !sender.is_exact {
+            self.coverage.excuse(Excuse::OlderShard);
+            let loss = sealed.loss_of_values(&adopted, gain_min);
+            return loss.map_or(Ok(()), |loss| fail("M3", format!("in the move from shard {from}, {loss}")));
+        }
         let [one, other] = [sender, receiver].map(|it| it.store.wall_offset().milliseconds);
         let is_steady = sender.offset_changed_at.max(receiver.offset_changed_at) < departed_at;
         let loss = sealed.loss_in(&adopted, &(gain_min..=gain_max), is_steady.then_some(one - other));

@@ -13,6 +13,7 @@ use super::links::ShardWire;
 use super::set::{SetEvent, ShardSet};
 use super::workload::{self, Kind, Request};
 use crate::clients::first_error;
+use crate::feature::Feature;
 use crate::generated::GeneratedRequest;
 use crate::history::RequestOutcome;
 use crate::oracle::{Checked, fail};
@@ -52,6 +53,8 @@ struct Unfinished {
     replies: Option<Vec<Value>>,
     /// Whether an earlier attempt may have taken effect.
     is_uncertain: bool,
+    /// Whether a recovery may have lost writes to its slot before it was created.
+    is_doubtful: bool,
 }
 
 impl Client {
@@ -83,8 +86,16 @@ impl ShardSet {
             let text = commands.collect::<Vec<_>>().join(&b'|');
             format!("client {client} creates request {number}: {:.160}", text.escape_ascii().to_string())
         });
-        let unfinished =
-            Unfinished { number, request, invoked, attempts: 0, replies: None, is_uncertain: false };
+        let is_doubtful = self.checker.is_doubtful(request.tag);
+        let unfinished = Unfinished {
+            number,
+            request,
+            invoked,
+            attempts: 0,
+            replies: None,
+            is_uncertain: false,
+            is_doubtful,
+        };
         self.clients[client].requests.push(unfinished);
     }
 
@@ -124,6 +135,7 @@ impl ShardSet {
         let ((replies, store), prefix) = (self.checker.generated_for(tag), workload::key(tag, ""));
         let GeneratedRequest { commands, batch } = mix.request(&mut self.prng, store, Some(&prefix), number);
         replies.add(number, batch, store);
+        self.checker.coverage.note(Feature::AllCommands);
         Request { tag, commands, kind: Kind::Generated }
     }
 
@@ -174,7 +186,7 @@ impl ShardSet {
             }
             (_, Some(place)) if !self.prng.chance(150) => return Some(place),
             (_, Some((shard, _))) => shard,
-            (_, None) => self.prng.pick(&self.checker.members()),
+            (_, None) => self.prng.pick(&self.checker.open_clusters()),
         };
         let place = (shard, self.prng.place(self.worlds[shard].machines.len()));
         self.clients[at].routes.insert(tag, place);
@@ -221,12 +233,15 @@ impl ShardSet {
                 return self.checker.confirm_change(&request.commands[0][3]);
             }
             Kind::ChangeUser => return Ok(()),
+            Kind::Generated if self.checker.has_recoveries() => return Ok(()),
             Kind::Generated => self.checker.generated.check_reply(*number, &replies[replies.len() - 1])?,
             _ => matches!(request.kind, Kind::Administration(_)),
         };
         let Some(error) = first_error(&replies).filter(|_| !is_result) else {
             if request.is_read() {
                 self.checker.check_served(shard, request.tag, sent_at)?;
+            } else if matches!(request.kind, Kind::Checked(_) | Kind::Push) && !unfinished.is_uncertain {
+                self.note_acknowledged_write(shard, *number);
             }
             if !request.is_read() && request.is_repeatable() && !self.faults_stopped && self.prng.chance(100)
             {
@@ -247,12 +262,15 @@ impl ShardSet {
         } else if workload::is_result(error) && !matches!(request.kind, Kind::Generated) {
             return Ok(());
         } else if error.contains("OOM ") {
+            self.checker.coverage.note(Feature::FullMemory);
             // A shard must send the client to the owner, however full its own memory is. Any shard that has
             // the stored reply of `ONCE` may repeat it.
             let may_be_stored = request.is_repeatable() && unfinished.attempts > 1;
             if request.commands.len() == 1 && request.commands[0][0] != b"eval" && !may_be_stored {
                 self.checker.check_owned(shard, request.tag, sent_at)?;
             }
+            return self.give_up(at, &unfinished);
+        } else if error.contains("needs a later cluster version") && matches!(request.kind, Kind::Generated) {
             return self.give_up(at, &unfinished);
         } else if error.starts_with("UNCERTAIN")
             || error.contains("nothing was done")
@@ -285,7 +303,10 @@ impl ShardSet {
     }
 
     fn record_outcome(&mut self, at: usize, unfinished: &Unfinished, outcome: RequestOutcome<'_>) {
+        let outcome =
+            if self.checker.is_doubtful(unfinished.request.tag) { RequestOutcome::Unknown } else { outcome };
         match &unfinished.request.kind {
+            _ if unfinished.is_doubtful => {}
             Kind::Checked(batch) => self.history.add(at, batch, (unfinished.invoked, self.events), outcome),
             Kind::Push | Kind::Pop => self.queues.add(unfinished.number, &unfinished.request, outcome),
             _ => {}

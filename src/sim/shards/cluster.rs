@@ -3,6 +3,7 @@
 use quorate_commands::Batch;
 use quorate_group::{ClientBatch, Requester};
 
+use crate::excuse::Excuse;
 use crate::world::World;
 
 /// Parts of the errors for requests that need another shard.
@@ -12,8 +13,12 @@ const ERRORS_ABOUT_OTHERS: [&str; 3] =
 impl World {
     /// C20: whether this error is about another shard, whose faults are not hidden.
     pub(crate) fn blames_other_shard(&self, error: &[u8]) -> bool {
-        self.settings.shard.is_some()
-            && ERRORS_ABOUT_OTHERS.iter().any(|part| String::from_utf8_lossy(error).contains(part))
+        let is_excused = self.settings.shard.is_some()
+            && ERRORS_ABOUT_OTHERS.iter().any(|part| String::from_utf8_lossy(error).contains(part));
+        if is_excused {
+            self.coverage.excuse(Excuse::OtherShardSilent);
+        }
+        is_excused
     }
 
     /// Writes an entry without an effect. A shard has no clients of its own, and may own no slots.

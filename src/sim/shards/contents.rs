@@ -104,6 +104,25 @@ impl Contents {
         })
     }
 
+    /// Like [`Contents::loss_in`] before cluster version 7, where a move raises revisions and delays expiry.
+    pub(super) fn loss_of_values(&self, copy: &Contents, gain_min: i64) -> Option<String> {
+        self.items.keys().chain(copy.items.keys()).find_map(|name| {
+            let (sealed, adopted) = (self.items.get(name), copy.items.get(name));
+            let is_kept = match (sealed, adopted) {
+                (Some(old), Some(new)) => {
+                    old.value == new.value
+                        && old.revision <= new.revision
+                        && old.expiry.map(|it| it.is_some()) == new.expiry.map(|it| it.is_some())
+                }
+                (Some(old), None) => {
+                    old.time_left(self.clock).is_some_and(|it| it.saturating_add(gain_min) <= 0)
+                }
+                (None, new) => new.is_some_and(|new| new.expiry != [None; 2]),
+            };
+            (!is_kept).then(|| format!("{name:?} was {sealed:?}, and is {adopted:?}"))
+        })
+    }
+
     /// The first difference from the copy in another shard, with the invariant that it violates. `gain` is by
     /// how many milliseconds a time to live may be longer there. `by_wall_clocks` is the difference of the
     /// two cluster times if all wall clocks are right, unless that has changed during the move.

@@ -34,6 +34,9 @@ impl ShardSet {
 
     /// Injects one of the faults of a shard, or one between it and another shard.
     pub(super) fn inject_fault(&mut self, shard: usize) -> Checked {
+        if self.recoveries.is_away(shard) {
+            return Ok(());
+        }
         if !self.prng.chance(300) {
             self.enqueue_within(ELECTION_TIMEOUT.times(6), SetEvent::Heal(shard));
             return self.worlds[shard].inject_next_fault();

@@ -19,7 +19,8 @@
 //! | `queues` | checks that blocked clients lose no element |
 //! | `subscribers` | publishers and subscribers, and what these must get |
 //! | `users` | checks changes of a user |
-//! | `recoveries` | a simulation of its own, in which shards lose all their nodes |
+//! | `recoveries` | shards that lose all their nodes, and continue in another world |
+//! | `generations` | checks the old and the new nodes of such shards |
 //! | `phases` | the phases of a run, and the checks at its end |
 //! | `bugs`, `store_bugs` | injected bugs |
 
@@ -29,6 +30,7 @@ mod clients;
 mod cluster;
 mod contents;
 mod faults;
+mod generations;
 mod lending;
 mod links;
 mod operator;

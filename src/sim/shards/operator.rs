@@ -2,25 +2,69 @@
 //! can be lost or executed late.
 
 use quorate_base::codec;
+use quorate_base::time::Span;
+use quorate_store::Database;
 use quorate_store::shards::{Shard, ShardId, SlotSet};
 
 use super::checker::{id_of, slot_of};
 use super::set::ShardSet;
 use super::workload::{Kind, Request, words};
 use crate::bug::Bug;
+use crate::events::Event;
+use crate::excuse::Excuse;
 
 impl ShardSet {
     /// The next command, if there is something to do.
     pub(super) fn next_administration(&mut self) -> Option<Request> {
-        let (shard, command) =
-            self.add_shard().or_else(|| self.remove_shard()).or_else(|| self.move_slots())?;
-        Some(Request { tag: 0, commands: vec![command], kind: Kind::Administration(shard) })
+        let (shard, command) = self
+            .resume_shard()
+            .or_else(|| self.add_shard())
+            .or_else(|| self.remove_shard())
+            .or_else(|| self.move_slots())?;
+        Some(administration(shard, command))
+    }
+
+    /// Sends a command after the faults, unless the last one has not ended.
+    pub(super) fn administer(&mut self, at: usize, command: Vec<Vec<u8>>) {
+        let operator = self.clients.len() - 1;
+        if self.clients[operator].is_idle() {
+            self.add_request(operator, administration(at, command));
+            self.schedule_attempt(operator, Span(0));
+        }
+    }
+
+    /// After the faults, does what the manual leaves to the operator.
+    pub(super) fn help_shards(&mut self) {
+        if let Some((at, command)) = self.resume_shard() {
+            self.administer(at, command);
+        }
+        for at in self.checker.members() {
+            let waiting = self.checker.shard(at).filter(|shard| shard.problem.contains("upgrade"));
+            if let Some(planned) = waiting.and_then(|shard| shard.plan.first()) {
+                self.checker.coverage.excuse(Excuse::OlderShard);
+                let world = &mut self.worlds[self.checker.cluster_of(planned.to)];
+                (0..world.machines.len()).for_each(|node| world.enqueue(Span(0), Event::Upgrade(node)));
+            }
+        }
+    }
+
+    /// Gives up the keys of the moves that a recovery has missed.
+    fn resume_shard(&self) -> Option<(usize, Vec<Vec<u8>>)> {
+        let has_lost = |it: &Shard| !it.recovery.is_unconfirmed && !it.recovery.lost.is_empty();
+        let at =
+            self.checker.members().into_iter().find(|at| self.checker.shard(*at).is_some_and(has_lost))?;
+        self.checker.coverage.excuse(Excuse::SlotsResumed);
+        Some((at, words("shard.resume")))
     }
 
     fn add_shard(&mut self) -> Option<(usize, Vec<Vec<u8>>)> {
         let new = (0..self.worlds.len()).find(|shard| self.checker.shard(*shard).is_none())?;
         if new == 0 {
             return Some((0, words(&format!("shard.enable {} 7", id_of(0)))));
+        }
+        // The keys of injected faults would keep it from joining.
+        if self.checker.store(new).databases().get(Database::default()).len() > 0 {
+            return Some((new, words("flushall")));
         }
         let known = self.checker.shard(self.prng.pick(&self.checker.members()))?;
         let has_addresses = known.directory.claim(known.id).is_some_and(|claim| !claim.nodes.is_empty());
@@ -36,7 +80,7 @@ impl ShardSet {
     }
 
     fn remove_shard(&mut self) -> Option<(usize, Vec<Vec<u8>>)> {
-        let leaver = self.leaver()?;
+        let leaver = self.checker.cluster_of(id_of(self.leaver()?));
         let shard = self.checker.shard(leaver).filter(|shard| !shard.has_left())?;
         if shard.slots().is_empty() {
             return Some((leaver, words("shard.leave")));
@@ -51,7 +95,7 @@ impl ShardSet {
         if self.checker.step_of(member).is_some() {
             if self.prng.chance(self.settings.cancels) {
                 // Without a recovery, SHARD.RESUME must change nothing.
-                let is_resume = self.last_request.is_multiple_of(3);
+                let is_resume = self.last_request.is_multiple_of(3) && member < self.settings.nodes.len();
                 return Some((member, words(if is_resume { "shard.resume" } else { "shard.cancel" })));
             } else if self.prng.chance(self.settings.flushes) {
                 return Some((member, words("flushall")));
@@ -70,13 +114,18 @@ impl ShardSet {
         let shard = self.checker.shard(from)?;
         let limit = |at: usize| self.settings.memory_limit(at);
         let may_receive = |id: &ShardId| {
-            let evicts_more = limit(id.0 as usize).evicts_more_than(limit(from), u64::MAX).is_some();
+            let evicts_more =
+                limit(id.0 as usize).evicts_more_than(limit(shard.id.0 as usize), u64::MAX).is_some();
             *id != shard.id && (!evicts_more || self.bug == Some(Bug::MoveToCache))
         };
         let others: Vec<_> = shard.directory.shards().map(|(id, _)| id).filter(may_receive).collect();
         let is_possible = !others.is_empty() && !slots.is_empty();
         is_possible.then(|| (from, words(&format!("shard.move {} {slots}", self.prng.pick(&others)))))
     }
+}
+
+fn administration(at: usize, command: Vec<Vec<u8>>) -> Request {
+    Request { tag: 0, commands: vec![command], kind: Kind::Administration(at) }
 }
 
 fn unplanned_slots(shard: &Shard) -> SlotSet {

@@ -47,11 +47,13 @@ impl Queues {
         self.0.entry(key.to_vec()).or_default().was_deleted = true;
     }
 
-    /// Called at the end. `remaining` returns the elements of a list.
-    pub(super) fn check(&self, remaining: impl Fn(&[u8]) -> Vec<Vec<u8>>) -> Checked {
+    /// Called at the end. `remaining` returns the elements of a list, or `None` if a recovery may have
+    /// changed them.
+    pub(super) fn check(&self, remaining: impl Fn(&[u8]) -> Option<Vec<Vec<u8>>>) -> Checked {
         for (key, queue) in &self.0 {
+            let Some(remaining) = remaining(key) else { continue };
             let (name, mut found) = (key.escape_ascii(), BTreeSet::new());
-            for element in queue.received.iter().cloned().chain(remaining(key)) {
+            for element in queue.received.iter().cloned().chain(remaining) {
                 if queue.rejected.contains(&element) || !found.insert(element.clone()) {
                     let element = element.escape_ascii();
                     return fail(

@@ -6,15 +6,16 @@ use std::collections::BTreeMap;
 use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Span};
 
-use super::checker::Checker;
+use super::checker::{Checker, Record};
 use super::clients::Client;
 use super::links::Links;
 use super::queues::Queues;
+use super::recoveries::Recoveries;
 use super::settings::SetSettings;
 use super::subscribers::Subscribers;
 use super::users::CutOffFollower;
 use crate::bug::Bug;
-use crate::events::OutsideEvent;
+use crate::events::{Event, OutsideEvent};
 use crate::fault::Fault;
 use crate::generated::{CommandMix, has_generated_requests};
 use crate::history::History;
@@ -47,6 +48,10 @@ pub(super) enum SetEvent {
     RestorePath(usize, usize),
     /// A shard loses its connections with another one.
     ResetLinks(usize, usize),
+    /// This cluster is lost, and recovered.
+    Recover(usize),
+    /// Its old nodes return.
+    Return(usize),
     /// A publisher or a subscriber acts. Another such event follows.
     Subscribers,
 }
@@ -77,7 +82,10 @@ pub(super) struct ShardSet {
     pub(super) queues: Queues,
     pub(super) subscribers: Subscribers,
     pub(super) cut_off: Option<CutOffFollower>,
+    pub(super) recoveries: Recoveries,
     pub(super) faults_stopped: bool,
+    /// Whether the last phase has begun, in which no client sends anything.
+    pub(super) is_idle: bool,
     /// The kinds of faults that the run began with.
     faults: Vec<Fault>,
     pub(super) trace: Trace,
@@ -87,6 +95,9 @@ impl ShardSet {
     pub(super) fn new(options: &RunOptions) -> ShardSet {
         let mut set = ShardSet::without_worlds(options);
         (0..set.settings.nodes.len()).for_each(|shard| set.add_world(shard));
+        set.worlds[0].load_first_data();
+        let stores = set.worlds.iter().map(|world| world.oracle.committed_store().clone());
+        set.checker.clusters = stores.enumerate().map(|(shard, store)| Record::new(shard, store)).collect();
         let is_used = |fault: &Fault| set.worlds.iter().any(|world| world.size().faults.contains(fault));
         set.faults = Fault::ALL.iter().copied().filter(is_used).collect();
         (0..set.clients.len()).for_each(|client| set.schedule_attempt(client, Span(100_000)));
@@ -106,7 +117,7 @@ impl ShardSet {
             faults: Vec::new(),
             clients: (0..=settings.clients).map(|_| Client::default()).collect(),
             command_mix: has_generated.then(|| CommandMix::new(options.seed)),
-            checker: Checker::new(settings.nodes.len(), bug),
+            checker: Checker::new(bug),
             options: options.clone(),
             settings,
             bug,
@@ -123,7 +134,9 @@ impl ShardSet {
             queues: Queues::default(),
             subscribers: Subscribers::default(),
             cut_off: None,
+            recoveries: Recoveries::default(),
             faults_stopped: false,
+            is_idle: false,
             trace,
         }
     }
@@ -135,13 +148,18 @@ impl ShardSet {
             seed: self.prng.next_u64(),
             nodes: Some(self.settings.nodes[shard]),
             bug: None,
+            shards: None,
             faults: self.options.faults.clone().or(tested_bug.map(|bug| bug.faults().to_vec())),
             ..self.options.clone()
         };
         let trace = Trace::new(options.trace.clone()).of_shard(at);
-        let mut world = World::adjusted(&options, trace, |own| own.adjust_for_shard(shard, &self.settings));
+        let mut world =
+            World::adjusted(&options, trace, |own| own.adjust_for_shard(at, shard, &self.settings));
         world.bug = self.bug.filter(|bug| matches!(bug, Bug::ForgetChangedKeys | Bug::OmitMoveFromSnapshots));
         world.settings.tested_bug = tested_bug;
+        if world.settings.clients.has_cache {
+            world.enqueue(Span(0), Event::UseCache);
+        }
         self.worlds.push(world);
     }
 
@@ -234,6 +252,7 @@ impl ShardSet {
             self.checker.check_entry(&self.worlds, shard, index)?;
             if !had_joined && self.checker.shard(shard).is_some() {
                 self.hide_join_from_follower(shard);
+                self.plan_loss(shard)?;
             }
             self.change_user_at_cut_off_follower();
             for (batch, reply) in self.checker.writes.drain(..) {
@@ -247,6 +266,7 @@ impl ShardSet {
             if self.checker.step_of(shard) != step {
                 self.plan_fault_after_step(shard);
                 self.inject_bugs_after_step(shard);
+                self.plan_loss(shard)?;
             }
         }
         Ok(())
@@ -266,6 +286,8 @@ impl ShardSet {
             }
             SetEvent::Fault(shard) => return self.inject_fault(shard),
             SetEvent::ResetLinks(shard, other) => self.reset_links(shard, other),
+            SetEvent::Recover(at) => return self.recover(at),
+            SetEvent::Return(at) => self.start_old_nodes(at),
             SetEvent::Heal(shard) => self.worlds[shard].heal(),
         }
         Ok(())

@@ -2,15 +2,23 @@
 
 use std::ops::Range;
 
+use quorate_base::lower_limits::Sizes;
 use quorate_base::prng::Prng;
 use quorate_base::time::Span;
 use quorate_raft::Replication;
-use quorate_store::{EvictionPolicy, MemoryLimit, SupportedVersions};
+use quorate_store::{ClusterVersion, EvictionPolicy, MemoryLimit, SupportedVersions};
 
 use crate::bug::Bug;
 use crate::fault::Fault;
 use crate::options::RunOptions;
-use crate::settings::{ELECTION_TIMEOUT, Settings};
+use crate::settings::{ELECTION_TIMEOUT, Origin, Settings};
+
+/// The first cluster version with shards, and the first with safe recoveries.
+const FIRST_VERSION: ClusterVersion = ClusterVersion::V6;
+const FIRST_VERSION_WITH_RECOVERIES: ClusterVersion = ClusterVersion::V7;
+
+/// Together with the seed of a run, this decides about its length, recoveries, sizes and lasting faults.
+const SEED: u64 = 0x5A4D;
 
 /// The parameters that do not belong to a single shard. Rates are per 1,000.
 #[derive(Clone, Debug)]
@@ -29,6 +37,14 @@ pub(super) struct SetSettings {
     pub(super) pipeline: u64,
     pub(super) has_scripts: bool,
     pub(super) has_large_collections: bool,
+    pub(super) has_large_values: bool,
+    /// Whether the lasting faults are milder than in a single cluster.
+    favors_moves: bool,
+    is_for_bug: bool,
+    /// The lower limits, which are the same in all shards.
+    pub(super) sizes: Sizes,
+    /// How many more shards are to lose all their nodes.
+    pub(super) recoveries: u64,
     /// Whether clients change a user.
     pub(super) changes_user: bool,
     /// The rate of `SHARD.CANCEL` among the commands of the operator.
@@ -64,7 +80,18 @@ impl SetSettings {
         let shards = any().min(any());
         let mut size = || options.nodes.unwrap_or(prng.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 5]));
         let nodes = (0..shards).map(|_| size()).collect();
+        let (mut other, is_for_bug) = (Prng::new(options.seed ^ SEED), options.bug.is_some());
+        let further_events = if other.chance(20) && !is_for_bug { 40_000 } else { 0 };
+        let loses_power = options.faults.as_ref().is_none_or(|faults| faults.contains(&Fault::CrashAll));
         let mut settings = SetSettings {
+            is_for_bug,
+            sizes: Sizes {
+                large: Some(150).filter(|_| other.chance(200) && !is_for_bug),
+                ..Sizes::default()
+            },
+            has_large_values: other.chance(20) && !is_for_bug,
+            favors_moves: other.chance(750) || is_for_bug,
+            recoveries: if other.chance(350) && loses_power { other.pick(&[1, 2, 4]) } else { 0 },
             nodes,
             clients: options.clients.unwrap_or(prng.pick(&[2, 3, 5])),
             tags: prng.pick(&[1, 2, 4]),
@@ -79,7 +106,7 @@ impl SetSettings {
             first_shards: 2 + prng.place(shards - 1),
             leaver: Some(prng.place(shards)).filter(|_| prng.chance(300)),
             work_max: prng.pick(&[12, 150, 600, 600, 3_000, 3_000]),
-            events: options.events.unwrap_or(2_000 + prng.below(4_000)),
+            events: options.events.unwrap_or(2_000 + prng.below(4_000) + further_events),
             fault_gap: Span(prng.pick(&[500_000, 2_000_000, 5_000_000])),
             faults_after_steps: prng.pick(&[50, 150, 300]),
             idle_phase: ELECTION_TIMEOUT.times(if prng.chance(10) { 70 } else { 2 }),
@@ -105,6 +132,7 @@ impl SetSettings {
         (self.cancels, self.flushes, self.leaver, self.small_shard) = (0, 0, None, None);
         (self.first_shards, self.work_max) = (self.nodes.len(), 600);
         self.changes_user = matches!(bug, Bug::ChangeUserLocally | Bug::ConfirmWithoutNewShard);
+        self.recoveries = if (Bug::KeepGeneration..=Bug::ServeLostSlots).contains(&bug) { 2 } else { 0 };
         self.caches = if bug == Bug::MoveToCache { 1..2 } else { 0..0 };
         self.has_large_collections = matches!(bug, Bug::LosePiece | Bug::LoseEdits | Bug::MoveToCache);
         if matches!(
@@ -121,26 +149,51 @@ impl SetSettings {
 }
 
 impl Settings {
-    /// Makes a cluster a shard without clients of its own. A move needs two shards that work for dozens of
-    /// round trips, so the faults that are active throughout the run are milder.
-    pub(super) fn adjust_for_shard(&mut self, shard: usize, set: &SetSettings) {
-        self.shard = Some(shard);
+    /// Makes the world at this position a cluster of this shard. Its only own client is the one that caches.
+    pub(super) fn adjust_for_shard(&mut self, at: usize, shard: usize, set: &SetSettings) {
+        self.shard = Some(at);
         let clients = &mut self.clients;
-        (clients.count, clients.has_users, clients.has_cache, clients.use_etcd) = (0, false, false, false);
-        (clients.has_large_values, self.is_fast, self.hides_failures) = (false, false, false);
-        clients.has_generated = false;
-        self.memory_limit = set.memory_limit(shard);
-        (self.versions, self.work_max) = (SupportedVersions::default(), Some(set.work_max));
-        self.injected_faults.retain(|fault| *fault < Fault::DieAtEntry && *fault != Fault::ChangeRelease);
+        (clients.count, clients.has_users, clients.use_etcd) = (0, false, false);
+        (clients.has_generated, clients.has_collections) = (false, false);
+        clients.has_large_values = set.has_large_values;
+        clients.has_cache &= !set.is_for_bug;
+        (self.memory_limit, self.work_max) = (set.memory_limit(shard), Some(set.work_max));
+        // The set decides when faults occur.
+        (self.sizes, self.burst) = (set.sizes, None);
+        self.disk_bytes = self.disk_bytes.filter(|_| !set.is_for_bug);
+        let first = if set.recoveries > 0 { FIRST_VERSION_WITH_RECOVERIES } else { FIRST_VERSION };
+        self.versions.latest = self.versions.latest.max(first);
+        if at != shard {
+            // The program that recovers has the latest release.
+            (self.origin, self.versions) = (Origin::Recovery, SupportedVersions::default());
+            self.injected_faults.retain(|fault| *fault != Fault::ChangeRelease);
+        } else if shard > 0 {
+            // Only an empty cluster can join.
+            self.origin = Origin::Empty;
+        }
+        // As in a single cluster, these conditions are too harsh for the checks of a quiet failover.
+        if at != shard || set.is_for_bug || set.has_large_values || self.memory_limit.bytes > 0 {
+            (self.is_fast, self.hides_failures) = (false, false);
+        }
+        // As in the server: a leader must notice which followers have failed, to tell the other shards.
+        if self.config.replication == Replication::Majority {
+            self.config.replication = Replication::All { batch_interval: Span(4_000) };
+        }
+        if set.has_large_values {
+            self.chunk_bytes = 1 << 18;
+        }
+        if set.favors_moves && !self.is_fast {
+            self.favor_moves();
+        }
+    }
+
+    /// A move needs two shards that work for dozens of round trips, so the lasting faults become milder.
+    fn favor_moves(&mut self) {
         self.heal_weight = 1;
         let network = &mut self.network;
         (network.lost, network.delayed) = (network.lost / 5, network.delayed / 20);
         (network.delay, network.delay_min) = (network.delay.divided(4), network.delay_min.divided(4));
         (self.disk.sync, self.disk.stalls) = (self.disk.sync.divided(3), self.disk.stalls.min(5));
-        // As in the server: a leader must notice which followers have failed, to tell the other shards.
-        if self.config.replication == Replication::Majority {
-            self.config.replication = Replication::All { batch_interval: Span(4_000) };
-        }
         // Fewer heartbeats and chunks leave more of the events for moves.
         self.config.heartbeat = ELECTION_TIMEOUT.divided(3);
         self.chunk_bytes = self.chunk_bytes.max(1_000);

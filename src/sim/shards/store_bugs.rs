@@ -51,6 +51,10 @@ pub(super) fn apply_with_bug(bug: Option<Bug>, store: &mut Store, update: &Updat
             store.set_shard(Some(shard));
             replies
         }
+        Bug::ServeLostSlots if !before.recovery.is_unconfirmed && !before.recovery.is_replaced => {
+            store.resume_shard().expect("it was not replaced");
+            apply(store, update)
+        }
         Bug::StoreRedirection => {
             let replies = apply(store, update);
             for (invocation, reply) in update.commands.zip(&replies) {

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use quorate_base::time::Span;
 use quorate_store::Value;
 
-use super::checker::id_of;
 use super::links::ShardWire;
 use super::set::{SetEvent, ShardSet};
 use super::workload::words;
@@ -133,8 +132,12 @@ impl ShardSet {
     pub(super) fn step_subscribers(&mut self) {
         self.enqueue_within(STEP_GAP, SetEvent::Subscribers);
         let (at, is_publisher) = (self.prng.place(self.worlds.len()), self.prng.chance(700));
-        let Some(shard) = self.checker.shard(at) else { return };
-        let receivers = (0..self.worlds.len()).filter(|it| shard.directory.contains(id_of(*it))).collect();
+        if self.checker.shard(at).is_none() || self.is_idle {
+            return;
+        }
+        let is_owed =
+            |to: &usize| !self.checker.is_old(at) && !self.checker.is_old(*to) && self.checker.knows(at, *to);
+        let receivers = (0..self.worlds.len()).filter(is_owed).collect();
         let Subscribers { connections, messages } = &mut self.subscribers;
         let is_wanted = |wire: &ShardWire, it: &Connection| {
             wire.0 == at && matches!(it.role, Role::Publisher(_)) == is_publisher

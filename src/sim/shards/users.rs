@@ -28,7 +28,8 @@ impl ShardSet {
         let shard = self.prng.place(new_shard);
         let world = &mut self.worlds[shard];
         let (nodes, at) = (world.machines.len(), self.prng.place(world.machines.len()));
-        if nodes >= 3 && !world.leads(at) {
+        let allows_any_fault = !world.settings.hides_failures && !world.settings.is_fast;
+        if nodes >= 3 && allows_any_fault && !world.leads(at) {
             world.network.cut.extend((0..nodes).filter(|other| *other != at).map(|other| (other, at)));
             self.cut_off = Some(CutOffFollower { shard, at, new_shard });
             self.trace_line(|| format!("-- fault: node {at} of shard {shard} misses a join"));

@@ -161,6 +161,12 @@ pub(super) fn as_checked(invocation: &Invocation<'_>) -> Option<Batch> {
     }
 }
 
+/// An increment of the counter.
+pub(super) fn write_request(tag: usize) -> Request {
+    let command = words(&format!("incrby {} 1", key(tag, "c")));
+    Request { tag, kind: Kind::Checked(Batch::one(&command)), commands: vec![command] }
+}
+
 /// A read of the string and the counter.
 pub(super) fn read_request(tag: usize) -> Request {
     let command = words(&format!("mget {} {}", key(tag, "v"), key(tag, "c")));
@@ -183,6 +189,7 @@ pub(super) fn random_request(prng: &mut Prng, settings: &SetSettings, number: u6
             );
         }
         11 | 12 if settings.changes_user => return Request { tag, ..change_of_user(number) },
+        13 if settings.has_large_values => (Kind::Unchecked, fill("setrange @x0 1100000 #")),
         1 | 2 => checked(fill("get @v")),
         3 => checked(fill("set @v #;")),
         4 => checked(fill("append @v #;")),

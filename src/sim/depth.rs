@@ -63,9 +63,13 @@ impl Settings {
         let mut prng = Prng::new(options.seed ^ LIMITS_SEED);
         let large = prng.chance(300).then_some(prng.pick(&[60, 150, 400]));
         self.sizes.large = large;
-        // Writes that wait for memory may be refused in a failover.
+        // A failover is only hidden if the log is copied in time, and no write waits for memory.
         if self.hides_failures {
             return;
+        }
+        if let Some(bytes) = large.filter(|_| !self.is_fast) {
+            // As in the server, a large entry is alone in its message, and the next ones wait for the reply.
+            (self.config.append_bytes_max, self.config.inflight_bytes_max) = (bytes / 4, bytes / 2);
         }
         if prng.chance(150) {
             let capacity = prng.pick(&[300, 1_000, 4_000]);

@@ -1,17 +1,23 @@
-//! Nodes that get an entry only after the cluster has skipped it.
+//! Nodes that get the log late: a new node at the end of a run, and those that get a skipped entry.
 //!
-//! An entry can fail for a reason that later nodes do not share, such as too little memory. So it would
-//! succeed on them, and their digests show whether they have executed it (S23).
+//! An entry can fail for a reason that later nodes do not share, such as too little memory. So once it
+//! is skipped, it would succeed on them, and their digests show whether they have executed it (S23).
 
 use std::collections::BTreeMap;
 
+use quorate_base::time::Span;
 use quorate_commands::{Batch, Update};
 use quorate_group::test_faults::HARMLESS_ENTRIES;
 use quorate_raft::{Envelope, Index, Message, Payload, Term};
 use quorate_replica::skipped_by;
 use quorate_store::ClusterTime;
 
+use crate::oracle::Checked;
+use crate::settings::ELECTION_TIMEOUT;
 use crate::world::World;
+
+/// The time in which a new member must reach the state of the others.
+const CATCH_UP_TIME: Span = ELECTION_TIMEOUT.times(400);
 
 /// For each incarnation of a node, the last entry that it has had or was sent.
 type LastEntries = BTreeMap<u64, Index>;
@@ -36,6 +42,36 @@ pub(crate) struct SkippedEntry {
 }
 
 impl World {
+    /// At the end of a run with changing members, replaces a healthy one by an empty node. It must
+    /// reach the same state from whatever the faults have left in the logs and snapshots.
+    pub(crate) fn replace_any_member(&mut self) -> Checked {
+        let is_healthy =
+            |at: &usize| self.machines[*at].process.is_some() && !self.lifecycle.disconnected.contains(at);
+        let healthy: Vec<usize> = (0..self.machines.len()).filter(is_healthy).collect();
+        let at = self.prng.pick(&self.members_among(&healthy));
+        if !self.settings.changes_members()
+            || self.settings.tested_bug.is_some()
+            || !self.may_lose_directory(at)
+        {
+            return Ok(());
+        }
+        self.trace_line(|| format!("-- an empty node replaces node {at}"));
+        self.machines[at].snapshots_after_faults = 0;
+        if self.settings.has_auto_membership() {
+            self.wipe(at)?
+        } else {
+            self.replace_member(at)?
+        }
+        let has_majority = self.await_voters()?;
+        let end = self.now + CATCH_UP_TIME;
+        while has_majority && !self.is_recovered(&[at]) {
+            if !self.step(end)? {
+                return self.recovery_violation(&[at]);
+            }
+        }
+        Ok(())
+    }
+
     fn incarnation_of(&self, at: usize) -> u64 {
         self.machines[at].data.settings.identity.incarnation.0
     }

@@ -174,6 +174,7 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
         return fail("L4", format!("the leader has changed: it was {leader:?}, and is now {statuses:?}"));
     }
     world.check_history()?;
+    world.replace_any_member()?;
     if world.settings.has_auto_membership() { world.retire_last_node() } else { Ok(()) }
 }
 

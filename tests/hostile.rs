@@ -37,13 +37,16 @@ mod hostile {
     mod pieces;
     mod probes;
     mod rdb_files;
+    mod redis_conf;
     mod rot;
+    mod s3_replies;
     mod scripts;
     mod seeds;
     mod shards;
     mod snapshot_files;
     mod suite;
     mod switched_off;
+    mod user_files;
     mod verdict;
     mod weigh;
 }

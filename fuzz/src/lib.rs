@@ -21,8 +21,11 @@ mod hostile {
     mod pieces;
     mod probes;
     pub(crate) mod rdb_files;
+    pub(crate) mod redis_conf;
+    pub(crate) mod s3_replies;
     pub(crate) mod scripts;
     pub(crate) mod snapshot_files;
+    pub(crate) mod user_files;
     mod verdict;
 
     /// Replaces the counting allocator of the test suite, which libFuzzer does not need.
@@ -39,7 +42,8 @@ mod hostile {
 }
 
 use hostile::{
-    answers, client, commands, course, http2, log_files, peer, rdb_files, scripts, snapshot_files,
+    answers, client, commands, course, http2, log_files, peer, rdb_files, redis_conf, s3_replies, scripts,
+    snapshot_files, user_files,
 };
 
 /// Streams on the peer port.
@@ -126,4 +130,19 @@ pub fn lua_compiler(bytes: &[u8]) {
 /// The interpreter of Lua, with scripts and libraries.
 pub fn lua_scripts(bytes: &[u8]) {
     scripts::check(bytes);
+}
+
+/// Configurations of Redis, with the files that they name.
+pub fn redis_conf(bytes: &[u8]) {
+    redis_conf::check(bytes);
+}
+
+/// ACL files, `users-file` and password files.
+pub fn user_files(bytes: &[u8]) {
+    user_files::check(bytes);
+}
+
+/// Replies of S3 servers.
+pub fn s3_replies(bytes: &[u8]) {
+    s3_replies::check(bytes);
 }

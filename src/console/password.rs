@@ -95,7 +95,8 @@ fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
     Failure::io(format!("cannot read {}: {error}", path.display()))
 }
 
-fn read_secret(file: File, path: &Path) -> Result<Vec<u8>, Failure> {
+/// Reads a secret from an open file of one line. `path` is for errors.
+pub fn read_secret(file: impl Read, path: &Path) -> Result<Vec<u8>, Failure> {
     let mut secret = Vec::new();
     file.take(SECRET_BYTES_MAX + 1).read_to_end(&mut secret).map_err(|error| cannot_read(path, &error))?;
     if secret.len() as u64 > SECRET_BYTES_MAX {

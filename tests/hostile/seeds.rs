@@ -4,7 +4,10 @@
 use std::fs;
 use std::path::Path;
 
-use super::{answers, client, commands, course, http2, log_files, peer, rdb_files, scripts, snapshot_files};
+use super::{
+    answers, client, commands, course, http2, log_files, peer, rdb_files, redis_conf, s3_replies, scripts,
+    snapshot_files, user_files,
+};
 
 #[test]
 #[ignore = "is no test: writes files below fuzz/corpus; see the head of the file"]
@@ -33,6 +36,9 @@ fn write_seeds() {
         ("rdb_records", rdb.records),
         ("lua_compiler", scripts::corpus()),
         ("lua_scripts", scripts::corpus()),
+        ("redis_conf", redis_conf::corpus()),
+        ("user_files", user_files::corpus()),
+        ("s3_replies", s3_replies::corpus()),
     ];
     for (target, seeds) in targets {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(target);

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use super::mutator::Mutator;
 use super::verdict::Verdict;
-use super::{answers, client, commands, course, http2, log_files, peer, rdb_files, scripts, snapshot_files};
+use super::{
+    answers, client, commands, course, http2, log_files, peer, rdb_files, redis_conf, s3_replies, scripts,
+    snapshot_files, user_files,
+};
 
 /// Number of malformed inputs for each port in an ordinary run.
 const FRAMES: u64 = 100_000;
@@ -246,6 +249,24 @@ fn rdb_files() {
     let rdb_files::Corpus { files, records } = rdb_files::corpus();
     let (bodies, check) = (Some((records, rdb_files::sealed as Seal)), plain(rdb_files::check));
     Target { name: "rdb_files", share: 5, valid: files, bodies, check }.run_inputs();
+}
+
+#[test]
+fn redis_conf() {
+    let (valid, check) = (redis_conf::corpus(), plain(redis_conf::check));
+    Target { name: "redis_conf", share: 100, valid, bodies: None, check }.run_inputs();
+}
+
+#[test]
+fn user_files() {
+    let (valid, check) = (user_files::corpus(), plain(user_files::check));
+    Target { name: "user_files", share: 200, valid, bodies: None, check }.run_inputs();
+}
+
+#[test]
+fn s3_replies() {
+    let (valid, check) = (s3_replies::corpus(), plain(s3_replies::check));
+    Target { name: "s3_replies", share: 50, valid, bodies: None, check }.run_inputs();
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Finds and reads the files of Redis: the configuration, the files that it includes, and the users.
 
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use glob::{MatchOptions, Pattern};
 use quorate_base::escape::printable;
@@ -17,19 +17,52 @@ const INCLUDE_DEPTH_MAX: usize = 32;
 /// The canonical path of a file, and content that is read in its place.
 pub(super) type Draft = (PathBuf, Vec<u8>);
 
+/// Where the paths and host names in a configuration are looked up.
+#[derive(Clone, Copy, Debug)]
+pub enum Machine<'a> {
+    /// This machine, on which the drafts replace their files.
+    Local(&'a [Draft]),
+    /// For fuzzing, without any I/O: only these files exist, and paths and host names are taken literally.
+    Simulated(&'a [Draft]),
+}
+
+impl Machine<'_> {
+    pub(super) fn is_simulated(self) -> bool {
+        matches!(self, Machine::Simulated(_))
+    }
+
+    fn read(self, path: &Path) -> io::Result<Vec<u8>> {
+        let find = |files: &[Draft], path: &Path| {
+            files.iter().find(|(name, _)| name == path).map(|(_, bytes)| bytes.clone())
+        };
+        match self {
+            Machine::Local(drafts) => {
+                let draft = path.canonicalize().ok().and_then(|real| find(drafts, &real));
+                draft.map_or_else(|| fs::read(path), Ok)
+            }
+            Machine::Simulated(files) => find(files, path).ok_or_else(|| io::ErrorKind::NotFound.into()),
+        }
+    }
+}
+
 /// Reads the files of one server.
 struct FileReader<'a> {
     /// The directory of the first file.
     beside: &'a Path,
     source: Source,
-    drafts: &'a [Draft],
+    machine: Machine<'a>,
     output: &'a mut Output,
 }
 
 /// Reads a configuration with all files that it names. `users` replaces its setting `aclfile`.
-pub(super) fn read(path: &Path, users: Option<&Path>, output: &mut Output) -> Result<Source, Failure> {
+pub(super) fn read(
+    path: &Path,
+    users: Option<&Path>,
+    machine: Machine<'_>,
+    output: &mut Output,
+) -> Result<Source, Failure> {
     let mut reader =
-        FileReader { beside: path.parent().unwrap_or(path), source: Source::default(), drafts: &[], output };
+        FileReader { beside: path.parent().unwrap_or(path), source: Source::default(), machine, output };
     let has_only_users = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("acl"));
     reader.read(&[path.to_owned()], if has_only_users { Syntax::Users } else { Syntax::Configuration }, 0)?;
     if reader.source.is_empty() {
@@ -47,11 +80,11 @@ pub(super) fn read(path: &Path, users: Option<&Path>, output: &mut Output) -> Re
 pub(super) fn read_at_start(
     lines: &[Line],
     directory: &Path,
-    drafts: &[Draft],
+    machine: Machine<'_>,
     output: &mut Output,
 ) -> Result<Source, Failure> {
     let source = Source { directory: directory.to_owned(), ..Source::default() };
-    let mut reader = FileReader { beside: directory, source, drafts, output };
+    let mut reader = FileReader { beside: directory, source, machine, output };
     reader.add(lines, Syntax::Configuration, 0)?;
     if let Some(directive) = reader.source.take_used("aclfile")? {
         let users = reader.find(&directive)?;
@@ -61,7 +94,7 @@ pub(super) fn read_at_start(
     Ok(reader.source)
 }
 
-pub(super) fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
+pub(super) fn cannot_read(path: &Path, error: &io::Error) -> Failure {
     Failure::io(printable(&format!("cannot read {}: {error}", path.display())))
 }
 
@@ -70,11 +103,7 @@ impl FileReader<'_> {
     fn read(&mut self, paths: &[PathBuf], syntax: Syntax, depth: usize) -> Result<(), Failure> {
         let mut all: Vec<Line> = Vec::new();
         for path in paths {
-            let bytes =
-                match self.drafts.iter().find(|(real, _)| path.canonicalize().is_ok_and(|it| it == *real)) {
-                    Some((_, bytes)) => bytes.clone(),
-                    None => fs::read(path).map_err(|error| cannot_read(path, &error))?,
-                };
+            let bytes = self.machine.read(path).map_err(|error| cannot_read(path, &error))?;
             self.output.add_file(path);
             let mut lines = lines(path, &bytes)?.into_iter();
             if let Some(unfinished) = all.last_mut().filter(|line| !line.bytes.is_empty()) {
@@ -133,6 +162,9 @@ impl FileReader<'_> {
     /// The file that a directive names. It may not exist.
     fn find(&mut self, directive: &Directive) -> Result<PathBuf, Failure> {
         let path = directive.path()?;
+        if self.machine.is_simulated() {
+            return Ok(self.source.directory.join(path));
+        }
         let existing =
             |directory: PathBuf| Some(directory.join(path)).into_iter().filter(|it| it.exists()).collect();
         let found = self.choose(directive, self.working_directories().map(existing)).pop();
@@ -142,7 +174,7 @@ impl FileReader<'_> {
     /// The file with the users. If it was copied from another machine, it may be beside the configuration.
     fn find_users(&mut self, directive: &Directive) -> Result<PathBuf, Failure> {
         let (path, named) = (self.find(directive)?, directive.path()?);
-        if path.try_exists().map_err(|error| cannot_read(&path, &error))? {
+        if self.machine.is_simulated() || path.try_exists().map_err(|error| cannot_read(&path, &error))? {
             return Ok(path);
         }
         let copies = [self.beside.join(named.file_name().unwrap_or_default()), named.to_owned()];
@@ -152,7 +184,7 @@ impl FileReader<'_> {
     /// The files that `include` names. A pattern need not match any.
     fn find_included(&mut self, directive: &Directive) -> Result<Vec<PathBuf>, Failure> {
         let path = directive.path()?;
-        if !has_wildcard(path) {
+        if self.machine.is_simulated() || !has_wildcard(path) {
             return Ok(vec![self.find(directive)?]);
         }
         let directories = self.working_directories();

@@ -31,9 +31,11 @@ mod source;
 mod users;
 mod values;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
+pub use files::Machine;
 use output::Output;
 use quorate_console::arguments::{self, operand, required, value};
 use quorate_console::{EXIT_FAILED, Failure, path, show};
@@ -69,17 +71,32 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let config = path(&required::<String>(matches, "config"));
     let users = value::<String>(matches, "users").map(|text| path(&text));
-    let mut output = Output::default();
-    let source = files::read(&config, users.as_deref(), &mut output)?;
-    convert(source, &mut output)?;
-    let code = show(&output.text())?;
-    match output.problems() {
+    let Conversion { text, problems } = import(Machine::Local(&[]), &config, users.as_deref())?;
+    let code = show(&text)?;
+    match &problems[..] {
         [] => Ok(code),
         problems => {
             let message = format!("the result is incomplete:\n  {}", problems.join("\n  "));
             Err(Failure { code: EXIT_FAILED, message })
         }
     }
+}
+
+/// The result of the command.
+#[derive(Debug)]
+pub struct Conversion {
+    /// The text of `quorate.toml`.
+    pub text: String,
+    /// Why it is incomplete.
+    pub problems: Vec<String>,
+}
+
+/// Converts a configuration with all files that it names. `users` replaces its setting `aclfile`.
+pub fn import(machine: Machine<'_>, config: &Path, users: Option<&Path>) -> Result<Conversion, Failure> {
+    let mut output = Output::default();
+    let source = files::read(config, users, machine, &mut output)?;
+    convert(source, &mut output)?;
+    Ok(Conversion { text: output.text(), problems: output.problems().to_vec() })
 }
 
 /// Each step removes the settings that it converts from `source`, and the rest is listed at the end.

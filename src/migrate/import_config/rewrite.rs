@@ -8,7 +8,7 @@ use quorate_console::Failure;
 use quorate_store::DEFAULT_USER;
 use quorate_wire::resp::quote;
 
-use super::files::{Draft, cannot_read};
+use super::files::{Draft, Machine, cannot_read};
 use super::server::{RedisServer, convert};
 use super::source::{Line, Syntax, lines};
 
@@ -44,7 +44,7 @@ impl Origin {
 
     /// What a start would read now, if the drafts replaced their files.
     pub fn read(&self, drafts: &[Draft]) -> Result<RedisServer, Failure> {
-        convert(&self.lines, &self.directory, drafts)
+        convert(&self.lines, &self.directory, Machine::Local(drafts))
     }
 
     /// The files with these rules of users and these settings. A user without rules is removed.

@@ -15,6 +15,7 @@ use quorate_net::is_host_name;
 use quorate_store::Database;
 use serde_json::Value;
 
+use super::files::Machine;
 use super::output::Output;
 use super::source::{Directive, Line, Source, lines};
 use super::users::Disabled;
@@ -120,12 +121,17 @@ impl RedisServer {
         let used = lines.iter().filter(|line| !line.bytes.starts_with(b"#"));
         let arguments =
             has_file.then(|| used.flat_map(|line| line.bytes.iter().chain(b"\n")).copied().collect());
-        Ok(RedisServer { arguments, ..convert(&lines, directory, &[])? })
+        Ok(RedisServer { arguments, ..convert(&lines, directory, Machine::Local(&[]))? })
     }
 
     /// Reads [`RedisServer::text`].
     pub fn of_text(text: &[u8], directory: &Path) -> Result<Self, Failure> {
-        convert(&lines(Path::new("the configuration"), text)?, directory, &[])
+        RedisServer::on_machine(Machine::Local(&[]), text, directory)
+    }
+
+    /// Reads the configuration of a server that is started in a directory of `machine`.
+    pub fn on_machine(machine: Machine<'_>, text: &[u8], directory: &Path) -> Result<Self, Failure> {
+        convert(&lines(Path::new("the configuration"), text)?, directory, machine)
     }
 }
 
@@ -137,15 +143,17 @@ fn is_lasting(path: &Path) -> bool {
 pub(super) fn convert(
     lines: &[Line],
     directory: &Path,
-    drafts: &[files::Draft],
+    machine: Machine<'_>,
 ) -> Result<RedisServer, Failure> {
     let mut output = Output::default();
-    let mut source = files::read_at_start(lines, directory, drafts, &mut output)?;
+    let mut source = files::read_at_start(lines, directory, machine, &mut output)?;
     let has = |name: &&str| source.settings.contains_key(*name);
     let has_addresses = ["bind", "port", "tls-port", "unixsocket"].iter().any(has);
     let (files, process) = (take_files(&mut source)?, take_process(&mut source)?);
     let warnings = take_databases(&mut source)?.into_iter().collect();
-    keep_existing_addresses(&mut source)?;
+    if !machine.is_simulated() {
+        keep_existing_addresses(&mut source)?;
+    }
     drop_unused_socket_permissions(&mut source);
     let mut config = take_pairs(&mut source, SET_AT_START);
     network::convert(&mut source, &mut output)?;

@@ -10,7 +10,6 @@ use base64::prelude::BASE64_STANDARD;
 use jiff::Timestamp;
 use log::warn;
 use md5::{Digest, Md5};
-use quorate_base::escape::is_printable;
 use quorate_base::time::{Instant, Span};
 use quorate_console::{Failure, show_progress};
 use quorate_runtime::Clock;
@@ -18,8 +17,8 @@ use rusty_s3::{Bucket, Credentials, Method};
 use ureq::http::{self, Response};
 use ureq::{Agent, Body};
 
+use super::reply::{self, Error};
 use super::settings::{self, Variables};
-use super::xml;
 
 /// How long a request is repeated. A server that has never replied gets less time: its address is probably
 /// wrong.
@@ -39,9 +38,6 @@ const UNANNOUNCED_BYTES_MAX: usize = 256 << 10;
 
 /// The longest reply in XML. A list of 1,000 objects with the longest names has about 6 MB.
 const REPLY_BYTES_MAX: u64 = 16 << 20;
-
-/// How much of the server's text an error shows.
-const MESSAGE_CHARACTERS_MAX: usize = 300;
 
 /// A bucket, and the connections to its server.
 #[derive(Debug)]
@@ -69,12 +65,6 @@ impl<'a> Request<'a> {
     pub(super) fn new(method: Method, key: &'a str) -> Request<'a> {
         Request { method, key, query: &[], body: &[], offset: 0 }
     }
-}
-
-/// Why an attempt has failed.
-pub(super) enum Error {
-    Temporary(String),
-    Lasting(io::Error),
 }
 
 impl From<ureq::Error> for Error {
@@ -142,20 +132,7 @@ impl Client {
     fn refusal(&self, response: Response<Body>) -> Error {
         let status = response.status();
         let region = header(&response, "x-amz-bucket-region").filter(|it| it != self.bucket.region());
-        let (code, message) = text(response).ok().as_deref().and_then(xml::error).unwrap_or_default();
-        let mut text = match (code.is_empty(), message.is_empty()) {
-            (true, _) => format!("HTTP {status}"),
-            (false, true) => format!("{code} (HTTP {status})"),
-            (false, false) => format!("{code}: {message}"),
-        };
-        text.extend(region.map(|region| format!(" (set AWS_REGION={region})")));
-        let text = printable(&text);
-        match (status.as_u16(), code.as_str()) {
-            (408 | 429 | 500 | 502..=504, _) | (_, "RequestTimeout" | "BadDigest") => Error::Temporary(text),
-            (404, "NoSuchKey") => Error::Lasting(io::Error::new(io::ErrorKind::NotFound, text)),
-            (401 | 403, _) => Error::Lasting(io::Error::new(io::ErrorKind::PermissionDenied, text)),
-            _ => Error::Lasting(io::Error::other(text)),
-        }
+        reply::refusal(status, region.as_deref(), &text(response).unwrap_or_default())
     }
 
     /// Repeats an attempt for some time, while its errors are temporary.
@@ -181,23 +158,13 @@ impl Client {
         }
     }
 
-    /// Sends a request whose reply is in XML, and passes its root element to `read`.
+    /// Sends a request whose reply is in XML, and passes the reply to `read`.
     pub(super) fn ask<T>(
         &self,
         request: Request<'_>,
-        root: &str,
-        read: impl Fn(roxmltree::Node<'_, '_>) -> Option<T>,
+        read: impl Fn(&str) -> Result<T, Error>,
     ) -> io::Result<T> {
-        self.repeat(|| {
-            let text = text(self.attempt(request)?)?;
-            // The server can fail after it has sent the status 200.
-            xml::parse(&text, root, &read).ok_or_else(|| match xml::error(&text) {
-                Some((code, message)) => Error::Temporary(printable(&format!("{code}: {message}"))),
-                None => Error::Lasting(io::Error::other(
-                    "the reply is not that of an S3 server; check AWS_ENDPOINT_URL",
-                )),
-            })
-        })
+        self.repeat(|| read(&text(self.attempt(request)?)?))
     }
 
     /// Stores an object or a part of one, and returns the tag that the server has given it.
@@ -228,9 +195,4 @@ pub(super) fn header(response: &Response<Body>, name: &str) -> Option<String> {
 fn text(response: Response<Body>) -> Result<String, ureq::Error> {
     let bytes = response.into_body().into_with_config().limit(REPLY_BYTES_MAX).read_to_vec()?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
-/// The beginning of a text of the server, as one line without control characters.
-fn printable(text: &str) -> String {
-    text.chars().take(MESSAGE_CHARACTERS_MAX).map(|it| if is_printable(it) { it } else { ' ' }).collect()
 }

@@ -6,15 +6,17 @@
 //! | `client` | one request, its errors and its repetition |
 //! | `object` | addresses, and the operations on an object or a prefix |
 //! | `reader`, `upload` | transfers of any size, with little memory |
-//! | `xml` | the replies of the server |
+//! | `reply`, `xml` | the replies of the server |
 
 mod client;
 mod object;
 mod reader;
+pub mod reply;
 mod settings;
 mod upload;
 mod xml;
 
 pub use object::Object;
-pub(crate) use object::{SCHEME, Version};
+pub(crate) use object::SCHEME;
+pub(crate) use reply::Version;
 pub(crate) use upload::Upload;

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use quorate_console::Failure;
-use roxmltree::Node;
 use rusty_s3::Method;
 
 use super::client::{Client, Request};
 use super::reader::Reader;
+use super::reply::{self, Version};
 use super::settings::Variables;
-use super::xml::child;
 
 /// The beginning of an address.
 pub(crate) const SCHEME: &str = "s3://";
@@ -27,14 +26,6 @@ pub struct Object {
     pub(super) client: Arc<Client>,
     /// Empty for the whole bucket.
     pub(super) key: String,
-}
-
-/// What a list says about the content of a file.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Version {
-    pub(crate) bytes: u64,
-    /// Changes with the content.
-    pub(crate) tag: String,
 }
 
 /// Splits an address without its scheme into the bucket and the key.
@@ -118,7 +109,7 @@ impl Object {
                 None => query.push(("start-after", &start)),
             }
             let request = Request { query: &query, ..Request::new(Method::Get, "") };
-            let page = self.client.ask(request, "ListBucketResult", |root| Page::of(root, &prefix))?;
+            let page = self.client.ask(request, |text| reply::page(text, &prefix))?;
             files.extend(page.files.into_iter().filter(|(name, _)| **name > *after));
             token = page.next;
             if token.is_none() {
@@ -126,29 +117,6 @@ impl Object {
             }
         }
         Err(io::Error::other(format!("the list of objects has more than {PAGES_MAX} pages")))
-    }
-}
-
-/// A part of a list.
-struct Page {
-    files: Vec<(String, Version)>,
-    /// The token for the next page.
-    next: Option<String>,
-}
-
-impl Page {
-    /// Keeps only the objects that are directly below the prefix, whatever the server has sent.
-    fn of(root: Node<'_, '_>, prefix: &str) -> Option<Page> {
-        let mut files = Vec::new();
-        for object in root.children().filter(|node| node.tag_name().name() == "Contents") {
-            let name = child(object, "Key")?.strip_prefix(prefix);
-            let Some(name) = name.filter(|name| !name.is_empty() && !name.contains('/')) else { continue };
-            let tag = ["ETag", "LastModified"].map(|name| child(object, name).unwrap_or_default()).concat();
-            files.push((name.to_owned(), Version { bytes: child(object, "Size")?.parse().ok()?, tag }));
-        }
-        let is_last = !child(root, "IsTruncated")?.parse::<bool>().ok()?;
-        let next = if is_last { None } else { Some(child(root, "NextContinuationToken")?.to_owned()) };
-        Some(Page { files, next })
     }
 }
 
@@ -160,7 +128,6 @@ impl fmt::Display for Object {
 
 #[cfg(test)]
 mod tests {
-    use super::super::xml;
     use super::*;
 
     #[test]
@@ -171,18 +138,5 @@ mod tests {
         {
             assert!(split(address).is_err(), "{address}");
         }
-    }
-
-    #[test]
-    fn a_page_has_only_the_objects_directly_below_the_prefix() {
-        let keys = ["a&amp;b/", "a&amp;b/1", "a&amp;b/sub/2", "a&amp;b2/3"];
-        let objects = keys.map(|key| format!("<Contents><Key>{key}</Key><Size>7</Size></Contents>")).concat();
-        let page = |end: &str| {
-            let text = format!("<ListBucketResult xmlns=\"x\">{objects}{end}</ListBucketResult>");
-            xml::parse(&text, "ListBucketResult", |root| Page::of(root, "a&b/"))
-        };
-        let files = page("<IsTruncated>false</IsTruncated>").unwrap().files;
-        assert_eq!(files, [("1".to_owned(), Version { bytes: 7, tag: String::new() })]);
-        assert!(page("<IsTruncated>true</IsTruncated>").is_none(), "the rest cannot be requested");
     }
 }

@@ -6,8 +6,9 @@ use rusty_s3::Method;
 use ureq::http::{Response, StatusCode};
 use ureq::{Body, BodyReader};
 
-use super::client::{Error, Request, header};
+use super::client::{Request, header};
 use super::object::Object;
+use super::reply::Error;
 
 pub(super) struct Reader {
     object: Object,

@@ -6,7 +6,7 @@ use rusty_s3::Method;
 
 use super::client::Request;
 use super::object::Object;
-use super::xml;
+use super::{reply, xml};
 
 /// The size of the first parts, which is also the memory of an upload.
 const PART_BYTES: usize = 8 << 20;
@@ -52,10 +52,7 @@ impl Upload {
             Some(id) => id,
             None => {
                 let request = Request { query: &[("uploads", "")], ..Request::new(Method::Post, key) };
-                let id = client.ask(request, "InitiateMultipartUpload", |root| {
-                    xml::child(root, "UploadId").map(str::to_owned)
-                });
-                self.id.insert(id?)
+                self.id.insert(client.ask(request, reply::upload_id)?)
             }
         };
         let number = (self.tags.len() + 1).to_string();
@@ -81,7 +78,7 @@ impl Upload {
         let (Object { client, key }, parts) = (&self.object, xml::list_of_parts(&self.tags));
         let (query, body) = (&[("uploadId", id.as_str())], parts.as_bytes());
         let request = Request { query, body, ..Request::new(Method::Post, key) };
-        client.ask(request, "CompleteMultipartUpload", |_| Some(()))?;
+        client.ask(request, reply::completion)?;
         self.id = None;
         Ok(())
     }

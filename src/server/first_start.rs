@@ -8,6 +8,7 @@ use log::warn;
 use mio::{Events, Poll, Token};
 use quorate_base::identity::ClusterId;
 use quorate_base::limits::REPLICAS_MAX;
+use quorate_base::time::Span;
 use quorate_net::{Address, Socket, TlsConnector};
 use quorate_node::auto_membership::message::{INQUIRIES, MESSAGE_BYTES_MAX, is_complete};
 use quorate_node::auto_membership::{FirstStart, InquirySettings, Newcomer, Question, Reply};
@@ -21,6 +22,9 @@ use crate::listeners::Listeners;
 
 /// What the members log, and `quorate status` shows, about a node that has to wait.
 const WAITING: &str = "it runs with an empty data directory, and waits to be added; its log says why";
+
+/// Nodes that start together need three rounds of inquiries, which should not take seconds.
+const FIRST_PAUSE: Span = Span::milliseconds(10);
 
 /// An empty node that asks the others, and answers them.
 pub(super) struct Inquiring<'a> {
@@ -36,7 +40,7 @@ pub(super) struct Inquiring<'a> {
 impl Inquiring<'_> {
     pub(super) fn new(settings: InquirySettings, new_cluster: ClusterId, secret: &[u8]) -> Inquiring<'_> {
         let id = settings.id;
-        let newcomer = Newcomer::new(settings, new_cluster, arbitrary_seed());
+        let newcomer = Newcomer::new(settings, new_cluster, arbitrary_seed()).with_first_pause(FIRST_PAUSE);
         Inquiring { newcomer, id, secret, is_overdue: false, replies: mailbox(REPLICAS_MAX, None) }
     }
 }

@@ -25,6 +25,7 @@ use super::service_manager::{ServiceState, notify};
 
 /// How often signals are checked.
 const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE_MIN: Duration = Duration::from_millis(2);
 
 /// The largest number of connections. If there are more, the oldest is closed.
 const CALLERS_MAX: usize = 16;
@@ -139,7 +140,9 @@ fn wait<W: Waiter>(
                 listeners.tls = Some(certificates.loaded.clone());
             }
         }
-        await_events(poll, &mut events, PAUSE)?;
+        // No event announces the answers to inquiries, and most waits are short.
+        let pause = Duration::from_micros(clock.now().0 / 8).clamp(PAUSE_MIN, PAUSE);
+        await_events(poll, &mut events, pause)?;
         for event in &events {
             if let Some(caller) = callers.iter_mut().find(|caller| caller.token == event.token()) {
                 caller.socket.record_event(event);

@@ -45,6 +45,8 @@ pub(super) struct Inquirer {
     answers: Option<Answers>,
     /// When this round ends, or the next one begins.
     next_step: Instant,
+    /// The longest pause after this round. It doubles with each round, up to [`PAUSE_MAX`].
+    pub(super) pause: Span,
     /// The leader that another node has named. It need not be in `peers`.
     leader: Option<(NodeId, Address)>,
 }
@@ -52,7 +54,15 @@ pub(super) struct Inquirer {
 impl Inquirer {
     pub(super) fn new(settings: InquirySettings, seed: u64) -> Inquirer {
         let (prng, open) = (Prng::new(seed), BTreeMap::new());
-        Inquirer { settings, prng, open, answers: None, next_step: Instant(0), leader: None }
+        Inquirer {
+            settings,
+            prng,
+            open,
+            answers: None,
+            next_step: Instant(0),
+            pause: PAUSE_MAX,
+            leader: None,
+        }
     }
 
     /// Begins a round if one is due.
@@ -98,7 +108,8 @@ impl Inquirer {
         let mut answers = self.answers.take_if(|_| self.open.is_empty() || self.next_step <= now)?;
         let silent = std::mem::take(&mut self.open).into_values();
         answers.extend(silent.map(|node| (node, Err("no answer".to_owned()))));
-        self.next_step = now + self.settings.election_timeout.divided(5).min(PAUSE_MAX);
+        self.next_step = now + self.settings.election_timeout.divided(5).min(self.pause);
+        self.pause = self.pause.times(2).min(PAUSE_MAX);
         Some(answers)
     }
 

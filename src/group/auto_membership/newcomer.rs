@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use quorate_base::identity::{ClusterId, Incarnation};
-use quorate_base::time::Instant;
+use quorate_base::time::{Instant, Span};
 use quorate_raft::{Index, NodeId};
 use quorate_storage::node_files::MemberIdentity;
 
@@ -57,6 +57,12 @@ impl Newcomer {
             first_start: None,
             report: None,
         }
+    }
+
+    /// Shortens the pauses between the first rounds. No decision depends on their length.
+    pub fn with_first_pause(mut self, pause: Span) -> Newcomer {
+        self.inquirer.pause = pause;
+        self
     }
 
     /// Returns the inquiries to send now. To be called after each reply, and at [`Newcomer::deadline`].

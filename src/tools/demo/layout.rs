@@ -142,7 +142,10 @@ impl Layout {
             let peers: Vec<String> = members.map(|id| format!("{id}={}", peer(id))).collect();
             let [etcd_port, single_port] = [first.etcd, first.single].map(|it| Some(client_port(it?, id)));
             let client_port = client_port(first.client, id);
-            let mut arguments = vec!["serve".to_owned(), "--bootstrap".to_owned()];
+            let mut arguments = vec!["serve".to_owned()];
+            if !options.serve_options.iter().any(|word| word == "--auto-membership") {
+                arguments.push("--bootstrap".to_owned());
+            }
             let http_port = first.has_http.then_some(client_port + HTTP_PORT_OFFSET);
             for (name, value) in [
                 ("--id", Some(id.to_string())),

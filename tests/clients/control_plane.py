@@ -44,7 +44,8 @@ class RestorableNodes(TlsNodes):
 
     def command(self, name: str) -> list[str]:
         words = super().command(name)
-        return ["--join" if word == "--bootstrap" and self.is_restored else word for word in words]
+        return ["--join" if word == "--auto-membership" and self.is_restored else word
+                for word in words]
 
     def _run(self, *words: str) -> None:
         done = subprocess.run([build.BINARY, *words], check=False, capture_output=True, text=True)

@@ -111,4 +111,6 @@ class Cluster(Demo):
                  options: Optional[List[str]] = None):
         arguments = ["--program", program, "--nodes", str(nodes)]
         arguments += ["--tcp"] if tcp_peers else []
-        super().__init__(build.BINARY, directory, [*arguments, "--", *(options or [])])
+        # Benchmarks also run earlier releases, which lack the setting.
+        arguments += ["--", "--auto-membership"] if program == build.BINARY else ["--"]
+        super().__init__(build.BINARY, directory, [*arguments, *(options or [])])

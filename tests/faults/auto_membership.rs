@@ -7,7 +7,7 @@ use quorate_test_support::client::Reply;
 use quorate_test_support::nodes::{Nodes, program, wait_until};
 
 fn cluster(name: &str) -> Nodes {
-    let mut nodes = Nodes::new(name, 3).with_election_timeout(400).with(&["--auto-membership"]);
+    let mut nodes = Nodes::new(name, 3).with_election_timeout(400);
     [3, 1, 2].into_iter().for_each(|id| nodes.start(id, &[]));
     (1..=3).for_each(|id| nodes.await_ready(id));
     wait_until("a write succeeds", || nodes.client(1).run(&["SET", "k", "v"]) == Reply::ok());
@@ -43,7 +43,7 @@ fn await_log(nodes: &Nodes, id: u16, text: &str) {
 
 #[test]
 fn a_cluster_is_created_when_all_nodes_are_empty_also_after_restarts() {
-    let mut nodes = Nodes::new("auto-create", 3).with_election_timeout(200).with(&["--auto-membership"]);
+    let mut nodes = Nodes::new("auto-create", 3).with_election_timeout(200);
     (1..=2).for_each(|id| nodes.start(id, &[]));
     await_log(&nodes, 1, "only if all nodes in peers are empty: cannot ask node 3");
     assert!(!nodes.data(1).join("identity").exists() && !nodes.data(2).join("identity").exists());
@@ -180,7 +180,8 @@ fn the_data_of_an_earlier_cluster_is_neither_added_nor_deleted() {
 
 #[test]
 fn a_cluster_that_was_bootstrapped_can_change_to_the_setting() {
-    let mut nodes = Nodes::new("auto-switch", 3).with_election_timeout(400).started();
+    let mut nodes =
+        Nodes::new("auto-switch", 3).with_manual_membership().with_election_timeout(400).started();
     wait_until("a write succeeds", || nodes.client(1).run(&["SET", "k", "v"]) == Reply::ok());
     lose_disk(&mut nodes, 3);
     nodes.start(3, &["--auto-membership"]);

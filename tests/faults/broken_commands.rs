@@ -157,7 +157,7 @@ fn if_a_voter_is_down_an_administrator_skips_the_entry() {
 fn the_restart_after_a_skip_does_not_reset_the_password() {
     let mut nodes = Nodes::new("skip-single", 1).with_test_faults();
     std::fs::write(nodes.folder.join("password"), "old").expect("the folder exists");
-    nodes.start(1, &["--bootstrap", "--password-file", "password", "--reset-password"]);
+    nodes.start(1, &["--password-file", "password", "--reset-password"]);
     nodes.await_log(1, "now has the password");
     let mut client = nodes.client(1);
     assert_eq!(client.run(&["AUTH", "old"]), Reply::ok());
@@ -200,7 +200,8 @@ fn a_read_that_panics_ends_no_node() {
 /// A single node that has skipped a write of `owner`, and has then confirmed another one. The entry is larger
 /// than an append, and other nodes could execute it.
 fn after_large_skip(name: &str) -> Nodes {
-    let nodes = Nodes::new(name, 1).with_test_faults().with_long_timeouts().started();
+    let nodes =
+        Nodes::new(name, 1).with_manual_membership().with_test_faults().with_long_timeouts().started();
     assert_eq!(nodes.client(1).run(&["SET", "kept", "1"]), Reply::ok());
     let script = "redis.call('set', 'owner', 'skipped')";
     let reply = ask(&nodes, 1, &["EVAL", script, "0", "test:panic:1", &"v".repeat(8 << 20)]);

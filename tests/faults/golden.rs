@@ -19,7 +19,7 @@ pub(super) fn unpack(archive: &str, nodes: &Nodes) {
 
 #[test]
 fn a_cluster_written_by_release_0_2_0_opens_with_all_its_data() {
-    let mut nodes = Nodes::new("golden-0.2.0", 3);
+    let mut nodes = Nodes::new("golden-0.2.0", 3).with_manual_membership();
     unpack("0.2.0.tar.gz", &nodes);
     assert!(!nodes.files(1, "snapshots", ".snapshot").is_empty(), "the archive has snapshots");
     (1..=3).for_each(|id| nodes.start(id, &[]));
@@ -42,7 +42,7 @@ fn a_cluster_written_by_release_0_2_0_opens_with_all_its_data() {
 /// The first build with scripts, functions and selectors of users.
 #[test]
 fn a_cluster_with_version_5_opens_with_all_its_data() {
-    let mut nodes = Nodes::new("golden-version-5", 3);
+    let mut nodes = Nodes::new("golden-version-5", 3).with_manual_membership();
     unpack("version-5.tar.gz", &nodes);
     (1..=3).for_each(|id| nodes.start(id, &[]));
     for id in 1..=3 {
@@ -158,7 +158,7 @@ fn check_streams(archive: &str) -> Nodes {
 
 #[test]
 fn a_cluster_written_by_build_b60ec73_opens_with_all_its_data() {
-    let mut nodes = Nodes::new("golden-b60ec73", 3);
+    let mut nodes = Nodes::new("golden-b60ec73", 3).with_manual_membership();
     unpack("b60ec73.tar.gz", &nodes);
     (1..=3).for_each(|id| nodes.start(id, &[]));
     for id in 1..=3 {

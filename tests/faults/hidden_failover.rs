@@ -244,8 +244,8 @@ fn free_port() -> u16 {
 /// Three nodes, of which the survivor has this etcd port.
 fn with_etcd_port(port: u16, election_timeout: u32) -> Nodes {
     let mut nodes = cluster(3).with_election_timeout(election_timeout);
-    nodes.start(SURVIVOR, &["--bootstrap", "--etcd", &format!("tcp:127.0.0.1:{port}")]);
-    (1..SURVIVOR).for_each(|id| nodes.start(id, &["--bootstrap"]));
+    nodes.start(SURVIVOR, &["--etcd", &format!("tcp:127.0.0.1:{port}")]);
+    (1..SURVIVOR).for_each(|id| nodes.start(id, &[]));
     (1..=SURVIVOR).for_each(|id| nodes.await_ready(id));
     await_version(&nodes);
     nodes

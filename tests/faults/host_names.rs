@@ -19,8 +19,11 @@ fn nodes_and_tools_try_all_addresses_of_a_name() {
         .with_long_timeouts()
         .with_peer_addresses(move |id| format!("tcp:[::1]:{}", ports[usize::from(id) - 1]));
     let peers = format!("1=tcp:localhost:{},2=tcp:localhost:{}", ports[0], ports[1]);
-    nodes.start_with_options(1, &["--bootstrap", "--peers", &peers, "--client", &format!("[::1]:{client}")]);
-    nodes.start_with_options(2, &["--bootstrap", "--peers", &peers]);
+    nodes.start_with_options(
+        1,
+        &["--auto-membership", "--peers", &peers, "--client", &format!("[::1]:{client}")],
+    );
+    nodes.start_with_options(2, &["--auto-membership", "--peers", &peers]);
     [1, 2].into_iter().for_each(|id| nodes.await_ready(id));
     assert_eq!(nodes.client(2).run(&["SET", "k", "v"]), Reply::ok());
     for line in ["cli --connect NAME PING", "bench NAME --clients 2 --requests 10"] {

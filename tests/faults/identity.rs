@@ -30,7 +30,7 @@ fn a_data_directory_belongs_to_one_process_and_one_node() {
 
 #[test]
 fn an_empty_directory_is_formatted_only_with_bootstrap() {
-    let mut nodes = Nodes::new("empty", 1);
+    let mut nodes = Nodes::new("empty", 1).with_manual_membership();
     let (code, said) = nodes.start_refused(1, &[]);
     assert_eq!(code, Some(64), "{said}");
     assert!(said.contains("use --bootstrap to create a cluster"), "{said}");
@@ -39,7 +39,7 @@ fn an_empty_directory_is_formatted_only_with_bootstrap() {
 
 #[test]
 fn a_node_with_a_wiped_disk_is_rejected_and_does_not_vote() {
-    let mut nodes = Nodes::new("wiped", 3).started();
+    let mut nodes = Nodes::new("wiped", 3).with_manual_membership().started();
     let (leader, followers) = nodes.roles();
     let (wiped, other) = (followers[0], followers[1]);
     assert_eq!(nodes.client(leader).run(&["SET", "k", "v"]), Reply::ok());
@@ -73,7 +73,7 @@ fn a_node_with_a_wiped_disk_is_rejected_and_does_not_vote() {
 
 #[test]
 fn two_nodes_with_wiped_disks_do_not_elect_a_leader() {
-    let mut nodes = Nodes::new("wiped-two", 3).started();
+    let mut nodes = Nodes::new("wiped-two", 3).with_manual_membership().started();
     let kept = nodes.leader();
     let wiped = nodes.followers();
     assert_eq!(nodes.client(kept).run(&["SET", "k", "v"]), Reply::ok());
@@ -98,7 +98,7 @@ fn two_nodes_with_wiped_disks_do_not_elect_a_leader() {
 
 #[test]
 fn a_node_of_another_cluster_is_rejected() {
-    let mut nodes = Nodes::new("stranger", 3);
+    let mut nodes = Nodes::new("stranger", 3).with_manual_membership();
     for id in [1, 2] {
         nodes.start(id, &["--bootstrap"]);
     }
@@ -150,7 +150,7 @@ fn a_second_process_on_a_copied_directory_is_reported_and_ignored() {
 
 #[test]
 fn nodes_that_were_bootstrapped_alone_refuse_to_start_as_a_cluster() {
-    let mut nodes = Nodes::new("alone", 3);
+    let mut nodes = Nodes::new("alone", 3).with_manual_membership();
     for id in 1..=3 {
         nodes.start_with_options(id, &["--bootstrap"]);
         nodes.await_ready(id);
@@ -169,7 +169,7 @@ fn nodes_that_were_bootstrapped_alone_refuse_to_start_as_a_cluster() {
 
 #[test]
 fn a_first_start_that_cannot_listen_formats_nothing() {
-    let mut nodes = Nodes::new("deaf", 3);
+    let mut nodes = Nodes::new("deaf", 3).with_manual_membership();
     // A directory at the path of the client socket.
     fs::create_dir(nodes.socket(1)).expect("a folder that this test created");
     let (code, said) = nodes.start_refused(1, &["--bootstrap"]);
@@ -183,7 +183,7 @@ fn a_first_start_that_cannot_listen_formats_nothing() {
 
 #[test]
 fn bootstrap_with_other_peers_over_an_existing_directory_creates_no_second_cluster() {
-    let mut nodes = Nodes::new("other-peers", 3).started();
+    let mut nodes = Nodes::new("other-peers", 3).with_manual_membership().started();
     assert_eq!(nodes.client(1).run(&["SET", "k", "v"]), Reply::ok());
     // Nodes 4 and 5 alone have no majority of these peers.
     for peers in ["1=unix:p1,2=unix:p2", "1=unix:p1,2=unix:p2,3=unix:p3,4=unix:p4,5=unix:p5"] {

@@ -22,7 +22,7 @@ fn started(name: &str, options: &[&str]) -> Nodes {
     for id in 1..=3 {
         let host = host(&nodes, id);
         let roles = format!("single={host}:{SINGLE},sentinel={host}:{SENTINEL},cluster={host}:{CLUSTER}");
-        nodes.start(id, &["--bootstrap", "--client", &roles]);
+        nodes.start(id, &["--client", &roles]);
     }
     (1..=3).for_each(|id| nodes.await_ready(id));
     let knows_all =
@@ -123,9 +123,9 @@ fn a_follower_is_a_master_or_a_sentinel_or_a_node_of_a_cluster() {
 #[test]
 fn a_setting_changes_the_version_at_every_listener() {
     let mut nodes = Nodes::new("redis-version", 1).with(&["--client", "single=unix:s1"]);
-    let (code, log) = nodes.start_refused(1, &["--bootstrap", "--redis-version", "8"]);
+    let (code, log) = nodes.start_refused(1, &["--redis-version", "8"]);
     assert!(code == Some(64) && log.contains("three numbers"), "{log}");
-    let (code, log) = nodes.start_refused(1, &["--bootstrap", "--client", "singel=tcp:127.0.0.1:1"]);
+    let (code, log) = nodes.start_refused(1, &["--client", "singel=tcp:127.0.0.1:1"]);
     assert!(code == Some(64) && log.contains("the roles are single, sentinel and cluster"), "{log}");
     let nodes = nodes.with(&["--redis-version", "7.2.4"]).started();
     assert_eq!(nodes.info(1, "redis_version"), "7.2.4");

@@ -8,7 +8,7 @@ use super::nodes::{Nodes, wait_until};
 
 /// Three nodes with the key `k`. Node 1 has met the others.
 fn cluster() -> Nodes {
-    let nodes = Nodes::new("lost-disks", 3).with_election_timeout(500).started();
+    let nodes = Nodes::new("lost-disks", 3).with_manual_membership().with_election_timeout(500).started();
     assert_eq!(nodes.client(1).run(&["SET", "k", "v"]), Reply::ok());
     wait_until("it has met the others", || {
         fs::read_to_string(nodes.data(1).join("peers")).is_ok_and(|peers| peers.lines().count() == 3)
@@ -72,7 +72,7 @@ fn a_new_cluster_stops_when_the_node_with_the_data_returns() {
 
 #[test]
 fn the_only_founder_of_a_grown_cluster_stops_leading() {
-    let mut nodes = Nodes::new("lost-founder", 1).started();
+    let mut nodes = Nodes::new("lost-founder", 1).with_manual_membership().started();
     nodes.start_without_peers(2);
     succeed(&nodes, &["member", "add", "2", "unix:p2", "--connect", "unix:c1"]);
     wipe(&mut nodes, 1);

@@ -8,7 +8,7 @@ use super::nodes::{Nodes, wait_until};
 
 /// A cluster of three nodes with some data.
 fn three(name: &str) -> Nodes {
-    let nodes = Nodes::new(name, 3).with_long_timeouts().started();
+    let nodes = Nodes::new(name, 3).with_manual_membership().with_long_timeouts().started();
     assert_eq!(nodes.client(1).run(&["SET", "before", "it"]), Reply::ok());
     nodes
 }
@@ -107,7 +107,8 @@ fn a_dead_node_is_replaced_by_one_that_is_a_voter_already_or_becomes_one() {
 
 #[test]
 fn restarted_nodes_use_the_stored_members_instead_of_the_initial_ones() {
-    let mut nodes = Nodes::new("remembered", 3).with(&["--snapshot-bytes", "64k"]).started();
+    let mut nodes =
+        Nodes::new("remembered", 3).with_manual_membership().with(&["--snapshot-bytes", "64k"]).started();
     for number in 0..60 {
         let value = "x".repeat(8_000);
         assert_eq!(nodes.client(1).run(&["SET", &format!("k{number}"), &value]), Reply::ok());
@@ -189,7 +190,7 @@ fn a_node_can_be_replaced_by_one_with_the_same_id_at_another_address() {
 /// connections of the old process. These must not be attributed to the new member.
 #[test]
 fn a_node_that_was_added_again_and_one_that_was_cut_off_meanwhile_accept_each_other() {
-    let mut nodes = Nodes::new("added-again", 5).started();
+    let mut nodes = Nodes::new("added-again", 5).with_manual_membership().started();
     assert_eq!(nodes.client(1).run(&["SET", "before", "it"]), Reply::ok());
     let followers = nodes.followers();
     let (cut_off, replaced, other) = (followers[0], followers[1], followers[2]);
@@ -292,7 +293,7 @@ fn invalid_and_unsafe_membership_changes_are_rejected() {
 
 #[test]
 fn a_node_that_was_removed_while_it_was_down_learns_it() {
-    let mut nodes = Nodes::new("removed-while-down", 3).started();
+    let mut nodes = Nodes::new("removed-while-down", 3).with_manual_membership().started();
     assert_eq!(nodes.client(1).run(&["SET", "before", "it"]), Reply::ok());
     let (leader, followers) = nodes.roles();
     let removed = followers[0];

@@ -20,7 +20,8 @@ fn members(nodes: &Nodes, of: u16) -> String {
 
 #[test]
 fn after_the_loss_of_two_disks_the_third_node_grows_to_a_new_cluster() {
-    let mut nodes = Nodes::new("lost-majority", 3).with(&["--snapshot-bytes", "64k"]);
+    let mut nodes =
+        Nodes::new("lost-majority", 3).with_manual_membership().with(&["--snapshot-bytes", "64k"]);
     nodes = nodes.with_long_timeouts().started();
     let load = Load::start(&[1, 2, 3].map(|id| nodes.socket(id)), 1_000);
     load.await_more(300);
@@ -106,7 +107,7 @@ fn an_interrupted_recovery_is_completed_by_the_next_one() {
 
 #[test]
 fn a_node_of_a_cluster_that_never_had_a_leader_can_be_recovered() {
-    let mut nodes = Nodes::new("never-led", 3);
+    let mut nodes = Nodes::new("never-led", 3).with_manual_membership();
     nodes.start(1, &["--bootstrap"]);
     wait_until("it listens", || nodes.client(1).run(&["PING"]) == Reply::Status("PONG".to_owned()));
     nodes.kill(1);

@@ -62,7 +62,7 @@ fn take_snapshot(nodes: &Nodes, id: u16) {
 
 /// Node 1 gets the keys, and then the other two join it. All are stopped in the end.
 fn grown_cluster(name: &str) -> Nodes {
-    let mut nodes = Nodes::new(name, 1).with_election_timeout(400).with(&["--auto-membership"]);
+    let mut nodes = Nodes::new(name, 1).with_election_timeout(400);
     nodes.restart(1);
     write_keys(&nodes, 1);
     nodes.size = 3;
@@ -101,10 +101,10 @@ fn a_repaired_node_still_accepts_a_member_that_has_lost_the_entry_that_added_it(
     assert_keys(&nodes, 3);
 }
 
-/// Three nodes with all ports, whose log has the keys and then a password.
-fn cluster_with_password(name: &str) -> Nodes {
+/// Starts three nodes with all ports, whose log has the keys and then a password.
+fn cluster_with_password(nodes: Nodes) -> Nodes {
     let ports = ["--http", "tcp:127.0.0.1:0", "--etcd", "tcp:127.0.0.1:0"];
-    let nodes = Nodes::new(name, 3).with_election_timeout(400).with(&ports).started();
+    let nodes = nodes.with_election_timeout(400).with(&ports).started();
     write_keys(&nodes, nodes.leader());
     assert_eq!(nodes.client(1).run(&["ACL", "SETUSER", "default", ">secret"]), Reply::ok());
     for id in 1..=3 {
@@ -138,7 +138,7 @@ fn assert_closed(nodes: &Nodes) -> Client {
 
 #[test]
 fn a_node_that_has_lost_the_entry_with_the_password_is_not_open() {
-    let mut nodes = cluster_with_password("repair-password");
+    let mut nodes = cluster_with_password(Nodes::new("repair-password", 3));
     (1..=3).for_each(|id| nodes.kill(id));
     flip_in_log(&nodes, 3, &value(3));
     nodes.start(3, &[]);
@@ -160,7 +160,7 @@ fn a_node_that_has_lost_the_entry_with_the_password_is_not_open() {
 
 #[test]
 fn an_empty_node_is_not_open_before_it_has_the_log() {
-    let mut nodes = cluster_with_password("empty-password");
+    let mut nodes = cluster_with_password(Nodes::new("empty-password", 3).with_manual_membership());
     nodes.kill(3);
     fs::remove_dir_all(nodes.data(3)).unwrap();
     // The leader tells the node which cluster it belongs to, but does not accept it.

@@ -5,7 +5,7 @@ use super::nodes::{Nodes, info_field, wait_until};
 
 /// Starts a node with a second socket, which has the role `single`.
 fn start(nodes: &mut Nodes, id: u16) {
-    nodes.start(id, &["--bootstrap", "--client", &format!("single=unix:s{id}")]);
+    nodes.start(id, &["--client", &format!("single=unix:s{id}")]);
 }
 
 /// Starts three such nodes, and waits until each counts the clients of all.

@@ -68,7 +68,8 @@ impl Soak {
         let groups = IDS.map(|id| ControlGroup::new(&format!("soak{mebibytes}-{id}"), memory as u64));
         let groups = groups.into_iter().collect::<Option<Vec<_>>>()?;
         // Files in memory would count for the groups.
-        let nodes = Nodes::new("soak", 3).on_disk("soak").with_election_timeout(3_000);
+        let nodes =
+            Nodes::new("soak", 3).with_manual_membership().on_disk("soak").with_election_timeout(3_000);
         let mut nodes =
             nodes.with(&["--snapshot-bytes", &(memory / 4).to_string(), "--value-bytes-max", "64m"]);
         fs::write(nodes.folder.join("hang.c"), include_str!("hanging_disk.c")).unwrap();

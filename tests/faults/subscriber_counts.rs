@@ -203,8 +203,8 @@ fn the_first_script_after_an_upgrade_counts_the_earlier_subscribers() {
 #[test]
 fn channels_for_which_the_smallest_voter_has_no_room_count_too() {
     let mut nodes = Nodes::new("counts-small-voter", 2).with_long_timeouts();
-    nodes.start(1, &["--bootstrap"]);
-    nodes.start(2, &["--bootstrap", "--memory-budget", "64m"]);
+    nodes.start(1, &[]);
+    nodes.start(2, &["--memory-budget", "64m"]);
     (1..=2).for_each(|id| nodes.await_ready(id));
     assert_eq!(receivers(&nodes, 1, "unused"), Reply::Integer(0));
     let _kept = subscriber(nodes.client(1), &["SUBSCRIBE", "c"]);

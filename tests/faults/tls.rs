@@ -76,7 +76,7 @@ impl Cluster {
     }
 
     fn started(mut self) -> Cluster {
-        (1..=self.nodes.size).for_each(|id| self.start(id, &["--bootstrap"]));
+        (1..=self.nodes.size).for_each(|id| self.start(id, &[]));
         (1..=self.nodes.size).for_each(|id| self.nodes.await_ready(id));
         self
     }
@@ -84,7 +84,7 @@ impl Cluster {
     /// Node 1 has no I/O threads, and the others have four.
     fn started_with_some_io_threads(mut self) -> Cluster {
         for id in 1..=self.nodes.size {
-            self.start(id, &["--bootstrap", "--io-threads", if id == 1 { "0" } else { "4" }]);
+            self.start(id, &["--io-threads", if id == 1 { "0" } else { "4" }]);
         }
         (1..=self.nodes.size).for_each(|id| self.nodes.await_ready(id));
         self
@@ -305,7 +305,9 @@ fn a_node_with_a_wrong_certificate_says_why_and_the_others_go_on() {
 
 #[test]
 fn a_node_that_waits_to_be_added_reads_a_new_certificate() {
-    let mut cluster = Cluster::new("tls-join", 8, 1).started();
+    let mut cluster = Cluster::new("tls-join", 8, 1);
+    cluster.start(1, &["--bootstrap"]);
+    cluster.nodes.await_ready(1);
     let file = |name: &str| cluster.nodes.folder.join(name);
     let wrong = cluster.authority.issue("wrong", &["elsewhere.example"], Purpose::Node);
     fs::copy(&wrong.certificate, file("node2.crt")).expect("created by this test");
@@ -347,7 +349,7 @@ fn a_node_does_not_start_with_files_that_it_cannot_use() {
             Some(contents) => fs::write(&key, contents).expect("created by this test"),
             None => fs::remove_file(&key).expect("created by this test"),
         }
-        cluster.start(1, &["--bootstrap"]);
+        cluster.start(1, &[]);
         let (code, said) = cluster.nodes.wait_for_exit(1);
         assert_eq!(code, Some(64), "{said}");
         assert!(said.contains(part) && !said.contains("PRIVATE"), "{said}");
@@ -360,7 +362,7 @@ fn a_node_does_not_start_with_files_that_it_cannot_use() {
     refused(None, "cannot read node1.key (tls-key): No such file or directory");
     fs::write(&key, good).expect("created by this test");
     fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("created by this test");
-    cluster.start(1, &["--bootstrap"]);
+    cluster.start(1, &[]);
     cluster.nodes.await_ready(1);
     cluster.nodes.await_log(1, "every user of this machine can read the private key node1.key");
     cluster.nodes.signal(1, "HUP");

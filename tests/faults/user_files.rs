@@ -17,7 +17,7 @@ fn accepts(nodes: &Nodes, user: &str, password: &str) -> bool {
 fn start(nodes: &mut Nodes, id: u16, password: &str) {
     let file = format!("password{id}");
     write(nodes, &file, password);
-    nodes.start(id, &["--bootstrap", "--watch-password", "--password-file", &file]);
+    nodes.start(id, &["--watch-password", "--password-file", &file]);
 }
 
 /// Waits until a node has got the reply to the declaration of another password than that in `record`.
@@ -74,7 +74,7 @@ fn a_file_that_is_changed_back_is_sent_again_if_the_change_had_no_reply() {
 
 #[test]
 fn a_node_that_joins_with_an_old_file_brings_back_no_old_password() {
-    let mut nodes = Nodes::new("old-password", 1).with(&["--auto-membership", "--watch-password"]);
+    let mut nodes = Nodes::new("old-password", 1).with(&["--watch-password"]);
     write(&nodes, "password1", "new");
     write(&nodes, "password2", "old");
     nodes.start(1, &["--password-file", "password1"]);
@@ -95,7 +95,7 @@ fn the_users_follow_their_file() {
         Nodes::new("users-file", 1).with(&["--users-file", "users", "--password-file", "password"]);
     write(&nodes, "password", "first");
     write(&nodes, "users", "user shop on secret");
-    let (code, log) = nodes.start_refused(1, &["--bootstrap"]);
+    let (code, log) = nodes.start_refused(1, &[]);
     assert!(code == Some(64) && log.contains("users, line 1: ") && !log.contains("secret"), "{log}");
     write(&nodes, "users", "\u{feff}user shop on >a ~* +@all\r\nuser mail on >b\r\n");
     nodes.start_all();

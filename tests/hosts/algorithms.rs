@@ -35,7 +35,7 @@ fn both_sides_name_the_algorithm() {
         run(&nodes.folder, &[], &line).expect(code, cause);
     }
 
-    start(&mut nodes, 1, &format!("--bootstrap --client tls:127.0.0.1:0 {}", files("good")));
+    start(&mut nodes, 1, &format!("--client tls:127.0.0.1:0 {}", files("good")));
     nodes.await_ready(1);
     let address = tls_address(&nodes, 1, "for clients at");
     run_as(&nodes, "good", &address, "cli ping").expect(0, "PONG");

@@ -18,7 +18,7 @@ fn node_with_users(name: &str, options: &str) -> (Nodes, String, String) {
         authority.issue(name, &[], Purpose::Client);
     }
     let listen = "--client tls:127.0.0.1:0 --etcd tls:127.0.0.1:0";
-    start(&mut nodes, 1, &format!("--bootstrap {listen} {FILES} --password-file password {options}"));
+    start(&mut nodes, 1, &format!("{listen} {FILES} --password-file password {options}"));
     nodes.await_ready(1);
     administrate(&nodes, "acl setuser app on ~a* +get +set +acl|whoami");
     let (redis, etcd) = (tls_address(&nodes, 1, "for clients at"), tls_address(&nodes, 1, "etcd API at"));

@@ -11,8 +11,8 @@ use crate::secured::{FILES, REMOTE, run_as, start, tls_address, write_files};
 use crate::tool::{Ended, Process, finish, is_installed, run};
 
 /// Three nodes with a password, and with TCP addresses.
-fn three_nodes(name: &str) -> Nodes {
-    let nodes = Nodes::new(name, 3).for_shard().with_election_timeout(500);
+fn started(nodes: Nodes) -> Nodes {
+    let nodes = nodes.for_shard().with_election_timeout(500);
     write_files(&nodes);
     let mut nodes = nodes.with(&["--password-file", "password"]);
     nodes.start_all();
@@ -38,7 +38,7 @@ fn await_status(nodes: &Nodes, ids: &[u16], parts: &[&str]) -> String {
 
 #[test]
 fn dead_nodes_have_ids_and_a_minority_shows_its_term_and_members() {
-    let mut nodes = three_nodes("status-minority");
+    let mut nodes = started(Nodes::new("status-minority", 3));
     await_status(&nodes, &[1], &["\n2 ", "\n3 ", "survives 1 failure"]);
     nodes.kill(3);
     let dead = format!("\n3     tcp:{}  unreachable", nodes.tcp_address(3).unwrap());
@@ -77,7 +77,7 @@ fn dead_nodes_have_ids_and_a_minority_shows_its_term_and_members() {
 
 #[test]
 fn a_wrong_peer_address_is_not_called_a_rejection() {
-    let mut nodes = three_nodes("status-wrong-address");
+    let mut nodes = started(Nodes::new("status-wrong-address", 3).with_manual_membership());
     let host = |id| nodes.tcp_address(id).unwrap().rsplit_once(':').unwrap().0.to_owned();
     let peers: Vec<String> = (1..=3).map(|id| format!("{id}=tcp:{}:1", host(id))).collect();
     let client = nodes.tcp_address(3).unwrap();
@@ -103,7 +103,7 @@ fn a_wrong_peer_address_is_not_called_a_rejection() {
 fn a_rejected_client_with_tls_gets_the_reason() {
     let mut nodes = Nodes::new("status-client-limit", 1);
     write_files(&nodes);
-    start(&mut nodes, 1, &format!("--bootstrap --clients-max 1 --client tls:127.0.0.1:0 {FILES}"));
+    start(&mut nodes, 1, &format!("--clients-max 1 --client tls:127.0.0.1:0 {FILES}"));
     nodes.await_ready(1);
     let mut only = Client::connect(&nodes.socket(1)).unwrap();
     only.run(&["PING"]);

@@ -12,7 +12,7 @@ fn secured_node(name: &str) -> (Nodes, String) {
     let mut nodes = Nodes::new(name, 1);
     write_files(&nodes);
     let listen = "--client tls:127.0.0.1:0 --client unix:other";
-    start(&mut nodes, 1, &format!("--bootstrap {listen} {FILES} --password-file password"));
+    start(&mut nodes, 1, &format!("{listen} {FILES} --password-file password"));
     nodes.await_ready(1);
     let address = tls_address(&nodes, 1, "listening for clients at");
     (nodes, address)

@@ -16,7 +16,7 @@ def quorate(number: int, addresses: List[str], folder: str) -> List[str]:
     peers = ["%d=tcp:%s:%d" % (place + 1, address, PEER_PORT)
              for place, address in enumerate(addresses)]
     return [build.BINARY, "serve", "--id", str(number), "--data", folder + "/quorate",
-            "--client", "unix:%s/client" % folder, "--peers", ",".join(peers), "--bootstrap",
+            "--client", "unix:%s/client" % folder, "--peers", ",".join(peers), "--auto-membership",
             "--etcd", "tcp:%s:%d" % (addresses[number - 1], ETCD_PORT),
             "--password-file", folder + "/password", "--peer-secret-file", folder + "/peer-secret"]
 

@@ -29,7 +29,7 @@ class Quorate(Servers):
     def command(self, name: str) -> List[str]:
         # quorate rejects variables with its prefix that are not settings.
         return ["env", "--unset=" + build.FOLDER_VARIABLE,
-                build.BINARY, "serve", "--bootstrap", "--cluster", CLUSTER,
+                build.BINARY, "serve", "--auto-membership", "--cluster", CLUSTER,
                 "--id", str(self.names().index(name) + 1),
                 "--data", os.path.join(self.data, name),
                 "--client", "%stcp:%s:%d" % (self.role_prefix, HOST, self._ports[name]),

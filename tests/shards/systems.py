@@ -125,7 +125,8 @@ class Quorate(Shards):
                  for place, port in enumerate(ports)]
         # quorate rejects variables with its prefix that are not settings.
         return ["env", "--unset=" + build.FOLDER_VARIABLE, "TEST_STEPS=" + self.steps,
-                self.program, "serve", "--bootstrap", "--id", str(ports.index(int(name)) + 1),
+                self.program, "serve", "--auto-membership",
+                "--id", str(ports.index(int(name)) + 1),
                 "--data", os.path.join(self.data, name), "--client", "tcp:%s:%s" % (HOST, name),
                 "--peers", ",".join(peers)]
 

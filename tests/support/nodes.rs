@@ -25,6 +25,7 @@ pub struct Nodes {
     pub size: u16,
     setup: Setup,
     options: Vec<String>,
+    has_auto_membership: bool,
     /// A shell command that each node's process runs before it becomes the node.
     prelude: Option<String>,
     election_timeout: u32,
@@ -73,6 +74,7 @@ impl Nodes {
             size,
             setup: Setup::of_this_test(),
             options,
+            has_auto_membership: true,
             prelude,
             election_timeout,
             network,
@@ -94,6 +96,12 @@ impl Nodes {
     /// Adds options to the command line of every node.
     pub fn with(mut self, options: &[&str]) -> Nodes {
         self.options.extend(options.iter().map(|option| (*option).to_owned()));
+        self
+    }
+
+    /// For tests of `--bootstrap`, and of voters that are changed by hand. All others use `auto-membership`.
+    pub fn with_manual_membership(mut self) -> Nodes {
+        self.has_auto_membership = false;
         self
     }
 
@@ -134,6 +142,8 @@ impl Nodes {
     /// From its next start on, the node behaves like a release with this latest cluster version.
     pub fn set_release(&mut self, id: u16, latest: u16) {
         self.versions.insert(id, latest);
+        // Earlier releases lack the setting.
+        self.has_auto_membership &= latest >= 7;
     }
 
     /// Limits the number of file descriptors of each node.
@@ -236,16 +246,20 @@ impl Nodes {
 
     pub fn start_all(&mut self) {
         for id in 1..=self.size {
-            self.start(id, &["--bootstrap"]);
+            self.start(id, if self.has_auto_membership { &[] } else { &["--bootstrap"] });
         }
         (1..=self.size).for_each(|id| self.await_ready(id));
     }
 
-    /// Starts a node. Paths are relative, because socket paths must be short.
+    /// Starts a node. `--bootstrap` or `--join` replaces `auto-membership` for this start. Paths are
+    /// relative, because socket paths must be short.
     pub fn start(&mut self, id: u16, more: &[&str]) {
         let peers: Vec<String> = (1..=self.size).map(|id| self.peer(id)).collect();
         let words = ["--peers", &peers.join(",")];
-        self.start_with_options(id, &[&words, more].concat());
+        let mut given = self.options.iter().map(String::as_str).chain(more.iter().copied());
+        let names_way = given.any(|word| ["--auto-membership", "--bootstrap", "--join"].contains(&word));
+        let way = (self.has_auto_membership && !names_way).then_some("--auto-membership");
+        self.start_with_options(id, &[&words, way.as_slice(), more].concat());
     }
 
     /// The address of a node in `--peers`.
@@ -349,6 +363,7 @@ impl Nodes {
             &id.to_string(),
         ]);
         command.args(["--peers", &peers.join(",")]).current_dir(&self.folder).stdin(Stdio::null());
+        command.args(self.has_auto_membership.then_some("--auto-membership")).env_remove("QUORATE_PROGRAM");
         let err = File::create(self.folder.join("copy")).expect("a file that this test created");
         self.others.push(command.stdout(Stdio::null()).stderr(err).spawn().expect("the binary starts"));
     }

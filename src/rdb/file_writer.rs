@@ -1,6 +1,6 @@
 //! Writes RDB files that Redis or Valkey reads.
 
-use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::OPCODE_FUNCTION;
 use super::encoder::{VERSION_WITH_PRODUCERS, write_value_for};
@@ -18,7 +18,8 @@ pub struct FileWriter {
     database: Option<u8>,
     pending: Vec<u8>,
     checksum: Checksum,
-    has_omitted_producers: Cell<bool>,
+    /// Atomic, because the writer of release 0.3.0 was `Sync`.
+    has_omitted_producers: AtomicBool,
 }
 
 impl FileWriter {
@@ -40,14 +41,14 @@ impl FileWriter {
             database: None,
             pending: header.into_bytes(),
             checksum: Checksum::default(),
-            has_omitted_producers: Cell::new(false),
+            has_omitted_producers: AtomicBool::new(false),
         }
     }
 
     /// Whether [`FileWriter::key`] has left out the messages of producers since the last call of this
     /// function.
     pub fn take_omitted_producers(&mut self) -> bool {
-        self.has_omitted_producers.take()
+        self.has_omitted_producers.swap(false, Ordering::Relaxed)
     }
 
     /// Adds a library of functions.
@@ -72,7 +73,7 @@ impl FileWriter {
                 if has_producers || !matches!(part, Part::Producers(_)) {
                     give(part);
                 } else {
-                    self.has_omitted_producers.set(true);
+                    self.has_omitted_producers.store(true, Ordering::Relaxed);
                 }
             });
         };

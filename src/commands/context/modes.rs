@@ -77,7 +77,7 @@ pub struct Modes {
     /// The setting `redis-version`.
     pub redis_version: OnceCell<String>,
     /// Set if the node runs with a configuration of Redis.
-    pub files: OnceCell<Rc<dyn SaveFiles>>,
+    pub files: OnceCell<Box<dyn SaveFiles + Send>>,
 }
 
 /// What a command saves.

@@ -34,7 +34,7 @@ impl Node {
     /// # Errors
     ///
     /// The text says which release the node needs.
-    pub(super) fn check_version(&self) -> Result<(), UnsupportedVersion> {
+    pub fn check_version(&self) -> Result<(), UnsupportedVersion> {
         let active = self.group.replica.store().version_of_data();
         self.peers.identities.versions.supported.check("this node", active)
     }

@@ -25,7 +25,6 @@ mod watched;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -74,7 +73,7 @@ pub(super) struct Sources {
 #[derive(Default)]
 pub(super) struct Declarations {
     to_sender: Option<MailboxSender<Answer>>,
-    saver: Option<Rc<Saver>>,
+    saver: Option<Saver>,
     /// `None` once the configuration of Redis is stored.
     start: Option<PendingStart>,
 }
@@ -152,7 +151,7 @@ impl Sources {
             holds_clients: true,
         });
         let saver = configuration.as_ref().zip(files).map(|(configuration, files)| {
-            Rc::new(Saver::new(files, configuration.context, path, Arc::clone(&is_stored)))
+            Saver::new(files, configuration.context, path, Arc::clone(&is_stored))
         });
         host.spawn("users", move || {
             let sender = Sender { node, answers, clock };
@@ -180,11 +179,10 @@ impl Declarations {
 
     /// Returns whether the clients that have waited can be accepted now.
     pub(super) fn before_turn(&mut self, now: Now, node: &mut Node) -> bool {
-        let Some(saver) = &self.saver else { return false };
         let Some(start) = &mut self.start else { return false };
-        if start.started_at.is_none() {
+        if let Some(saver) = self.saver.take() {
             start.configuration.local.iter().for_each(|pair| set_on_node(now, node, pair));
-            Rc::clone(saver).install(&start.configuration, &node.info(now));
+            saver.install(&start.configuration, &node.info(now));
         }
         let (started_at, held) = (*start.started_at.get_or_insert(now.monotonic), start.holds_clients);
         if start.is_stored.load(Ordering::Acquire) {

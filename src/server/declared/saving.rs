@@ -8,7 +8,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -33,7 +32,7 @@ pub struct Edits {
 }
 
 /// The files of a configuration of Redis. The server does not know their syntax.
-pub trait ConfigurationFiles {
+pub trait ConfigurationFiles: Send {
     /// What the next start would read, if the drafts replaced their files.
     fn read(&self, drafts: &[Draft]) -> Result<Declared, Failure>;
 
@@ -63,10 +62,10 @@ impl Saver {
     }
 
     /// Called when the node has its own settings from the configuration, and no clients yet.
-    pub(super) fn install(self: Rc<Self>, configuration: &Configuration, node: &NodeInfo) {
+    pub(super) fn install(self, configuration: &Configuration, node: &NodeInfo) {
         let of_cluster = configuration.replicated.iter().cloned().chain(configuration.defaults());
         self.saved.borrow_mut().extend(saved_settings(node).into_iter().chain(of_cluster));
-        node.modes.files.get_or_init(|| self);
+        node.modes.files.get_or_init(|| Box::new(self));
     }
 
     fn save_changes(&self, file: SavedFile, node: &NodeInfo) -> Result<(), Failure> {

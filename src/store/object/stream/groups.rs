@@ -62,7 +62,7 @@ pub struct Group {
 }
 
 /// A consumer of a group.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Consumer {
     number: u32,
     /// When the consumer last sent a command.

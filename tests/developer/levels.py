@@ -133,6 +133,7 @@ CHECKS = [
     _step("cargo clippy --locked --all-targets --all-features -- -Dwarnings", LINTER,
           CARGO_TARGET_DIR="target", CARGO_INCREMENTAL="0"),
     _module("compiling the fuzz targets", "-m developer.fuzz_targets", LINTER),
+    _module("public items of earlier releases", "-m developer.public_items", LINTER),
 ]
 
 

@@ -73,16 +73,15 @@ impl Settings {
 
     /// Adds lost disks, and the other faults of members and directories, to some ordinary runs.
     pub(super) fn choose_auto_membership(&mut self, options: &RunOptions) {
-        let is_ordinary = !(self.is_fast || self.hides_failures || self.has_long_commands);
+        let is_ordinary = !(self.is_fast || self.hides_failures);
         let is_open = options.bug.is_none() && options.faults.is_none() && options.shards.is_none();
         if is_open && is_ordinary && self.nodes >= 3 && Prng::new(options.seed ^ SEED).chance(400) {
             self.injected_faults.extend([Fault::LoseDisk; 6]);
         }
-        if is_open && is_ordinary && crate::origins::IS_ON {
+        if is_open && is_ordinary {
             self.choose_origin_and_directory_faults(options.seed);
         }
         if self.has_auto_membership() {
-            self.injected_faults.retain(|fault| *fault != Fault::ChangeMembers);
             // Otherwise, the followers of an idle leader would seem to be down.
             if self.config.replication == Replication::Majority {
                 self.config.replication = Replication::All { batch_interval: Span(4_000) };

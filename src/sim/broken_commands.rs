@@ -128,7 +128,9 @@ impl World {
 
     /// Called when a node has received a snapshot.
     pub(crate) fn note_received_state(&mut self, at: usize, last: Index, store: &Store) {
-        if !self.broken.changed.is_empty() && self.oracle.digest_at(last) != Some(store.digest()) {
+        // After `SCRIPT FLUSH`, a changed store can have the right digest until it stores the next script.
+        let is_suspect = self.broken.may_be_wrong || self.oracle.digest_at(last) != Some(store.digest());
+        if !self.broken.changed.is_empty() && is_suspect {
             self.broken.changed.insert(at);
             self.broken.may_be_wrong = true;
         }

@@ -31,10 +31,9 @@ impl World {
         self.inject_numbered_fault(None)
     }
 
-    /// While members change, a node often gets a fault between a snapshot and the entries after it.
+    /// While members change, a node often crashes or is cut off between a snapshot and the entries after it.
     pub(super) fn inject_fault_after_snapshot(&mut self, at: usize) -> Checked {
-        let is_possible =
-            crate::origins::IS_ON && self.settings.changes_members() && self.settings.tested_bug.is_none();
+        let is_possible = self.settings.changes_members() && self.settings.tested_bug.is_none();
         if is_possible && !self.faults_stopped && self.prng.chance(500) {
             self.inject_numbered_fault(Some(at))
         } else {
@@ -70,9 +69,12 @@ impl World {
         let any = target.unwrap_or(self.prng.place(self.machines.len()));
         let leader = (0..self.machines.len()).find(|at| self.leads(*at)).unwrap_or(any);
         let at = target.unwrap_or(if self.prng.chance(500) { leader } else { any });
-        let kinds = self.settings.injected_faults.len();
-        let kind = self.prng.place(kinds + self.settings.heal_weight);
-        let fault = self.settings.injected_faults.get(kind).copied();
+        let interruptions = [Fault::Crash, Fault::Isolate, Fault::InterruptSnapshot];
+        let mut kinds = self.settings.injected_faults.clone();
+        kinds.retain(|fault| target.is_none() || interruptions.contains(fault));
+        let kind =
+            self.prng.place(kinds.len() + if target.is_some() { 1 } else { self.settings.heal_weight });
+        let fault = kinds.get(kind).copied();
         // The number 100 distinguishes faults from other events in the hash of the run.
         self.trace.add_event(&[100, at as u64, kind as u64]);
         let name = fault.map_or("heal", Fault::name);

@@ -54,7 +54,7 @@ impl World {
 
     /// Whether the conditions for an injected bug let no node stay down.
     pub(crate) fn needs_all_nodes(&self) -> bool {
-        self.settings.changes_members() && (self.settings.tested_bug.is_some() || !crate::origins::IS_ON)
+        self.settings.changes_members() && self.settings.tested_bug.is_some()
     }
 
     /// Moves nodes to the majority of the machines until it contains a majority of the members. The creation

@@ -20,6 +20,12 @@ impl World {
         if self.prng.chance(400) && self.replace_removed_member()? {
             return Ok(());
         }
+        if self.settings.tested_bug.is_none() && self.settings.shard.is_none() && self.prng.chance(300) {
+            // The oldest machine is the most likely to be replaced.
+            let any = self.prng.place(self.machines.len());
+            let at = self.prng.pick(&[0, any]);
+            return self.replace_member(at);
+        }
         for at in self.leaders() {
             let Some(process) = &self.machines[at].process else { continue };
             let change = random_change(&mut self.prng, process.replica().membership(), &self.settings);
@@ -53,8 +59,9 @@ impl World {
     /// leader, all of them. The checks at the end of a run skip the others, because a removed node does not
     /// catch up.
     pub(super) fn members_among(&self, nodes: &[usize]) -> Vec<usize> {
-        let leaders = nodes.iter().filter(|at| self.leads(**at));
-        let processes = leaders.filter_map(|at| self.machines[*at].process.as_ref());
+        let leaders = (0..self.machines.len())
+            .filter(|at| self.leads(*at) && (nodes.contains(at) || self.is_available(*at)));
+        let processes = leaders.filter_map(|at| self.machines[at].process.as_ref());
         let newest = processes.max_by_key(|process| process.replica().status().term);
         let is_member = |at: &usize| {
             let id = NodeId(self.machines[*at].id());

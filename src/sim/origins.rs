@@ -5,8 +5,9 @@
 
 use quorate_base::prng::Prng;
 use quorate_commands::{Batch, Update};
-use quorate_group::recovery::{Precautions, Storage, write_first_snapshot};
+use quorate_group::recovery::{Precautions, Storage, begin_first_log, write_first_snapshot};
 use quorate_raft::{Index, NodeId, Position, Term};
+use quorate_storage::wal;
 use quorate_store::{ClusterTime, Store, SupportedVersions};
 
 use crate::data_directory::NodeSettings;
@@ -21,25 +22,25 @@ use crate::world::World;
 /// Together with the seed of a run, this decides its origin, and its faults of members and directories.
 const SEED: u64 = 0x0816;
 
-pub(crate) const IS_ON: bool = false;
-
 /// These faults, and how many of 1,000 runs have each.
 const FAULTS: [(Fault, u64); 4] = [
-    (Fault::ReplaceMember, 250),
+    (Fault::ReplaceMember, 350),
     (Fault::ChangePeers, 120),
     (Fault::UnmountDirectory, 150),
-    (Fault::RollBackDirectory, 80),
+    (Fault::RollBackDirectory, 100),
 ];
 
 impl Settings {
     /// Chooses the origin and each of these faults independently.
     pub(crate) fn choose_origin_and_directory_faults(&mut self, seed: u64) {
         let mut prng = Prng::new(seed ^ SEED);
-        if prng.chance(250) {
+        if prng.chance(300) {
             self.origin = prng.pick(&[Origin::Restore, Origin::Import]);
+            // Real data is often so large that its first snapshot remains the newest one for a long time.
+            self.snapshot_bytes = Prng::new(!seed ^ SEED).pick(&[self.snapshot_bytes, 1 << 30]);
         }
         for (fault, runs) in FAULTS {
-            let weight = prng.pick(&[2, 4]);
+            let weight = prng.pick(&[2, 5]);
             self.injected_faults.extend(std::iter::repeat_n(fault, weight * usize::from(prng.chance(runs))));
         }
     }
@@ -48,6 +49,8 @@ impl Settings {
     fn adjust_for_recovery(&mut self, seed: u64) {
         (self.origin, self.versions) = (Origin::Recovery, SupportedVersions::default());
         self.injected_faults.retain(|fault| *fault != Fault::ChangeRelease);
+        // The clients of the etcd port expect that their keys do not exist.
+        (self.clients.use_etcd, self.is_deep) = (false, false);
         self.use_generated_requests(seed);
     }
 }
@@ -61,7 +64,12 @@ impl World {
             Origin::Empty | Origin::Recovery => return,
         };
         let mut store = Store::with_version(self.settings.versions.latest);
-        execute(&mut store, ClusterTime(self.local_time(0).wall.0), &["set", "earlier", "data"]);
+        let (stamp, batch) =
+            (ClusterTime(self.local_time(0).wall.0), Batch::one(&["set", "earlier", "data"]));
+        quorate_commands::apply(
+            &mut store,
+            &Update { stamp, commands: batch.commands(), ..Update::default() },
+        );
         self.coverage.note(feature);
         self.begin_with_data(0, Position { index: Index(index), term: Term(term) }, store);
     }
@@ -73,6 +81,8 @@ impl World {
         let (data, now) = (&self.machines[at].data, self.local_time(at).wall);
         write_first_snapshot(data.snapshot_disk.clone(), data.settings.identity, last, &mut store, now)
             .expect("an empty disk has space for a snapshot");
+        let log = wal::create(data.log_disk.clone(), data.settings.identity, data.settings.options);
+        begin_first_log(&mut log.expect("the log is unused"), last).expect("an empty disk has space");
         let stamped = StampInterval { from: self.now, until: self.now };
         self.oracle.begin_with_data(NodeId(self.machines[at].id()), last, store, stamped);
         self.trace_line(|| format!("node {at} begins a cluster with the data up to {last:?}"));
@@ -110,14 +120,12 @@ impl World {
         let survivors =
             (0..self.machines.len()).filter(|at| self.has_directory(*at) && self.is_available(*at));
         let survivor = survivors.max_by_key(|at| self.oracle.last_stored(*at));
-        let is_wanted = IS_ON && self.settings.origin != Origin::Recovery && options.bug.is_none();
+        let is_wanted =
+            self.settings.origin != Origin::Recovery && options.bug.or(self.released_bug).is_none();
         let Some(at) = survivor.filter(|_| is_wanted) else { return Ok(false) };
         let Some((last, mut store)) = self.recovered_data(at)? else { return Ok(false) };
-        if self.settings.clients.has_users {
-            // The new clients have no password.
-            let now = store.clock();
-            execute(&mut store, now, &["acl", "setuser", "default", "nopass"]);
-        }
+        // The new clients begin with the users of a new cluster.
+        std::mem::take(store.users_mut());
         self.trace_line(|| format!("-- node {at} is recovered"));
         let next = World::adjusted(options, Trace::new(None), |it| it.adjust_for_recovery(options.seed));
         let old = std::mem::replace(self, next);
@@ -139,11 +147,4 @@ impl World {
         self.heal();
         self.expect_directories(old.lifecycle.directories);
     }
-}
-
-fn execute(store: &mut Store, stamp: ClusterTime, words: &[&str]) {
-    let batch = Batch::one(words);
-    let replies =
-        quorate_commands::apply(store, &Update { stamp, commands: batch.commands(), ..Update::default() });
-    assert_eq!(replies, [quorate_store::Value::Okay]);
 }

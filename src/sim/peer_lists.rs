@@ -6,6 +6,7 @@ use crate::bug::Bug;
 use crate::excuse::Excuse;
 use crate::fault::Fault;
 use crate::oracle::Checked;
+use crate::settings::Origin;
 use crate::world::World;
 
 /// The machines that nodes list, in ascending order.
@@ -36,10 +37,12 @@ impl World {
     /// Chooses the usual list for a new process with `auto-membership`. A founder may list only the founders,
     /// as before the cluster has grown.
     pub(crate) fn choose_peers(&mut self, at: usize) {
-        let founders = self.settings.config.voters.len();
-        let may_be_outdated =
-            !self.faults_stopped && at < founders && !self.lifecycle.empty.contains_key(&at);
-        let is_outdated = may_be_outdated && self.prng.chance(400);
+        let founders =
+            if self.settings.origin == Origin::Empty { self.settings.config.voters.len() } else { 1 };
+        // A second cluster would hide an injected bug.
+        let is_spared = self.settings.tested_bug.is_some() && self.lifecycle.empty.contains_key(&at);
+        let chance = if self.lifecycle.empty.contains_key(&at) { 100 } else { 400 };
+        let is_outdated = !self.faults_stopped && at < founders && !is_spared && self.prng.chance(chance);
         let list = if is_outdated { (0..founders).collect() } else { self.wanted_peers(at) };
         self.lifecycle.peers.used.insert(at, list);
     }

@@ -59,8 +59,7 @@ impl World {
         let is_removed = |at: &usize| {
             let Machine { data, is_lost, .. } = &self.machines[*at];
             // The injected bug is about founders.
-            let is_wanted = crate::origins::IS_ON && self.settings.tested_bug.is_none()
-                || !data.settings.config.voters.is_empty();
+            let is_wanted = self.settings.tested_bug.is_none() || !data.settings.config.voters.is_empty();
             let is_member =
                 self.oracle.possible_memberships().any(|it| it.get(data.settings.config.id).is_some());
             is_wanted && !is_lost && !is_member && self.has_directory(*at)

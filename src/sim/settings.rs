@@ -439,13 +439,11 @@ impl Settings {
         self.origin != Origin::Empty || faults.iter().any(|fault| self.injected_faults.contains(fault))
     }
 
-    /// Selects the initial members if the membership changes; the other nodes join later. In this case no
-    /// bits flip, since a minority of all nodes can be a majority of the remaining members.
+    /// Selects the initial members if the membership changes; the other nodes join later.
     fn choose_founders(&mut self, prng: &mut Prng, seed: u64) {
         let joining = prng.below(u64::from(self.nodes / 2) + 1);
         let joining = if self.grows_from_one_node(seed) { u64::from(self.nodes - 1) } else { joining };
         if self.changes_members() {
-            self.injected_faults.retain(|fault| *fault != Fault::FlipBit || crate::origins::IS_ON);
             let founders = self.nodes - u16::try_from(joining).expect("few nodes");
             self.config.voters = (0..founders).map(NodeId).collect();
         }

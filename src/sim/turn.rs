@@ -351,7 +351,7 @@ impl World {
         }
         // With these bugs, the oracle does not see the votes.
         let hides_votes = matches!(self.bug, Some(Bug::AcknowledgeBeforeSync | Bug::SendBeforeRefusedWrite));
-        if events.was_elected && !hides_votes && (crate::origins::IS_ON || !self.settings.changes_members()) {
+        if events.was_elected && !hides_votes {
             self.oracle.check_votes(&turn)?;
         }
         let is_write = write.is_some_and(|write| {
@@ -359,6 +359,9 @@ impl World {
         });
         if is_write {
             self.note_idle_write(at);
+        }
+        if events.is_joint {
+            self.note_clocks();
         }
         self.check_stable_leader(at, &events)?;
         self.sometimes.note_members(&events);

@@ -390,12 +390,11 @@ impl World {
             }
         }
         let recent = ELECTION_TIMEOUT.times(5);
-        let is_wrong = |machine: &&Machine| machine.wrong_clock_at.is_some_and(|at| now - at <= recent);
-        let count = self.machines.iter().filter(is_wrong).count();
-        // If the membership changes, a minority of all nodes can be a majority of the members.
-        let count_max = if self.settings.changes_members() { 0 } else { (self.machines.len() - 1) / 2 };
-        if count > 0 {
-            self.oracle.note_wrong_clocks(count <= count_max);
+        let is_wrong = |at: usize| self.machines[at].wrong_clock_at.is_some_and(|at| now - at <= recent);
+        if (0..self.machines.len()).any(is_wrong) {
+            let is_minority =
+                self.oracle.possible_memberships().all(|it| it.has_quorum(|id| !is_wrong(id.0.into())));
+            self.oracle.note_wrong_clocks(is_minority);
         }
     }
 

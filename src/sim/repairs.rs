@@ -40,7 +40,9 @@ impl World {
             nodes.retain(|at| !self.machines[*at].is_lost);
             let running = self.running_among(nodes);
             has_leader = running.iter().any(|at| self.leads(*at)) || self.leader_of(&running).is_some();
-            if round == 0 && !has_leader && is_dynamic {
+            // Even a leader may not find such a node: the log has no address of the first members.
+            let is_stuck = if has_leader { round == 2 && self.bug.is_none() } else { round == 0 };
+            if is_stuck && is_dynamic {
                 self.complete_peers(&running)?;
             }
             if round == 1 && !has_leader && self.upgrade_for_repair()? {
@@ -181,7 +183,13 @@ impl World {
             let has_met = |other: &usize| {
                 other == at || self.machines[*other].has_met.contains(&identities.incarnation().0)
             };
-            identities.own_added_by().is_some() || members.iter().all(has_met)
+            // That does not help if their own logs have gone back to an earlier member with its id.
+            let knows_earlier = |other: &usize| {
+                let other = self.machines[*other].process.as_ref().filter(|_| other != at);
+                let member = other.and_then(|it| it.replica().membership().get(process.node.id()));
+                member.is_some_and(|it| !it.role.is_learner() && !self.has_disk_of(*at, it.since))
+            };
+            identities.own_added_by().is_some() || members.iter().all(|it| has_met(it) && !knows_earlier(it))
         };
         members.iter().copied().filter(is_accepted).collect()
     }

@@ -16,6 +16,15 @@ fn with_backup(size: u16) -> Nodes {
 }
 
 #[test]
+fn a_snapshot_that_is_lost_before_the_first_start_is_reported() {
+    let mut nodes = with_backup(1);
+    succeed(&nodes, &["restore", "copy", "--if-empty", "--data", "d1"]);
+    fs::remove_dir_all(nodes.data(1).join("snapshots")).unwrap();
+    let (code, text) = nodes.start_refused(1, &[]);
+    assert!(code == Some(65) && text.contains("no readable snapshot"), "{text}");
+}
+
+#[test]
 fn no_node_starts_until_the_restore_has_succeeded_and_then_it_is_not_repeated() {
     let mut nodes = with_backup(1);
     let copy = fs::read(nodes.folder.join("copy")).unwrap();

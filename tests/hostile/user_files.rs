@@ -71,3 +71,8 @@ pub(crate) fn corpus() -> Vec<Vec<u8>> {
     ];
     texts.iter().map(|text| text.as_bytes().to_vec()).chain([utf16(texts[0])]).collect()
 }
+
+#[test]
+fn an_error_escapes_the_pattern_that_it_quotes() {
+    assert!(!check_users_file(b"user a allkeys ~\x1b[2J"));
+}

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_base::escape::printable;
 use quorate_base::hexadecimal;
 use quorate_store::shards::ItemName;
 use quorate_store::{
@@ -58,7 +59,7 @@ impl UserDeclaration {
             let words: Vec<&[u8]> = line.split_ascii_whitespace().map(str::as_bytes).collect();
             if words.first().is_some_and(|word| !word.starts_with(b"#")) {
                 let added = add_line(&mut users, &words);
-                lines.insert(added.map_err(|cause| format!("line {number}: {cause}"))?);
+                lines.insert(added.map_err(|cause| format!("line {number}: {}", printable(&cause)))?);
             }
         }
         Ok(UserDeclaration::new("_declare_users", &lines.iter().map(Vec::as_slice).collect::<Vec<_>>()))

@@ -69,7 +69,7 @@ impl History {
         self.operations.push(quorate_lincheck::Operation { client, invoked, action, outcome });
     }
 
-    /// Adds the deletion of a key by `FLUSHALL` or an eviction, which takes effect at some time after this event.
+    /// Adds a deletion by `FLUSHALL` or an eviction, which takes effect at some time after this event.
     pub(super) fn add_deletion(&mut self, client: usize, key: &[u8], event: u64) {
         let (client, invoked) = (client as u64, Instant(event * 1_000));
         let (action, outcome) = (Action::Delete { key: key.into() }, quorate_lincheck::Outcome::Unknown);

@@ -140,7 +140,9 @@ impl ReferenceModel {
             let mut ready = self.waiting.iter().enumerate().filter_map(|(position, waiting)| {
                 let command = waiting.command.commands().next()?;
                 let effect = self.take(&command, true)?;
-                let is_told = matches!(events.as_slice(), [(id, BlockingEvent::Served(Value::Error(_))), ..] if *id == waiting.id);
+                let is_told = events.as_slice().first().is_some_and(|(id, event)| {
+                    *id == waiting.id && matches!(event, BlockingEvent::Served(Value::Error(_)))
+                });
                 let may_wait = waiting.has_lost_key && matches!(effect.reply, Value::Error(_));
                 (is_told || !may_wait).then_some((position, effect))
             });

@@ -156,8 +156,8 @@ impl ReferenceModel {
         }
     }
 
-    /// Records the scripts that a command or transaction has stored before it was undone. Only the store knows
-    /// how far it came.
+    /// Records the scripts that a command or transaction has stored before it was undone. Only the store
+    /// knows how far it came.
     pub(super) fn note_scripts_of_undone(&mut self, invocation: &Invocation<'_>) {
         invocation.transaction().into_iter().flatten().for_each(|inner| self.note_scripts_of_undone(&inner));
         if ScriptCall::of(invocation).is_some_and(|it| self.store.scripts().get(&it.script.digest).is_some())

@@ -105,13 +105,20 @@ def _growing_cache(case: Case) -> bool:
             and case.outcome.used_memory_max > case.outcome.memory_capacity)
 
 
-def _disk_capacity(case: Case) -> bool:
-    restarts = {Event.RESTART, Event.CRASH, Event.UPGRADE}.intersection(case.plan.events)
+def _is_at_disk_capacity(case: Case) -> bool:
     # In a script, the error names the wrong limit.
     texts = ("too large for the disks", "database space exceeded", "'maxmemory'. script: ")
-    return (case.is_refusal(*texts)
-            and case.plan.disk is Disk.SHARED and bool(restarts)
-            and case.outcome.has_reached_disk_capacity)
+    return case.is_refusal(*texts) and case.outcome.has_reached_disk_capacity
+
+
+def _lowered_capacity(case: Case) -> bool:
+    restarts = {Event.RESTART, Event.CRASH, Event.UPGRADE}.intersection(case.plan.events)
+    return _is_at_disk_capacity(case) and case.plan.disk is Disk.SHARED and bool(restarts)
+
+
+def _quarter_of_disk(case: Case) -> bool:
+    """The file system needs a part of the disk for itself."""
+    return _is_at_disk_capacity(case) and case.outcome.used_memory_max > case.plan.disk_size // 5
 
 
 # These occur only in a control group.
@@ -126,7 +133,8 @@ MEMORY_RULES = {
     "replies-for-blocked-readers": _blocked_readers,
     "maxmemory-above-capacity": _growing_cache,
 }
-RULES = {**MEMORY_RULES, "disk-capacity-after-restart": _disk_capacity}
+RULES = {**MEMORY_RULES, "disk-capacity-after-restart": _lowered_capacity,
+         "share-of-disk": _quarter_of_disk}
 
 
 def listed() -> list[str]:

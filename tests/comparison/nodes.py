@@ -34,7 +34,7 @@ class NodeFailed(Exception):
 
 
 class PreviousFailed(Exception):
-    """A node has ended before its upgrade, which says nothing about the program under test."""
+    """A node has broken a guarantee before its upgrade, so the run says nothing."""
 
 
 class Node:

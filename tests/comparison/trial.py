@@ -91,8 +91,7 @@ class Trial:
         try:
             self._phase("fill", self._by_role()[0], [load.fill for load in self._loads])
             if Event.UPGRADE in self._plan.events:
-                # That was the previous release.
-                self._recorder.discard_phase()
+                self._disregard_previous()
             for node in self._nodes.all:
                 if node.disk and self._plan.disk is Disk.SHARED:
                     node.disk.leave(self._plan.disk_left)
@@ -107,6 +106,14 @@ class Trial:
             for load in self._loads:
                 load.client.close()
         return self._recorder.outcome
+
+    def _disregard_previous(self) -> None:
+        """The previous release has stored the data. Keys that it has dropped would count later."""
+        program, broken = self._nodes.program, self._recorder.outcome.broken_guarantees
+        if program.previous != program.path:
+            if broken:
+                raise PreviousFailed(str(broken[0]))
+            self._recorder.discard_phase()
 
     def _by_role(self) -> list[Node]:
         """All nodes, beginning with the one that the clients use."""

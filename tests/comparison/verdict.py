@@ -10,11 +10,11 @@ from .plan import Event
 OURS, VALKEY, ETCD = "this build", "Valkey", "etcd"
 # How many times as long or as often is worse. Anything is worse than nothing.
 FACTOR = 10
-# A symptom must occur in this many runs of ours, with at most one run without it.
+# A symptom must occur in this many runs of ours, with at most one run without it, and in none of
+# as many runs of a release.
 REPETITIONS = 3
-# It must be absent from this many runs of a release. After as many runs that do not count, the
-# release is given up.
-RELEASE_RUNS = 2
+# A release is given up after this many runs that do not count.
+BROKEN_RUNS_MAX = 2
 # Shorter waits are not compared: a busy machine causes them, too.
 STALL_SECONDS_MIN = 2.0
 # No release replaces a hanging leader faster.
@@ -102,7 +102,7 @@ def _judge_symptom(symptom: Symptom, runs: Runs, releases: Sequence[str],
     kind = Kind.NOT_COMPARED
     for release in releases:
         theirs = _counting(runs.get(release, ()))
-        if len(runs.get(release, ())) - len(theirs) >= (1 if known else RELEASE_RUNS):
+        if len(runs.get(release, ())) - len(theirs) >= (1 if known else BROKEN_RUNS_MAX):
             continue
         if not theirs:
             return Needs(release)
@@ -113,7 +113,7 @@ def _judge_symptom(symptom: Symptom, runs: Runs, releases: Sequence[str],
             return Row(Kind.KNOWN, symptom, known)
         elif len(ours) - worse > 1:
             kind = Kind.NOT_REPEATED
-        elif len(theirs) < min(worse, RELEASE_RUNS):
+        elif len(theirs) < min(worse, REPETITIONS):
             # The programs take turns, so that both see the same load of the machine.
             return Needs(release)
         else:

@@ -54,7 +54,7 @@ ON_REQUEST = [
     "clients --require kubernetes kube-apiserver control-plane",
     "monitoring --require", "queue", "shards move large wait cost", "patroni",
     "packages --require", "clients --require secured-hosts", "pods",
-    "compare --first 0 --seeds 20", "compare --seeds 20",
+    "compare --first 0 --seeds 30", "compare --seeds 20",
     # Only a build with assertions can be stopped in each step of a move.
     "shards resize --program target/checked/quorate",
 ]

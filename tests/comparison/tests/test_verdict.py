@@ -40,7 +40,7 @@ class Verdict(unittest.TestCase):
         for harm in set(Harm) - {Harm.LOST}:
             symptom = Symptom(harm, "queue", "push")
             self.assertEqual(play([{symptom: 3}]), (
-                [Row(Kind.FAILURE, symptom, "old")], [OURS, "old", OURS, "old", OURS]))
+                [Row(Kind.FAILURE, symptom, "old")], [OURS, "old"] * 3))
 
     def test_one_better_release_is_enough(self):
         self.assertEqual(play([REFUSES], [REFUSES])[0], [Row(Kind.FAILURE, REFUSED, "last")])

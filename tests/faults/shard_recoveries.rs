@@ -15,7 +15,7 @@ const HALF: &str = "0-8191";
 
 const STATUS: [&str; 3] = ["status", "--connect", "unix:c1"];
 
-fn recover(nodes: &mut Nodes) {
+pub fn recover(nodes: &mut Nodes) {
     succeed(nodes, &["recover", "--data", "d1", "--yes"]);
     nodes.start_with_options(1, &[]);
     nodes.await_ready(1);
@@ -99,14 +99,53 @@ fn after_missed_move(name: &str, behind: usize) -> ShardSet {
         .into_iter()
         .for_each(|line| assert_eq!(run(&mut set.client(0), line), Reply::ok()));
     wait_until("both have the users", || run(&mut set.client(behind), "ACL SETUSER someone") == Reply::ok());
+    set.0.iter_mut().for_each(|nodes| nodes.kill(1));
+    miss_move(&mut set, behind);
+    set
+}
+
+/// Copies the directory of a stopped shard, starts both, moves the slots, and goes back to the copy.
+fn miss_move(set: &mut ShardSet, behind: usize) {
     let (data, copy) = (set.0[behind].data(1), set.0[behind].folder.join("copy"));
-    set.0[behind].kill(1);
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp starts").success());
-    set.0[behind].restart(1);
+    set.0.iter_mut().for_each(|nodes| nodes.restart(1));
+    wait_until("they know each other", || set.state(0).directory.contains(id(1)));
     set.move_slots(0, 1, HALF);
     set.0[behind].kill(1);
     fs::remove_dir_all(&data).and_then(|()| fs::rename(copy, data)).expect("directories of this test");
-    set
+}
+
+#[test]
+fn a_shard_is_recovered_with_data_from_before_the_end_of_its_join() {
+    let mut set = ShardSet::started("recoveries-joining", 1, 1);
+    let first = quorate_base::codec::encode(&set.state(0));
+    set.0[0].kill(1);
+    set.0.push(Nodes::new("recoveries-joining", 1).for_shard().started());
+    wait_until("the join begins", || {
+        set.client(1).run(&[b"SHARD.JOIN", id(1).to_string().as_bytes(), &first]) == Reply::ok()
+    });
+    set.0[1].kill(1);
+    miss_move(&mut set, 1);
+    recover(&mut set.0[1]);
+    wait_until("it reports the loss", || set.state(1).problem.contains("the keys of 8192 slots are lost"));
+}
+
+#[test]
+fn a_removed_shard_finds_the_successor_of_old_nodes() {
+    let mut set = ShardSet::started("recoveries-removed", 3, 1);
+    succeed(&set.0[0], &["backup", "all", "--connect", "unix:c1"]);
+    set.0[1].kill(1);
+    assert_eq!(run(&mut set.client(2), "SHARD.LEAVE"), Reply::ok());
+    wait_until("the first shard knows that", || !set.state(0).directory.contains(id(2)));
+    let live = format!("unix:{}", set.0[0].socket(1).display());
+    let (_new, code, text) = restore(&file(&set, "all", 1), &["--rejoin", &live]);
+    assert_eq!(code, Some(0), "{text}");
+    wait_until("the recovery is known", || set.state(0).directory.generation(id(1)) > 0);
+    set.0[2].signal(1, "STOP");
+    set.0[1].restart(1);
+    wait_until("the old node stops", || set.client(1).run_once(&["SHARD.STATE"]).is_error("ERR these"));
+    set.0[2].signal(1, "CONT");
+    wait_until("the removed shard knows the new node", || set.state(2).directory.generation(id(1)) > 0);
 }
 
 #[test]

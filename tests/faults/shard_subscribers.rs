@@ -106,6 +106,17 @@ fn subscribers_are_disconnected_when_another_shard_is_forgotten() {
     assert_eq!(next(&mut listener), None);
 }
 
+/// Its old nodes may have confirmed messages that they have not sent.
+#[test]
+fn subscribers_are_disconnected_when_another_shard_is_recovered() {
+    let mut set = ShardSet::started("subscribers-recovered", 2, 1);
+    let mut listener = subscriber(set.client(0), &["SUBSCRIBE", "c"]);
+    set.0[1].kill(1);
+    super::shard_recoveries::recover(&mut set.0[1]);
+    wait_until("the recovery is known", || set.state(0).directory.generation(id(1)) > 0);
+    assert!(listener.request(&["PING"]).is_err() || listener.is_closed());
+}
+
 /// After `sunsubscribe`, ioredis asks one random node for the slots. It stays deaf if that knows no change.
 #[test]
 fn every_node_knows_the_new_owner_when_a_subscription_ends() {

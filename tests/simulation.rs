@@ -125,11 +125,18 @@ fn a_move_to_a_busy_shard_ends() {
     run_clean(4_187, Some((2, 5)));
 }
 
-/// The old nodes of two recovered shards run again, and move a slot between them after a refusal.
+/// The conditions of this bug have frequent recoveries.
 #[test]
-fn a_move_among_old_nodes_takes_no_slot_from_new_ones() {
-    let options = RunOptions { shards: Some((2, 2)), events: Some(1), ..short_run(6_770) };
-    assert_eq!(run(&options).violation, None);
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn shards_are_recovered_and_their_old_nodes_stop() {
+    let mut sum = RunStatistics::default();
+    for seed in 0..6 {
+        let bug = Some(Bug::KeepGeneration);
+        let result = run(&RunOptions { seed, bug, is_bug_disabled: true, ..RunOptions::default() });
+        assert_eq!(result.violation, None, "seed {seed}");
+        sum += result.summary;
+    }
+    assert!(sum.shards.all().iter().any(|(text, count)| text.starts_with("old clusters") && *count > 0));
 }
 
 #[test]

@@ -74,7 +74,7 @@ impl Settings {
     /// Adds lost disks, and the other faults of members and directories, to some ordinary runs.
     pub(super) fn choose_auto_membership(&mut self, options: &RunOptions) {
         let is_ordinary = !(self.is_fast || self.hides_failures);
-        let is_open = options.bug.is_none() && options.faults.is_none() && options.shards.is_none();
+        let is_open = options.bug.is_none() && options.faults.is_none();
         if is_open && is_ordinary && self.nodes >= 3 && Prng::new(options.seed ^ SEED).chance(400) {
             self.injected_faults.extend([Fault::LoseDisk; 6]);
         }

@@ -8,6 +8,7 @@ use quorate_group::pending::{Pending, RequestState, TIMEOUTS_FOR_LOG, additional
 use quorate_raft::{Envelope, Index, Message};
 use quorate_store::Database;
 
+use super::excuse::Excuse;
 use super::machine::Process;
 use super::oracle::{Checked, fail};
 use super::settings::ELECTION_TIMEOUT;
@@ -155,7 +156,8 @@ impl World {
         let machine = &mut self.machines[at];
         let before = std::mem::replace(&mut machine.last_received_snapshot, last);
         let has_continued = machine.process.as_ref().is_some_and(|it| it.replica().status().applied > before);
-        if has_continued && self.settings.shard.is_some() {
+        if has_continued && self.settings.shard.is_some() && machine.snapshots_after_faults > 0 {
+            self.coverage.excuse(Excuse::SlowerThanMoves);
             machine.snapshots_after_faults = 0;
         }
         machine.snapshots_after_faults += u64::from(is_counted);

@@ -116,7 +116,8 @@ impl World {
         let is_shard = self.settings.shard.is_some();
         let mut key = || {
             if is_shard {
-                return crate::shards::random_string_key(&mut client.prng);
+                // The strings in `shards/workload.rs`.
+                return format!("{{{}}}{}", client.prng.place(2), client.prng.pick(&["v", "c", "x1"]));
             }
             let kind = client.prng.pick(&[b'v', b'v', b'c', EXPIRING]);
             format!("{}{}", char::from(kind), client.prng.below(keys))

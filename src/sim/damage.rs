@@ -84,7 +84,7 @@ impl Settings {
     pub(super) fn choose_disk_faults(&mut self, options: &RunOptions) {
         self.choose_auto_membership(options);
         let is_ordinary = !(self.is_fast || self.hides_failures);
-        let is_open = options.bug.is_none() && options.faults.is_none() && options.shards.is_none();
+        let is_open = options.bug.is_none() && options.faults.is_none();
         let mut prng = Prng::new(options.seed ^ SEED);
         if is_open && is_ordinary && prng.chance(400) {
             self.injected_faults.extend(std::iter::repeat_n(Fault::DamageFiles, 1 + prng.place(3)));

@@ -85,7 +85,7 @@ impl Settings {
     /// Adds these faults to some runs. To be called after `choose_broken_commands`.
     pub(crate) fn choose_deaths(&mut self, options: &RunOptions) {
         let mut prng = Prng::new(options.seed ^ DEATHS_SEED);
-        let is_free = options.bug.is_none() && options.shards.is_none();
+        let is_free = options.bug.is_none();
         if options.bug == Some(Bug::KeepCapacityOfDeadNode) || is_free && prng.chance(200) {
             self.small_machine = Some(prng.place(self.nodes.into()));
         }

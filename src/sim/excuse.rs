@@ -43,6 +43,8 @@ named! {
     OlderShard = "older-shard",
     /// Replies about the slots of a lost shard, generated requests and changes of users are not checked.
     ShardRecovered = "shard-recovered",
+    /// A follower may get more than two snapshots, because moves keep writing.
+    SlowerThanMoves = "slower-than-moves",
     /// A recovery of a shard is left out.
     NoShardToAsk = "no-shard-to-ask",
     /// An administrator sends `SHARD.RESUME`.
@@ -74,6 +76,7 @@ impl Excuse {
             Excuse::OtherShardSilent => "A request that needs a shard which does not answer gets an error.",
             Excuse::OlderShard => "Exact moves and safe recoveries need cluster version 7 in all shards.",
             Excuse::ShardRecovered => "A recovered shard lacks the writes that only its old nodes have.",
+            Excuse::SlowerThanMoves => "A follower that is slower than the writes needs further snapshots.",
             Excuse::NoShardToAsk => "To confirm its slots, it must know a shard that was never recovered.",
             Excuse::SlotsResumed => "Slots whose arrival it has missed wait for quorate shard resume.",
             Excuse::WrongClocks => {

@@ -20,7 +20,7 @@ impl World {
         if self.prng.chance(400) && self.replace_removed_member()? {
             return Ok(());
         }
-        if self.settings.tested_bug.is_none() && self.settings.shard.is_none() && self.prng.chance(300) {
+        if self.settings.tested_bug.is_none() && self.prng.chance(300) {
             // The oldest machine is the most likely to be replaced.
             let any = self.prng.place(self.machines.len());
             let at = self.prng.pick(&[0, any]);

@@ -21,7 +21,7 @@ impl Settings {
     /// Chooses the length of the bursts, and weakens the faults that never pause.
     pub(crate) fn choose_pacing(&mut self, options: &RunOptions) {
         let mut prng = Prng::new(options.seed ^ SEED);
-        let is_open = options.bug.is_none() && options.faults.is_none() && options.shards.is_none();
+        let is_open = options.bug.is_none() && options.faults.is_none();
         if !is_open || self.is_fast || self.hides_failures || !prng.chance(650) {
             return;
         }

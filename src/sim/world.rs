@@ -4,6 +4,7 @@
 //! queue ordered by virtual time. All random decisions use one generator, so the seed determines the run.
 //!
 
+use std::any::Any;
 use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -34,7 +35,6 @@ use crate::options::RunOptions;
 use crate::oracle::{Checked, Oracle, fail};
 use crate::pacing::Pacing;
 use crate::settings::{ELECTION_TIMEOUT, Settings, up_to};
-use crate::shards::Lender;
 use crate::sometimes::Sometimes;
 use crate::subscriber::Subscriber;
 use crate::trace::{RunSize, Trace};
@@ -48,6 +48,12 @@ pub(super) struct IdleTraffic {
     pub(super) writes: u64,
     /// How often the subscribers in the store may change meanwhile.
     pub(super) subscriber_changes: u64,
+}
+
+/// The other shards of a world that waits for something.
+pub(super) trait Lender: Any {
+    /// Handles the next event of any shard, and puts itself back into the world.
+    fn step(self: Box<Self>, world: &mut World, end: Instant) -> Result<bool, super::Violation>;
 }
 
 /// The state of a run.
@@ -116,7 +122,7 @@ pub(super) struct World {
     /// In a run with shards: what the set has not handled yet.
     pub(super) outside: Vec<OutsideEvent>,
     /// The other shards, while this one waits for something.
-    pub(super) lender: Option<Box<Lender>>,
+    pub(super) lender: Option<Box<dyn Lender>>,
 }
 
 /// The maximum additional delay of a turn on a slow node.

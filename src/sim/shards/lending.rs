@@ -3,6 +3,7 @@
 //! That code calls [`World::step`], and the other shards must go on meanwhile. So the set lends the world
 //! out, and is kept in it for that time.
 
+use std::any::Any;
 use std::mem::{replace, swap};
 
 use quorate_base::time::Instant;
@@ -11,17 +12,16 @@ use super::set::ShardSet;
 use crate::options::RunOptions;
 use crate::oracle::Violation;
 use crate::trace::Trace;
-use crate::world::World;
+use crate::world::{Lender, World};
 
 /// The set of a world that is lent out. It has an unused world in that place.
-pub(crate) struct Lender {
+struct OtherShards {
     set: ShardSet,
     at: usize,
 }
 
-impl Lender {
-    /// Handles the next event of any shard.
-    pub(crate) fn step(mut self: Box<Lender>, world: &mut World, end: Instant) -> Result<bool, Violation> {
+impl Lender for OtherShards {
+    fn step(mut self: Box<Self>, world: &mut World, end: Instant) -> Result<bool, Violation> {
         swap(world, &mut self.set.worlds[self.at]);
         let outcome = self.set.step(end);
         swap(world, &mut self.set.worlds[self.at]);
@@ -39,9 +39,11 @@ impl ShardSet {
     ) -> Result<T, Violation> {
         let plain = RunOptions { nodes: Some(1), faults: Some(Vec::new()), ..RunOptions::default() };
         let mut world = replace(&mut self.worlds[at], World::adjusted(&plain, Trace::new(None), |_| {}));
-        world.lender = Some(Box::new(Lender { set: replace(self, ShardSet::without_worlds(&plain)), at }));
+        world.lender =
+            Some(Box::new(OtherShards { set: replace(self, ShardSet::without_worlds(&plain)), at }));
         let outcome = wait(&mut world);
-        *self = world.lender.take().expect("each step puts it back").set;
+        let lender: Box<dyn Any> = world.lender.take().expect("each step puts it back");
+        *self = lender.downcast::<OtherShards>().expect("it was created above").set;
         self.worlds[at] = world;
         self.blame(at, outcome)
     }

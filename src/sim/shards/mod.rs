@@ -44,6 +44,4 @@ mod subscribers;
 mod users;
 mod workload;
 
-pub(crate) use lending::Lender;
 pub(crate) use phases::run;
-pub(crate) use workload::random_string_key;

@@ -201,6 +201,7 @@ impl ShardSet {
             Ok(())
         })?;
         for at in self.checker.members() {
+            self.lend(at, World::replace_any_member)?;
             if self.worlds[at].settings.has_auto_membership() {
                 self.lend(at, World::retire_last_node)?;
             }

@@ -108,11 +108,6 @@ pub(super) fn key(tag: usize, name: &str) -> String {
     format!("{{{tag}}}{name}")
 }
 
-/// A key for the caching client of a shard.
-pub(crate) fn random_string_key(prng: &mut Prng) -> String {
-    key(prng.place(2), prng.pick(&["v", "c", "x1"]))
-}
-
 /// The words of a command; see [`WRITES`].
 fn fill(prng: &mut Prng, pattern: &str, tag: usize, number: u64) -> Vec<Vec<u8>> {
     let time_max = prng.pick(&[30, 300, 3_000]);

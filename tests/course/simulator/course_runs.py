@@ -33,6 +33,7 @@ Builds, tests, benchmarks and runs quorate.
   ./run.py queue       compare a job queue with Redis and Sentinel while leaders are killed
   ./run.py shards      move slots under load, and compare that with a cluster of Valkey
   ./run.py sim         test simulated clusters with random faults (deterministic simulation)
+  ./run.py compare     check that this build is no worse than earlier releases
   ./run.py bench       compare the performance with Redis and etcd
   ./run.py profile     create flame graphs of a cluster under load
   ./run.py package     build the static program and the packages
@@ -54,7 +55,7 @@ def parser() -> argparse.ArgumentParser:
     made = command_options.Parser(
         prog="run.py",
         usage="run.py CONFIG [CONFIG...] | all | random | scenarios | cluster | clients | "
-        "monitoring | patroni | queue | shards | sim | bench | profile | build | test",
+        "monitoring | patroni | queue | shards | sim | compare | bench | profile | build | test",
         description=DESCRIPTION, epilog=common_options.EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("configs", metavar="CONFIG", nargs="+",

@@ -302,6 +302,15 @@ impl ShardSet {
         self.checker.generated.complete(unfinished.number, !unfinished.is_uncertain)
     }
 
+    /// If the run ends early, adds the unfinished requests to the history: they may have taken effect.
+    pub(super) fn abandon_requests(&mut self) {
+        for at in 0..self.clients.len() {
+            for unfinished in std::mem::take(&mut self.clients[at].requests) {
+                self.record_outcome(at, &unfinished, RequestOutcome::Unknown);
+            }
+        }
+    }
+
     fn record_outcome(&mut self, at: usize, unfinished: &Unfinished, outcome: RequestOutcome<'_>) {
         let outcome =
             if self.checker.is_doubtful(unfinished.request.tag) { RequestOutcome::Unknown } else { outcome };

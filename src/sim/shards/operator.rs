@@ -44,6 +44,10 @@ impl ShardSet {
                 self.checker.coverage.excuse(Excuse::OlderShard);
                 let world = &mut self.worlds[self.checker.cluster_of(planned.to)];
                 (0..world.machines.len()).for_each(|node| world.enqueue(Span(0), Event::Upgrade(node)));
+                // A member that stays down keeps the cluster version from rising.
+                if (0..world.machines.len()).any(|node| !world.is_available(node)) {
+                    self.administer(at, words("shard.cancel"));
+                }
             }
         }
     }

@@ -116,6 +116,7 @@ impl ShardSet {
                 self.check_idle_shards(&majorities)?;
             }
         }
+        self.abandon_requests();
         self.history.check(&mut summary.sometimes)?;
         // This comes last, so that it hides no other violation.
         let Some(write) = self.recoveries.lost_write.take().filter(|_| self.options.bug.is_none()) else {

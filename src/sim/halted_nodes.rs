@@ -79,7 +79,8 @@ impl World {
             members.members().iter().chain(failed.applied_membership().members()).all(|it| {
                 nodes.contains(&it.id.0.into()) && members.get(it.id).is_some_and(|now| now.since == it.since)
             });
-        let can_skip = are_all_present && replicas().all(has_never_executed);
+        let know_members = replicas().all(|replica| !replica.applied_membership().members().is_empty());
+        let can_skip = know_members && are_all_present && replicas().all(has_never_executed);
         (!has_executing_voter && !can_skip).then_some(Excuse::UndecidedEntry)
     }
 
@@ -94,7 +95,7 @@ impl World {
         Ok(())
     }
 
-    /// Sends RAFT.SKIP or RAFT.TRUST to the first node that accepts it. Those with the right state come first.
+    /// Sends RAFT.SKIP or RAFT.TRUST to one voter that accepts it, if possible with the right state.
     fn skip_or_trust(&mut self, mut nodes: Vec<usize>) {
         nodes.sort_by_key(|at| !self.has_right_state(*at));
         for at in nodes {

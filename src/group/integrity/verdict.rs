@@ -118,7 +118,8 @@ impl Reports<'_> {
             let is_gone = self.membership.get(member.id).is_none_or(|present| present.since != member.since);
             is_gone || !self.of(member.id).is_some_and(has_never_executed)
         });
-        witness.map(|member| member.id)
+        // The log does not name the founders, so a node that has joined later cannot tell who is gone.
+        witness.map(|member| member.id).or(self.applied_membership.members().is_empty().then_some(self.me))
     }
 
     /// The voters that can lead instead of this halted node, and repair it.
@@ -195,6 +196,8 @@ mod tests {
             (&Membership::of_voters(&[me]), &Membership::of_voters(&[me, NodeId(2)]));
         let reports = Reports { me, own, others, membership, applied_membership };
         assert_eq!(reports.entry_to_skip(), Err(NoSkip::Unknown(NodeId(2))));
+        let without_founders = Reports { applied_membership: &Membership::default(), ..reports };
+        assert_eq!(without_founders.entry_to_skip(), Err(NoSkip::Unknown(me)));
     }
 
     #[test]

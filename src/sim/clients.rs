@@ -19,15 +19,14 @@ use quorate_store::{SupportedVersions, Value};
 
 use super::bug::Bug;
 use super::events::Event;
-use super::expiry::ExpiredValue;
 use super::generated::GeneratedRequest;
 use super::history::RequestOutcome;
 use super::oracle::{Checked, fail, is_denial_text};
+use super::read_context::{ExpiredValue, LearningLeader};
 use super::requests::{EXPIRING, is_cut, lacks_room, reached_limit};
 use super::resp::{encode, parse};
 use super::settings::{AfterPipeline, ClientSettings, up_to};
 use super::subscriber::CHANNEL;
-use super::used_keys::LearningLeader;
 use super::wires::{End, WireId};
 use super::world::World;
 use super::{collections, random_scripts, scripts, streams, trace_text};

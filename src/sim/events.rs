@@ -5,7 +5,6 @@ use quorate_group::JobResult;
 use quorate_group::workers::{LogReport, SnapshotReport};
 
 use super::fault::Fault;
-use super::newcomers::NewcomerEvent;
 use super::wires::{Path, Side, WireId};
 
 // The numbers in events.
@@ -102,4 +101,13 @@ pub(super) enum Report {
     Log(LogReport),
     Snapshot(SnapshotReport),
     Job(JobResult),
+}
+
+/// An event of a node with an empty disk. Messages have their path and the nonce of the inquiry.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum NewcomerEvent {
+    Turn(usize),
+    Inquiry(Path, u64, Vec<u8>),
+    /// `None`: the connection was refused.
+    Answer(Path, u64, Option<Vec<u8>>),
 }

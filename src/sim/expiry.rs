@@ -1,21 +1,13 @@
 //! Requests for keys and fields that expire, and the check that no read returns an expired key (C30).
 
 use quorate_commands::Batch;
-use quorate_raft::Term;
 use quorate_store::{Database, Key, Keyspace, Rule, Value};
 
 use super::bug::Bug;
 use super::oracle::{Checked, fail};
+use super::read_context::ExpiredValue;
 use super::requests::EXPIRING;
 use super::world::World;
-
-/// A value that had expired when a read of its key was created.
-#[derive(Clone, Debug)]
-pub(super) struct ExpiredValue {
-    /// The leader at that time. The clock of a later one may be behind.
-    leader: (usize, Term),
-    value: Value,
-}
 
 impl World {
     /// A read of a key whose time has passed on all nodes, but which no log entry has deleted yet.

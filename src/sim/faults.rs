@@ -80,6 +80,11 @@ impl World {
         let name = fault.map_or("heal", Fault::name);
         self.trace_line(|| format!("-- fault {number}: {name}, node {at}"));
         self.outside.extend(self.settings.shard.and(fault).map(OutsideEvent::Fault));
+        self.inject_chosen_fault(fault, at, any)
+    }
+
+    /// `None` repairs the network. `any` is a random node, for the fault that does not prefer leaders.
+    fn inject_chosen_fault(&mut self, fault: Option<Fault>, at: usize, any: usize) -> Checked {
         // The other faults can have no effect, so their own code notes them.
         let is_certain = |fault: &Fault| {
             *fault == Fault::Crash || self.has_peers() && (Fault::Partition..=Fault::Refuse).contains(fault)

@@ -99,6 +99,7 @@ mod peer_lists;
 mod picture;
 mod random_scripts;
 mod read_bugs;
+mod read_context;
 mod released_bugs;
 mod releases;
 mod repairs;

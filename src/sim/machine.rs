@@ -56,8 +56,8 @@ pub(crate) struct Machine {
     /// The time of the earliest `Wake` event in the queue. After a restart, it can be earlier than `turn_at`,
     /// because events are not removed from the queue.
     pub(super) wake_event_at: Option<Instant>,
-    /// Since when the node's last write has waited for space in the log worker's queue.
-    pub(super) write_blocked_since: Option<Instant>,
+    /// Since when the node may have entries that it has not passed to the log worker.
+    pub(super) unwritten_since: Option<Instant>,
     /// Until when the process executes the commands of its last turn.
     pub(super) busy_until: Instant,
     /// If a turn was interrupted by a pause: the time when the turn began.
@@ -188,7 +188,7 @@ impl Machine {
             has_input: false,
             turn_at: None,
             wake_event_at: None,
-            write_blocked_since: None,
+            unwritten_since: None,
             busy_until: Instant(0),
             turn_began: None,
             busy_turns: 0,

@@ -8,10 +8,10 @@ use quorate_group::peers::ClusterKey;
 use quorate_raft::NodeId;
 
 use crate::bug::Bug;
-use crate::events::Event;
+use crate::events::{Event, NewcomerEvent};
 use crate::oracle::Checked;
 use crate::settings::{CLUSTER_NAME, ELECTION_TIMEOUT, SECRET, up_to};
-use crate::wires::{Path, address_of, machine_at};
+use crate::wires::{address_of, machine_at};
 use crate::world::World;
 
 /// A process that waits for its cluster.
@@ -19,15 +19,6 @@ pub(super) struct EmptyProcess {
     newcomer: Newcomer,
     /// When its next turn is queued.
     turn_at: Option<Instant>,
-}
-
-/// An event of such a process. Messages have their path and the nonce of the inquiry.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum NewcomerEvent {
-    Turn(usize),
-    Inquiry(Path, u64, Vec<u8>),
-    /// `None`: the connection was refused.
-    Answer(Path, u64, Option<Vec<u8>>),
 }
 
 impl World {

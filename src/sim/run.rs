@@ -149,7 +149,12 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
         }
     }
     *recovery_time = world.now - stopped_at;
-    let majority = world.members_among(&majority);
+    check_recovered_cluster(world, &majority)
+}
+
+/// The idle phase, and the checks at the end of a run.
+fn check_recovered_cluster(world: &mut World, majority: &[usize]) -> Checked {
+    let majority = world.members_among(majority);
     world.check_transferred_bytes(&majority)?;
     if world.settings.clients.has_cache {
         run_for(world, CACHE_PHASE)?;

@@ -266,12 +266,13 @@ impl Settings {
         Settings::choose(prng, options)
     }
 
-    fn choose(prng: &mut Prng, options: &RunOptions) -> Settings {
+    /// The parameters that every kind of run begins with.
+    fn basic(prng: &mut Prng, options: &RunOptions) -> Settings {
         let (bug, random_size) = (options.bug, prng.pick(&SIZES));
         let nodes = options.nodes.unwrap_or(bug.map_or(random_size, Bug::nodes));
         let config = random_config(prng, nodes);
         let rates = random_rates(prng, nodes, config.reads);
-        let mut settings = Settings {
+        Settings {
             shard: None,
             origin: Origin::Empty,
             tested_bug: bug,
@@ -312,7 +313,11 @@ impl Settings {
             has_deaths: false,
             small_machine: None,
             config,
-        };
+        }
+    }
+
+    fn choose(prng: &mut Prng, options: &RunOptions) -> Settings {
+        let (mut settings, bug) = (Settings::basic(prng, options), options.bug);
         bug.into_iter().for_each(|bug| settings.tune_for_bug(bug, options.is_bug_disabled));
         settings.choose_features(options);
         settings.clients.count = options.clients.unwrap_or(settings.clients.count);

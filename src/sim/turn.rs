@@ -291,14 +291,14 @@ impl World {
 
     /// Runs one turn of a node.
     fn run_turn(&mut self, at: usize, now: Now) -> Checked {
-        let Machine { process, write_blocked_since, .. } = &mut self.machines[at];
+        let Machine { process, unwritten_since, .. } = &mut self.machines[at];
         let Some(Process { node, .. }) = process else { return Ok(()) };
         let was_write_blocked = node.storage.write.is_some();
         let held_write = node.group.snapshots.last_held_write().map(|write| write.sequence);
         // While a write is blocked, new commands already get their timestamps. The next write contains them,
         // so its timestamps can be from this whole time.
-        let stamped = StampInterval { from: write_blocked_since.unwrap_or(self.now), until: self.now };
-        *write_blocked_since = was_write_blocked.then_some(stamped.from);
+        let stamped = StampInterval { from: unwritten_since.unwrap_or(self.now), until: self.now };
+        *unwritten_since = was_write_blocked.then_some(stamped.from);
         let mut machine = SimulatedMachine {
             world: self,
             at,
@@ -317,6 +317,12 @@ impl World {
             Err(Interruption::Refused) => return self.upgrade_refused(at),
             Err(Interruption::Died) => return self.die(at),
             Ok(()) => {}
+        }
+        // The next write also contains the entries that this turn has appended after its own.
+        let Machine { process, unwritten_since, .. } = &mut self.machines[at];
+        if process.as_ref().is_some_and(|it| it.replica().status().last.index > self.oracle.last_written(at))
+        {
+            unwritten_since.get_or_insert(self.now);
         }
         // While a write is blocked, the node skips the turns of its replica, so requests may exceed their
         // limits.

@@ -3,20 +3,11 @@
 
 use quorate_commands::Batch;
 use quorate_raft::Term;
-use quorate_store::{ClusterTime, Database, EvictionPolicy, Key, Value};
+use quorate_store::{Database, EvictionPolicy, Key, Value};
 
 use super::oracle::{Checked, fail};
+use super::read_context::LearningLeader;
 use super::world::World;
-
-/// The leader at the time when a client created a read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct LearningLeader {
-    at: usize,
-    process_number: u64,
-    term: Term,
-    /// The timestamp of the last committed command at this time.
-    clock: ClusterTime,
-}
 
 /// The unit in which a store measures how long a key was not used, in milliseconds.
 const IDLE_UNIT: u64 = 64;

@@ -462,7 +462,7 @@ impl World {
         machine.deferred.clear();
         machine.requests.clear();
         machine.abandoned.clear();
-        (machine.turn_at, machine.write_blocked_since, machine.has_input) = (None, None, false);
+        (machine.turn_at, machine.unwritten_since, machine.has_input) = (None, None, false);
         (machine.busy_until, machine.turn_began) = (Instant(0), None);
         (machine.is_paused, machine.log_is_busy, machine.snapshots_are_busy) = (false, false, false);
         machine.is_powered_off = !has_power;

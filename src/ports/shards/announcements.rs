@@ -80,7 +80,7 @@ impl Announcements {
 
     /// Repeats the announcements that were refused.
     pub(crate) fn retry(&mut self, shard: &Shard) {
-        // Nobody tells a removed shard of a recovery, so it must ask the others for the new nodes.
+        // A removed shard is not told of a recovery, so it must ask the others for the new nodes.
         let asks_all = shard.has_left() && self.problem(shard).is_some();
         self.informed.retain(|other| !asks_all && !self.refusals.contains_key(other));
     }

@@ -201,6 +201,11 @@ impl Oracle {
         &self.model.successful_commands
     }
 
+    /// The last entry that a node has passed to its log worker.
+    pub(super) fn last_written(&self, at: usize) -> Index {
+        self.nodes[at].log.last().index
+    }
+
     /// The number of committed entries.
     pub(super) fn committed(&self) -> u64 {
         self.committed.len() as u64

@@ -16,6 +16,8 @@ const SHARDS: Factor = Factor::Feature(Feature::Shards);
 const IMPOSSIBLE: &[(&str, &str)] = &[
     // A cluster begins in one way.
     ("restore", "import"),
+    // A shard refuses the etcd API.
+    ("shards", "etcd"),
 ];
 
 type Pair = (Factor, Factor);

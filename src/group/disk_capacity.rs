@@ -74,6 +74,10 @@ impl Group {
         if !std::mem::take(&mut capacities.has_news) {
             return;
         }
+        // The restart for an upgrade can lower the capacity, and a leader of release 0.5.0 would evict keys
+        // down to it. So that release keeps the last report, unless it only uses it to postpone its version.
+        let is_enforced = self.replica.version().has(Rule::DiskCapacities);
+        let needed = if is_enforced { Rule::NoEvictionForDisks } else { Rule::DiskCapacities };
         let membership = self.replica.membership();
         for peer in membership.members().iter().map(|member| member.id).filter(|peer| own > 0 && *peer != id)
         {
@@ -82,7 +86,7 @@ impl Group {
                 .get(&peer)
                 .is_some_and(|bytes| bytes.abs_diff(own) <= own / CHANGE_DIVISOR);
             if !is_reported
-                && peers.supports(peer, Rule::DiskCapacities)
+                && peers.supports(peer, needed)
                 && peers.send(peer, &PeerMessage::DiskCapacity(own))
             {
                 capacities.reported.insert(peer, own);

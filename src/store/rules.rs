@@ -240,6 +240,8 @@ rules! {
         DistinctSourceKeys,
         /// A node tells the others that a write to its log does not end.
         StalledDiskReports,
+        /// A leader evicts no keys for the capacity of the disks.
+        NoEvictionForDisks,
         /// Nodes report their subscribers through the log, and PUBLISH and PUBSUB count them in scripts.
         SubscriberCounts,
         /// A node tells all others which of its blocked clients have left.

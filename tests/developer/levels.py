@@ -55,6 +55,8 @@ ON_REQUEST = [
     "monitoring --require", "queue", "shards move large wait cost", "patroni",
     "packages --require", "clients --require secured-hosts", "pods",
     "compare --first 0 --seeds 30", "compare --seeds 20",
+    # A cache on shared disks is upgraded while a node of release 0.5.0 leads.
+    "compare --first 46 --seeds 1",
     # Only a build with assertions can be stopped in each step of a move.
     "shards resize --program target/checked/quorate",
 ]

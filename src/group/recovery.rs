@@ -442,7 +442,7 @@ impl Error for StorageError {}
 mod tests {
     use quorate_base::identity::{ClusterId, Incarnation};
     use quorate_commands::{Batch, Update};
-    use quorate_raft::{Entry, LogAppend, NodeId, Term};
+    use quorate_raft::{Entry, LogAppend, LogWrite, NodeId, Term, WriteSequence};
     use quorate_storage::disk::SimDisk;
     use quorate_store::{ClusterTime, ClusterVersion, Value};
 

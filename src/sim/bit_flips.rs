@@ -16,6 +16,7 @@
 use quorate_group::recovery::Storage;
 use quorate_raft::{NodeId, Payload};
 use quorate_storage::disk::{Disk, SimDisk, Survival};
+use quorate_storage::node_files::NodeFiles;
 use quorate_storage::wal::SYNC_MARK_NAME;
 
 use super::data_directory::with_whole_log;
@@ -27,6 +28,9 @@ use super::world::World;
 
 /// The number of bits that are tried in each fault injection.
 const TRIALS: usize = 4;
+
+/// The beginning of the violation if a node loses records of that file without noticing.
+pub(super) const CUT_PEERS: &str = "a cut in the file peers";
 
 /// The effect of a flipped bit on the next start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -174,13 +178,15 @@ impl World {
     }
 
     /// Like [`World::effect_of`], for the files `identity` and `peers`. Recovery must detect every flipped
-    /// bit in them, and also if the file ends there.
+    /// bit in them, and also the loss of records if the file ends there.
     fn effect_on_small_files(&self, at: usize, bit: &Bit) -> Result<Effect, super::Violation> {
         let disk = self.machines[at].data.file_disk.fork();
         let cut = disk.fork();
         cut.tamper(&bit.file, disk.content(&bit.file).map(|bytes| bytes[..bit.offset].to_vec()));
-        if self.machines[at].read_identities(&cut).is_ok() {
-            return fail("D6", format!("a restart of node {at} would not detect a cut before {bit:?}"));
+        // Reading also asserts that the identity is complete.
+        let peers = |disk: &SimDisk| NodeFiles::new(disk.fork()).read_peers().ok();
+        if self.machines[at].read_identities(&cut).is_ok() && peers(&cut) != peers(&disk) {
+            return fail("D6", format!("{CUT_PEERS} of node {at} before {bit:?} would not be detected"));
         }
         disk.flip(&bit.file, bit.offset, bit.bit);
         match self.machines[at].read_identities(&disk) {

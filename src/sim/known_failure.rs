@@ -17,4 +17,6 @@ named! {
     VoteFromOlderCopy = "vote-from-older-copy",
     /// Damaged nodes have enough good copies, but reject each other.
     UnknownAfterDamage = "unknown-after-damage",
+    /// The file `peers` is cut at the end of a line, and is accepted.
+    CutPeersFile = "cut-peers-file",
 }

@@ -2,6 +2,7 @@
 
 use quorate_raft::NodeId;
 
+use crate::bit_flips::CUT_PEERS;
 use crate::known_failure::KnownFailure;
 use crate::oracle::Violation;
 use crate::world::World;
@@ -20,6 +21,7 @@ impl World {
                 Some(KnownFailure::NewNodeLeadsAsEarlierMember)
             }
             "D7" | "S2" if any(&is_voter_with_copy) => Some(KnownFailure::VoteFromOlderCopy),
+            "D6" if violation.detail.starts_with(CUT_PEERS) => Some(KnownFailure::CutPeersFile),
             _ => None,
         }
     }

@@ -15,7 +15,7 @@ const HALF: &str = "0-8191";
 
 const STATUS: [&str; 3] = ["status", "--connect", "unix:c1"];
 
-pub fn recover(nodes: &mut Nodes) {
+pub(super) fn recover(nodes: &mut Nodes) {
     succeed(nodes, &["recover", "--data", "d1", "--yes"]);
     nodes.start_with_options(1, &[]);
     nodes.await_ready(1);

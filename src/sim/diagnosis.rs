@@ -13,7 +13,9 @@ use crate::world::World;
 impl World {
     /// The cause of the violation that has just ended the run, if it is a known one.
     pub(crate) fn known_failure(&self, violation: &Violation) -> Option<KnownFailure> {
-        if violation.id == "L13" && self.repair_needs_unknown_member() {
+        if violation.id == "L13" && self.repair_needs_unknown_member()
+            || violation.id == "L14" && self.leader_rejects_damaged_members()
+        {
             return Some(KnownFailure::UnknownAfterDamage);
         }
         self.known_failure_of_members(violation)

@@ -269,9 +269,9 @@ impl World {
             if self.etcd[at].pending.take_if(|(request, _)| *request == Request::Authenticate).is_some() {
                 self.etcd[at].token = body["token"].as_str().map(str::to_owned);
                 if self.needs_token(at) {
-                    self.etcd_disconnected(at, wire)
+                    self.etcd_disconnected(at, wire);
                 } else {
-                    self.etcd_connected(at, wire)
+                    self.etcd_connected(at, wire);
                 }
                 return Ok(());
             }

@@ -58,9 +58,9 @@ impl World {
         self.trace_line(|| format!("-- an empty node replaces node {at}"));
         self.machines[at].snapshots_after_faults = 0;
         if self.settings.has_auto_membership() {
-            self.wipe(at)?
+            self.wipe(at)?;
         } else {
-            self.replace_member(at)?
+            self.replace_member(at)?;
         }
         let has_majority = self.await_voters()?;
         let end = self.now + CATCH_UP_TIME;

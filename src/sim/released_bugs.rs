@@ -42,7 +42,7 @@ impl World {
                 replica.configure_memory_limit(MemoryLimit { bytes, ..limit });
             }
             Some(Bug::CommitBeforeSkip) if !self.latecomers.skipped.is_empty() => {
-                forget_applied_skips(replica)
+                forget_applied_skips(replica);
             }
             _ => {}
         }

@@ -133,6 +133,15 @@ impl World {
         self.can_repair(&members) == Ok(true) && self.can_repair(&self.accepted_among(&members)) == Ok(false)
     }
 
+    /// Whether only such nodes are still damaged, and the leader does not accept them.
+    pub(super) fn leader_rejects_damaged_members(&self) -> bool {
+        let available: Vec<usize> = (0..self.machines.len()).filter(|at| self.is_available(*at)).collect();
+        let (damaged, leader) = (self.damaged_among(&self.running_among(&available)), self.latest_leader());
+        let is_rejected =
+            |at: &usize| leader.is_some_and(|it| !self.accepted_among(&[*at, it.0]).contains(at));
+        !damaged.is_empty() && damaged.iter().all(is_rejected)
+    }
+
     fn running_among(&self, nodes: &[usize]) -> Vec<usize> {
         nodes.iter().copied().filter(|at| self.machines[*at].process.is_some()).collect()
     }
@@ -189,7 +198,13 @@ impl World {
                 let member = other.and_then(|it| it.replica().membership().get(process.node.id()));
                 member.is_some_and(|it| !it.role.is_learner() && !self.has_disk_of(*at, it.since))
             };
-            identities.own_added_by().is_some() || members.iter().all(|it| has_met(it) && !knows_earlier(it))
+            // An older copy of a directory does not know that it has lost that entry, and waits for it.
+            let waits = self.lifecycle.directories.rolled_back.contains(at)
+                && process.replica().lost_end().is_none()
+                && identities.must_abstain(false);
+            !waits
+                && (identities.own_added_by().is_some()
+                    || members.iter().all(|it| has_met(it) && !knows_earlier(it)))
         };
         members.iter().copied().filter(is_accepted).collect()
     }

@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use quorate_sim::{Bug, RunOptions, run};
+use quorate_sim::{Bug, Factor, Fault, Feature, RunOptions, planned_factors, run};
 
 /// Most seeds find a bug. This many leave room for bad luck after a change of the timing.
 const SEEDS_MAX: u64 = 200;
@@ -68,12 +68,22 @@ fn is_found(bug: Bug) -> bool {
 
 /// Whether a whole run fails only with the bug. A plain seed can also end at a known failure.
 fn is_found_by_plain_seeds(bug: Bug) -> bool {
-    (0..PLAIN_SEEDS_MAX).any(|seed| {
-        let plain = RunOptions { seed, ..RunOptions::default() };
-        let Some(failure) = failure_of(RunOptions { bug: Some(bug), ..plain.clone() }) else { return false };
-        println!("--bug {} --seed {seed}: {failure:?}", bug.name());
-        failure.is_expected_for(bug) && failure_of(plain).is_none()
-    })
+    // Seeds without these cannot show the bug, and would only take time.
+    let needed: &[Factor] = match bug {
+        Bug::EvictForDisk => &[Feature::SmallDisks.into(), Feature::FullMemory.into()],
+        Bug::CommitBeforeSkip => &[Fault::PanicOnAll.into()],
+        _ => &[],
+    };
+    (0..PLAIN_SEEDS_MAX).filter(|seed| needed.iter().all(|it| planned_factors(*seed).contains(it))).any(
+        |seed| {
+            let plain = RunOptions { seed, ..RunOptions::default() };
+            let Some(failure) = failure_of(RunOptions { bug: Some(bug), ..plain.clone() }) else {
+                return false;
+            };
+            println!("--bug {} --seed {seed}: {failure:?}", bug.name());
+            failure.is_expected_for(bug) && failure_of(plain).is_none()
+        },
+    )
 }
 
 /// With `QUORATE_BUG`, tests only that bug. tests/developer/injected_bugs.py makes a job of each.

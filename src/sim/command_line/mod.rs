@@ -96,7 +96,9 @@ fn run_and_count(options: &SimOptions, seed: u64, totals: &mut Totals) -> Option
     let (outcome, mut coverage) = run_and_diagnose(&options.run(seed));
     coverage.known_failure = coverage.known_failure.filter(|_| !options.is_strict);
     totals.sum += outcome.summary;
-    totals.coverage.add(seed, &coverage);
+    if outcome.violation.is_none() || coverage.known_failure.is_some() {
+        totals.coverage.add(seed, &coverage);
+    }
     let is_repeated = seed.is_multiple_of(REPEAT_INTERVAL) && outcome.violation.is_none();
     totals.repeated += u64::from(is_repeated);
     let traces_differ = is_repeated && run_seed(&options.run(seed)).trace != outcome.trace;

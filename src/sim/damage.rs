@@ -96,6 +96,12 @@ impl World {
     /// Damages the files of one node, or of all.
     pub(super) fn damage_files(&mut self, at: usize) -> Checked {
         let is_calm = (0..self.machines.len()).all(|other| !self.oracle.lacks_entries(other));
+        // Damage to a cluster that has no node to spare is rarely repairable, and ends the run.
+        let is_fragile = !is_calm || self.lacks_majority(&[at]);
+        if is_fragile && self.settings.tested_bug.is_none() && self.prng.chance(850) {
+            self.coverage.excuse(Excuse::MajoritySpared);
+            return Ok(());
+        }
         if self.settings.changes_members() && is_calm && self.prng.chance(200) {
             let spared = self.prng.chance(600).then_some(at);
             return self.damage_beginnings(spared);

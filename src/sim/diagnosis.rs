@@ -1,4 +1,4 @@
-//! What a run has covered, and whether its violation has a known cause.
+//! What a run has covered.
 
 use quorate_raft::ReadMode;
 
@@ -6,27 +6,18 @@ use crate::coverage::Coverage;
 use crate::excuse::Excuse;
 use crate::fault::Fault;
 use crate::feature::Feature;
-use crate::known_failure::KnownFailure;
-use crate::oracle::Violation;
 use crate::world::World;
 
 impl World {
-    /// The cause of the violation that has just ended the run, if it is a known one.
-    pub(crate) fn known_failure(&self, violation: &Violation) -> Option<KnownFailure> {
-        if violation.id == "L13" && self.repair_needs_unknown_member()
-            || violation.id == "L14" && self.leader_rejects_damaged_members()
-        {
-            return Some(KnownFailure::UnknownAfterDamage);
-        }
-        self.known_failure_of_members(violation)
-    }
-
     /// The coverage at the end of the run: what was noted, and what the counters show.
     pub(crate) fn final_coverage(&self) -> Coverage {
         let (mut coverage, counted, settings) = (self.coverage.clone(), &self.sometimes, &self.settings);
         coverage.commands.extend(self.oracle.successful_commands());
         if self.oracle.has_used_wrong_clocks() {
             coverage.excuse(Excuse::WrongClocks);
+        }
+        if (settings.clients.use_etcd || settings.shard.is_some()) && !self.oracle.is_cluster_time_exact() {
+            coverage.excuse(Excuse::InexactTime);
         }
         // Generated requests have no counters.
         let successes = |name: &str| u64::from(self.oracle.successful_commands().contains(name));

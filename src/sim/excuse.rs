@@ -35,6 +35,8 @@ named! {
     OlderVersion = "older-version",
     /// The first timestamp after a restart of the voters is not checked, because wall clocks are wrong.
     WrongClocks = "wrong-clocks",
+    /// Leases and moved keys may expire early, because clocks have other rates, or the voters have restarted.
+    InexactTime = "inexact-time",
     /// An administrator upgrades a node.
     ReleaseTooOld = "release-too-old",
     /// A client gets an error because of another shard, although its own hides all failures.
@@ -81,6 +83,9 @@ impl Excuse {
             Excuse::SlotsResumed => "Slots whose arrival it has missed wait for quorate shard resume.",
             Excuse::WrongClocks => {
                 "After all nodes were down, the leader uses the wall clocks if a majority agrees"
+            }
+            Excuse::InexactTime => {
+                "The nodes share a cluster time, which advances with the leader's monotonic clock"
             }
             Excuse::OlderVersion => "These protections are complete from cluster version 7 on.",
             Excuse::ReleaseTooOld => "A node whose release does not support the cluster's version stays out.",

@@ -8,7 +8,8 @@ use crate::oracle::Violation;
 use crate::world::World;
 
 impl World {
-    pub(crate) fn known_failure_of_members(&self, violation: &Violation) -> Option<KnownFailure> {
+    /// The cause of the violation that has just ended the run, if it is a known one.
+    pub(crate) fn known_failure(&self, violation: &Violation) -> Option<KnownFailure> {
         let any = |has_cause: &dyn Fn(usize) -> bool| (0..self.machines.len()).any(has_cause);
         let is_voter_with_copy = |at: usize| {
             let beginnings = [format!("node {at} had "), format!("n{at} votes twice")];
@@ -22,8 +23,17 @@ impl World {
             }
             "D7" | "S2" if any(&is_voter_with_copy) => Some(KnownFailure::VoteFromOlderCopy),
             "D6" if violation.detail.starts_with(CUT_PEERS) => Some(KnownFailure::CutPeersFile),
+            "L13" if self.repair_needs_unknown_member() => Some(KnownFailure::UnknownAfterDamage),
+            "L14" if self.leader_rejects_damaged_members() => Some(KnownFailure::UnknownAfterDamage),
+            "L1" | "L15" if self.election_needs_older_copy() => Some(KnownFailure::UnknownAfterDamage),
             _ => None,
         }
+    }
+
+    fn election_needs_older_copy(&self) -> bool {
+        let waiting: Vec<usize> =
+            (0..self.machines.len()).filter(|at| self.waits_in_older_copy(*at)).collect();
+        !waiting.is_empty() && self.latest_leader().is_none() && self.lacks_majority(&waiting)
     }
 
     /// Whether a node that has joined by hand leads with a configuration from before its directory existed.

@@ -184,6 +184,14 @@ impl World {
         nodes.iter().copied().filter(is_member).collect()
     }
 
+    /// An older copy of a directory does not know that it has lost the entry that added it, and waits for it.
+    pub(super) fn waits_in_older_copy(&self, at: usize) -> bool {
+        self.lifecycle.directories.rolled_back.contains(&at)
+            && self.machines[at].process.as_ref().is_some_and(|process| {
+                process.replica().lost_end().is_none() && process.node.peers.identities.must_abstain(false)
+            })
+    }
+
     fn accepted_among(&self, members: &[usize]) -> Vec<usize> {
         // A node that has lost the entry that added it is only accepted by those that have met it before.
         let is_accepted = |at: &usize| {
@@ -198,11 +206,7 @@ impl World {
                 let member = other.and_then(|it| it.replica().membership().get(process.node.id()));
                 member.is_some_and(|it| !it.role.is_learner() && !self.has_disk_of(*at, it.since))
             };
-            // An older copy of a directory does not know that it has lost that entry, and waits for it.
-            let waits = self.lifecycle.directories.rolled_back.contains(at)
-                && process.replica().lost_end().is_none()
-                && identities.must_abstain(false);
-            !waits
+            !self.waits_in_older_copy(*at)
                 && (identities.own_added_by().is_some()
                     || members.iter().all(|it| has_met(it) && !knows_earlier(it)))
         };

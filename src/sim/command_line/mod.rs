@@ -94,6 +94,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
 /// Runs a seed, and adds it to the totals. Returns its failure, unless that is a known one.
 fn run_and_count(options: &SimOptions, seed: u64, totals: &mut Totals) -> Option<Failed> {
     let (outcome, mut coverage) = run_and_diagnose(&options.run(seed));
+    let is_known = coverage.known_failure.is_some();
     coverage.known_failure = coverage.known_failure.filter(|_| !options.is_strict);
     totals.sum += outcome.summary;
     if outcome.violation.is_none() || coverage.known_failure.is_some() {
@@ -102,7 +103,8 @@ fn run_and_count(options: &SimOptions, seed: u64, totals: &mut Totals) -> Option
     let is_repeated = seed.is_multiple_of(REPEAT_INTERVAL) && outcome.violation.is_none();
     totals.repeated += u64::from(is_repeated);
     let traces_differ = is_repeated && run_seed(&options.run(seed)).trace != outcome.trace;
-    failure(options, seed, outcome, traces_differ).filter(|_| coverage.known_failure.is_none())
+    let failed = failure(options, seed, outcome, traces_differ)?;
+    (options.is_strict || !is_known).then_some(Failed { is_known, ..failed })
 }
 
 /// The failure of a run, if there is one: a violated invariant, or a different trace when the seed was run
@@ -116,7 +118,7 @@ fn failure(options: &SimOptions, seed: u64, outcome: RunResult, traces_differ: b
         }
         None => return None,
     };
-    Some(Failed { run: options.run(seed), size: outcome.size, id, sentence, detail })
+    Some(Failed { run: options.run(seed), size: outcome.size, id, sentence, detail, is_known: false })
 }
 
 /// Writes the picture of a seed, if the options ask for one.
@@ -161,6 +163,7 @@ fn report_panic(options: &SimOptions, panic: &PanicHookInfo<'_>) {
         id: "stopped",
         sentence: "no assertion fails in a node",
         detail: format!("panic{location}: {reason}"),
+        is_known: false,
     };
     let text = if options.is_json {
         report::json(&Totals::default(), 1, Some(&failed))

@@ -25,12 +25,15 @@ pub(super) struct Failed {
     /// The definition of the invariant.
     pub(super) sentence: &'static str,
     pub(super) detail: String,
+    /// Whether it is a known failure, which only `--strict` reports.
+    pub(super) is_known: bool,
 }
 
 impl Failed {
     /// The command that reproduces the run.
     fn command(&self) -> String {
-        format!("quorate-sim {}", options::arguments(&self.run).join(" "))
+        let strict = if self.is_known { " --strict" } else { "" };
+        format!("quorate-sim {}{strict}", options::arguments(&self.run).join(" "))
     }
 
     /// The command, and the first line of the violation.
@@ -40,7 +43,7 @@ impl Failed {
 
     /// The end of the trace, followed by a summary.
     pub(super) fn text(&self, lines: &[String]) -> String {
-        let Failed { run, size, id, sentence, detail } = self;
+        let Failed { run, size, id, sentence, detail, .. } = self;
         let mut text = format!("The last {} lines of the trace:\n\n", lines.len());
         for line in lines {
             text.push_str(line);
@@ -153,6 +156,7 @@ mod tests {
             id: "S1",
             sentence: "a term has one leader",
             detail: "n1 and n2".to_owned(),
+            is_known: false,
         }
     }
 

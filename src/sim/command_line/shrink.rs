@@ -47,8 +47,9 @@ pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
     if let Some(error) = first_error {
         return Err(error);
     }
+    let strict = if options.is_strict { " --strict" } else { "" };
     show(&format!(
-        "before  {}\n        quorate-sim {}\nafter   {}\n        quorate-sim {}\n        \
+        "before  {}\n        quorate-sim {}{strict}\nafter   {}\n        quorate-sim {}{strict}\n        \
          in {done} attempts\n\n",
         report::describe(&failure.size),
         options::arguments(&run).join(" "),

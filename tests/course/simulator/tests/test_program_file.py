@@ -35,7 +35,7 @@ class ProgramFiles(unittest.TestCase):
             errors = error_output.ErrorOutput()
             file = errors.open_file()
             os.write(file, b"x\n" * error_output.FILE_BYTES_MAX + (before + main).encode())
-            errors.trim_file()
+            errors.read_file()
             os.write(file, ("\n" + after).encode())
             self.assertLess(os.fstat(file).st_size, 100)
             errors.close()

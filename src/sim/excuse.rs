@@ -57,7 +57,7 @@ impl Excuse {
     /// The sentence of docs/guarantees.md that permits it.
     pub fn sentence(self) -> &'static str {
         match self {
-            Excuse::HangingNode => "Clients of a node that survives see a delay, and no error.",
+            Excuse::HangingNode => "A node whose disk hangs may not answer its own clients in time.",
             Excuse::MajorityLost | Excuse::MajoritySpared => {
                 "Nodes without a majority reject all reads and writes with CLUSTERDOWN."
             }

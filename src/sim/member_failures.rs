@@ -21,6 +21,9 @@ impl World {
             "S1" | "S5" | "S6" if any(&|at| self.leads_as_earlier_member(at)) => {
                 Some(KnownFailure::NewNodeLeadsAsEarlierMember)
             }
+            "S1" | "S5" | "S6" if any(&|at| self.leads_with_older_copy(at)) => {
+                Some(KnownFailure::VoteFromOlderCopy)
+            }
             "D7" | "S2" if any(&is_voter_with_copy) => Some(KnownFailure::VoteFromOlderCopy),
             "D6" if violation.detail.starts_with(CUT_PEERS) => Some(KnownFailure::CutPeersFile),
             "L13" if self.repair_needs_unknown_member() => Some(KnownFailure::UnknownAfterDamage),
@@ -28,6 +31,13 @@ impl World {
             "L1" | "L15" if self.election_needs_older_copy() => Some(KnownFailure::UnknownAfterDamage),
             _ => None,
         }
+    }
+
+    /// The only voter in such a copy elects itself without a message.
+    fn leads_with_older_copy(&self, at: usize) -> bool {
+        self.lifecycle.directories.rolled_back.contains(&at)
+            && self.leads(at)
+            && self.oracle.lacks_entries(at)
     }
 
     fn election_needs_older_copy(&self) -> bool {

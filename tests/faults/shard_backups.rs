@@ -98,7 +98,8 @@ fn a_backup_of_moving_slots_is_restored_beside_the_live_shards() {
     copy.move_slots(2, 0, "10000-12999");
     assert_same(&content_of(&copy), &expected);
     assert_eq!([0, 1, 2].map(|at| live.state(at)), states, "the live shards have noticed nothing");
-    assert_fails(first, &["shard", "add", "--connect", "unix:c1", &two], 1, "of other clusters");
+    // The second shard may have no slots, and would then be refused with another reason.
+    assert_fails(first, &["shard", "add", "--connect", "unix:c1", &one], 1, "of other clusters");
 }
 
 #[test]

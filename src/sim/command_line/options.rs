@@ -29,7 +29,7 @@ pub(super) fn command() -> Command {
             switch("json", "print the result as one line of JSON"),
             switch("pairs", "print which faults and features have occurred together").conflicts_with("json"),
             switch("strict", "treat a known failure like any other violation"),
-            switch("keep-going", "print a line for each violation, and continue")
+            switch("keep-going", "print a line for each violation, and continue; not with --json")
                 .conflicts_with_all(["json", "html", "shrink"]),
             option("html", "FILE", "write a picture of the seed that fails, or else of the first seed")
                 .conflicts_with("shrink"),

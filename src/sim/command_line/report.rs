@@ -122,6 +122,7 @@ pub(super) fn table(totals: &Totals, real_micros: u64) -> String {
     let known: u64 = totals.coverage.known_failures().map(|(_, found)| found.runs).sum();
     let result = match (totals.failed, known) {
         (0, 0) => "without a violation".to_owned(),
+        (failed, 0) => format!("{failed} with a violation"),
         (failed, known) => format!("{known} with a known failure, {failed} with another violation"),
     };
     let speed = sum.time.0 / real_micros;

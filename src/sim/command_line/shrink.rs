@@ -20,7 +20,8 @@ const ATTEMPTS: u64 = 600;
 pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
     let (first, seeds) = options.seeds();
     let Some((seed, failure)) = attempt(options, &options.run(first), seeds)? else {
-        return show(&format!("no violation in {seeds} seeds from {first}\n"));
+        let note = if options.is_strict { "" } else { "; known failures count only with --strict" };
+        return show(&format!("no violation in {seeds} seeds from {first}{note}\n"));
     };
     let attempts = options.attempts.unwrap_or(ATTEMPTS);
     let (mut done, mut first_error, mut fewest_events) = (0, None, failure.size.events);

@@ -31,7 +31,7 @@ class ErrorOutput:
     def add(self, chunk: bytes) -> None:
         self._chunks.append((time.monotonic(), chunk))
         self._bytes += len(chunk) + CHUNK_OVERHEAD
-        while self._bytes > KEPT_BYTES_MAX and len(self._chunks) > 1:
+        while self._bytes - len(self._chunks[0][1]) > KEPT_BYTES_MAX:
             self._bytes -= len(self._chunks.popleft()[1]) + CHUNK_OVERHEAD
 
     def read_file(self) -> None:

@@ -82,7 +82,9 @@ class Explanations(unittest.TestCase):
             os.write(descriptor, chunk)
             output.read_file()
         output.close()
-        self.assertEqual([text for _, text in output.lines()], ["one", "two", "three"])
+        lines = [text for _, text in output.lines()]
+        self.assertEqual(lines[-4:], ["old", "one", "two", "three"])
+        self.assertLess(len(lines), 20_000)
 
     def test_each_kind_of_wrong_value_has_its_rule(self):
         for value, rule in (("", "an older one"), ("2", "gets its ok before"),

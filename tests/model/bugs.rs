@@ -31,6 +31,14 @@ pub(crate) const BUGS: &[Bug] = &[
         violates: "S6",
     },
     Bug {
+        name: "votes, but not pre-votes, compare only the last indexes",
+        file: "election.rs",
+        correct: "can_vote && last >= self.last_for_votes()",
+        wrong: "can_vote && last.index >= self.last_for_votes().index",
+        scope: "outdated-pre-vote",
+        violates: "S6",
+    },
+    Bug {
         name: "a leader commits entries of earlier terms by counting",
         file: "replication.rs",
         correct: "replicated < leader.term_start",

@@ -106,6 +106,13 @@ pub(crate) const RIVALS: Condition = condition("a term has two candidates and a 
         if seen!(cluster, Voted { term: t, candidate, .. } if t == term && candidate != node))
 });
 
+pub(crate) const STALE_CANDIDATE: Condition =
+    condition("a candidate lacks a commit of an earlier term", |_, cluster| {
+        seen!(cluster, Voted { term, candidate, .. }
+            if seen!(cluster, Committed { index, entry, term: t }
+                if t < term && cluster.nodes[usize::from(*candidate)].raft.entry(*index) != Some(entry)))
+    });
+
 pub(crate) const TWO_LEADERS: Condition = condition("two nodes lead at once", |_, cluster| {
     cluster.nodes.iter().filter(|node| node.raft.is_leader()).count() > 1
 });

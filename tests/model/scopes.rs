@@ -43,6 +43,16 @@ pub(crate) const SMALL: &[Scope] = &[
         goals: &[WRITE_COMMITTED, LATER_COMMIT],
         ..DEFAULT
     },
+    // Node 1 grants 2 a pre-vote and then stores the first entry of 0, so only the vote can stop 2. The write
+    // delays the other events until 0 leads. After the wait, 1 no longer ignores candidates (R6).
+    Scope {
+        name: "outdated-pre-vote",
+        logs: &[&[], &[], &[1]],
+        setup: &[Timeout(0)],
+        events: &[&[At(0, Write), Cut(0, 2), Timeout(2), Cut(0, 1), Wait(1_500)]],
+        goals: &[STALE_CANDIDATE],
+        ..DEFAULT
+    },
     Scope {
         name: "figure-8",
         has_short_appends: true,

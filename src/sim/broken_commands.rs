@@ -130,7 +130,10 @@ impl World {
     pub(crate) fn note_received_state(&mut self, at: usize, last: Index, store: &Store) {
         // After `SCRIPT FLUSH`, a changed store can have the right digest until it stores the next script.
         let is_suspect = self.broken.may_be_wrong || self.oracle.digest_at(last) != Some(store.digest());
-        if !self.broken.changed.is_empty() && is_suspect {
+        let sender = self.machines[at].process.as_ref().and_then(|it| it.replica().status().leader);
+        let may_be_hidden = sender.is_some_and(|id| self.broken.changed.contains(&id.0.into()))
+            && self.oracle.successful_commands().contains("script|flush");
+        if may_be_hidden || !self.broken.changed.is_empty() && is_suspect {
             self.broken.changed.insert(at);
             self.broken.may_be_wrong = true;
         }

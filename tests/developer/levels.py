@@ -104,7 +104,9 @@ def _rust(test: Test, *needs: str) -> Job:
         queue = DEFAULT_PORTS
     if needs and "last_release::" in test.path:
         needs += (LAST_RELEASE,)
-    return Job(test.name, test.command, queue, TEST_SECONDS, folder=test.folder, needs=needs)
+    # These run hundreds of seeds at a low priority.
+    seconds = 2 * TEST_SECONDS if test.suite in ("pairs", "simulation") else TEST_SECONDS
+    return Job(test.name, test.command, queue, seconds, folder=test.folder, needs=needs)
 
 
 def _python(pattern: str, *needs: str) -> Iterator[Job]:

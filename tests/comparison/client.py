@@ -119,6 +119,8 @@ class Client:
         reply = self._read(action)
         if failed(reply):
             self._record(action, [reply])
+        else:
+            self._site.recorder.served()
         return reply
 
     @contextlib.contextmanager
@@ -142,6 +144,9 @@ class Client:
 
     def _record(self, action: str, replies: Sequence[object]) -> None:
         """Each kind of error counts once for a batch."""
+        # A node answers INFO even without a leader.
+        if action != "INFO" and not all(map(is_temporary, replies)):
+            self._site.recorder.served()
         for text in {str(reply) for reply in replies if failed(reply) and reply is not _BROKEN}:
             harm = Harm.UNAVAILABLE if text.startswith(TEMPORARY) else Harm.REFUSED
             self._site.recorder.count(Symptom(harm, self._load, action, text))

@@ -77,6 +77,8 @@ def _worst_case(case: Case) -> bool:
 
 def _slow_upload(case: Case) -> bool:
     """The wait is no longer than the uploads, one after the other, and an ordinary wait."""
+    if case.outcome.waits_without_upload.get(case.symptom, STALL_SECONDS_MIN) >= STALL_SECONDS_MIN:
+        return False
     seconds = case.outcome.amounts.get(case.symptom, 0) - STALL_SECONDS_MIN
     return case.symptom.harm is Harm.STALLED and case.batch_bytes >= 100_000 and case.has(
         "uploads", lambda load: load["size"] >= 1_000_000
@@ -96,13 +98,12 @@ def _compacted_watch(case: Case) -> bool:
 
 
 def _blocked_readers(case: Case) -> bool:
-    return case.is_kill and case.has(
-        "streams", lambda load: load["readers"] * load.value_size >= case.memory // 4)
+    return case.is_kill and case.outcome.broadcast_at_death >= case.memory // 4
 
 
 def _growing_cache(case: Case) -> bool:
     return (case.is_kill and case.plan.maxmemory > case.outcome.memory_capacity
-            and case.outcome.used_memory_max > case.outcome.memory_capacity)
+            and case.outcome.used_memory_last > case.outcome.memory_capacity > 0)
 
 
 def _is_at_disk_capacity(case: Case) -> bool:

@@ -42,6 +42,7 @@ class Observer:
         outcome = self._site.recorder.outcome
         used = max(int(info["used_memory"]), int(previous["used_memory"]))
         outcome.used_memory_max = max(outcome.used_memory_max, used)
+        outcome.used_memory_last = used
         outcome.memory_capacity = int(info.get("memory_capacity", 0))
         if 0 < int(info.get("disk_capacity", 0)) * 9 // 10 <= used:
             outcome.has_reached_disk_capacity = True

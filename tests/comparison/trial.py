@@ -15,18 +15,18 @@ from typing import Optional
 
 from developer import build
 
+from . import progress
 from .client import Site
 from .loads import LOADS
 from .machine import Skipped
 from .nodes import Node, NodeFailed, Nodes, PreviousFailed, Program
 from .observer import Observer
-from .outcome import Harm, Outcome, Symptom
+from .outcome import Outcome
 from .plan import FREEZES, Disk, Event, Plan
 from .verdict import ETCD, VALKEY
 
 # Not TMPDIR: files in memory would count for the control groups.
 FOLDER = Path(build.REPOSITORY, "target", "comparison")
-PHASE_SECONDS_MAX = 600.0
 # A disk is thawed when the round is done, or after far more than ten failovers.
 FROZEN_SECONDS_MAX = 60.0
 # A single server can only wait for its disk.
@@ -53,13 +53,15 @@ def run(program: Program, plan: Plan, logs: Optional[Path] = None) -> Outcome:
 def _run(program: Program, plan: Plan, logs: Optional[Path]) -> Outcome:
     FOLDER.mkdir(parents=True, exist_ok=True)
     with contextlib.ExitStack() as cleanup:
+        site = Site()
+        cleanup.enter_context(progress.reported(program.name, site.recorder))
         folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(dir=FOLDER)))
         nodes = Nodes(program, plan, folder, cleanup)
         try:
             nodes.start()
         except (NodeFailed, OSError) as error:
             raise StartFailed(f"cannot start {program.name}: {error}") from error
-        outcome = Trial(nodes, plan).run()
+        outcome = Trial(nodes, plan, site).run()
         if logs:
             logs.mkdir(parents=True, exist_ok=True)
             for node in nodes.all:
@@ -77,10 +79,10 @@ def _allow_connections(plan: Plan) -> None:
 
 
 class Trial:
-    def __init__(self, nodes: Nodes, plan: Plan) -> None:
+    def __init__(self, nodes: Nodes, plan: Plan, site: Site) -> None:
         self._nodes = nodes
         self._plan = plan
-        self._site = Site()
+        self._site = site
         self._recorder = self._site.recorder
         name = nodes.program.name
         self._observer = None if name == ETCD else Observer(self._site, plan.maxmemory)
@@ -99,9 +101,7 @@ class Trial:
                 self._round(event, [functools.partial(load.work, number) for load in self._loads])
             self._phase("check", self._by_role()[0], [load.check for load in self._loads])
         except NodeFailed as error:
-            # The errors of the clients follow from the death.
-            self._recorder.discard_phase()
-            self._recorder.count(Symptom(Harm.DIED, "node", "process", str(error)))
+            self._recorder.died(str(error), error.noticed_at)
         finally:
             for load in self._loads:
                 load.client.close()
@@ -201,10 +201,10 @@ class Trial:
             load.client.close()
 
     def _await(self, futures: Sequence["concurrent.futures.Future[None]"]) -> None:
-        deadline = time.monotonic() + PHASE_SECONDS_MAX
+        began = time.monotonic()
         while concurrent.futures.wait(futures, 0.1).not_done:
             self._nodes.check()
-            if time.monotonic() > deadline:
+            if progress.is_overdue(began, self._recorder.served_at, time.monotonic()):
                 raise NodeFailed("does not finish the loads")
         self._nodes.check()
         for future in futures:

@@ -146,10 +146,13 @@ class Etcd(Load):
                 self.count(Harm.DISCONNECTED, action)
                 return None
         if "error" not in message and response.status == http.client.OK:
+            self.site.recorder.served()
             return dict(message.get("result", message))
         # A stream wraps its errors, like its results.
         error = message["error"] if isinstance(message.get("error"), dict) else message
         is_temporary = error.get("code", error.get("grpc_code")) in TEMPORARY_CODES
+        if not is_temporary:
+            self.site.recorder.served()
         self.count(Harm.UNAVAILABLE if is_temporary else Harm.REFUSED, action,
                    detail=error.get("message", ""))
         return None

@@ -115,7 +115,7 @@ fn a_shell_reads_each_path_in_a_printed_command_as_one_word() {
     shell(&nodes, "chmod 644 ./-a*/*");
     // These replace the usual arguments, which have another directory.
     nodes.set_prelude(
-        r#"set -- -a* && set -- serve --bootstrap --client tls:127.0.0.1:0 --data="$1" \
+        r#"set -- -a* && set -- serve --bootstrap --client tls:127.0.0.1:0 --peer unix:peer --data="$1" \
            --tls-ca="$1/ca.crt" --tls-cert="$1/node.crt" --tls-key="$1/node.key" \
            --peer-secret-file="$1/secret""#,
     );

@@ -169,7 +169,10 @@ fn a_lost_shard_rejoins_after_slots_have_moved() {
         "{code:?}: {text}"
     );
     set.0[1] = nodes;
-    wait_until("the others have confirmed its slots", || !set.state(1).recovery.is_unconfirmed);
+    // SHARD.STATE does not show a recovery. This key is in slot 7365.
+    wait_until("the others have confirmed its slots", || {
+        !set.client(1).run_once(&["EXISTS", "c"]).is_error("")
+    });
     set.move_slots(1, 0, "0-4999,7000-9999");
     expected.retain(|key, _| !lost.contains_key(key));
     assert_same(&content_of(&set), &expected);

@@ -162,6 +162,15 @@ fn overwriting_little_data_does_not_fill_a_small_disk() {
     nodes = nodes.with_election_timeout(20_000).started();
     overwrite(&nodes, 10, 180);
     assert_eq!(nodes.client(1).run(&["DEL", "0"]), Reply::Integer(1));
+    // While a snapshot is slow, the log can make the disk short of space. These two are taken without load.
+    for _ in 0..2 {
+        let count = || nodes.log(1).matches("took a snapshot").count();
+        let before = count();
+        wait_until("it has taken a snapshot", || {
+            assert_eq!(nodes.client(1).run(&["SET", "0", "short"]), Reply::ok());
+            !nodes.client(1).run(&["BGSAVE"]).is_error("") && count() > before
+        });
+    }
     assert!(nodes.files(1, "snapshots", ".snapshot").len() >= 2, "there is space for the previous one");
     drop(nodes);
 }

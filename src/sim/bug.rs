@@ -454,7 +454,7 @@ named! {
     AskOnlyKnownMembers = "ask-only-known-members",
     /// A damaged node does not vote if it has lost the entry that added it.
     AbstainInRepair = "abstain-in-repair",
-    /// A transaction goes on after one of its commands has reached a limit.
+    /// A transaction continues after one of its commands has reached a limit.
     SplitTransactions = "split-transactions",
     /// The estimated capacity of the disks evicts keys, like a lower `maxmemory`.
     EvictForDisk = "evict-for-disk",

@@ -21,7 +21,7 @@ use super::sometimes::Sometimes;
 const STEPS_MAX: u64 = 200_000;
 
 /// The client of the writes that no client has requested.
-const NOBODY: usize = 999;
+const NO_CLIENT: usize = 999;
 
 /// The operations of all clients.
 #[derive(Default)]
@@ -80,12 +80,12 @@ impl History {
     pub(super) fn note_executed(&mut self, invocation: &Invocation<'_>, reply: &Value, event: u64) {
         if invocation.command.name == "_evict" {
             let keys = invocation.arguments();
-            keys.iter().for_each(|key| self.add_deletion(NOBODY, key, event));
+            keys.iter().for_each(|key| self.add_deletion(NO_CLIENT, key, event));
             return self.note_missing_keys(|key| keys.contains(&key));
         }
         let Some(action) = executed_action(invocation, reply).filter(|it| !it.is_read()) else { return };
         if is_partial(reply) {
-            let (client, invoked) = (NOBODY as u64, Instant(event * 1_000));
+            let (client, invoked) = (NO_CLIENT as u64, Instant(event * 1_000));
             let (action, outcome) = (action.clone(), quorate_lincheck::Outcome::Unknown);
             self.operations.push(quorate_lincheck::Operation { client, invoked, action, outcome });
         }

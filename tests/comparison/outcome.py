@@ -50,7 +50,7 @@ class Outcome:
     used_memory_last: int = 0
     # The size of the replies that were due to blocked readers when a node died.
     broadcast_at_death: int = 0
-    # For a stall, the most seconds of one wait in which nobody uploaded.
+    # For a stall, the most seconds of one wait in which no client uploaded.
     waits_without_upload: dict[Symptom, float] = field(default_factory=dict)
 
     def amount_like(self, symptom: Symptom) -> float:

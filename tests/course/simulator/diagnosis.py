@@ -261,9 +261,9 @@ def of_stall(evidence: Evidence, replicas: Sequence[str], start: float,
         fact = "Leaders elected meanwhile: %d (%s). At the end, %s led." % (
             len(elected), listed(set(elected)), current)
     elif leaders:
-        fact = "Nobody was elected meanwhile. At the end, %s still led." % current
+        fact = "No leader was elected meanwhile. At the end, %s still led." % current
     else:
-        fact = "Nobody was elected: none of them named itself in the field leader."
+        fact = "No leader was elected: none of them named itself in the field leader."
     if evidence.journal.omitted:
         return [fact], ""
     recent = [it for it in evidence.between((start + end) / 2, end) if it[1] in replicas]

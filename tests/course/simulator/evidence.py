@@ -41,7 +41,7 @@ def end_of(operation: Operation) -> float:
 
 
 def listed(replicas: Iterable[str]) -> str:
-    return " ".join(sorted(replicas)) or "nobody"
+    return " ".join(sorted(replicas)) or "no replica"
 
 
 class Evidence:

@@ -122,7 +122,7 @@ impl Node {
         node
     }
 
-    /// With leases, lets so much time pass that no message so far can give one. Very late replies keep the
+    /// With leases, advances the time until no earlier message can grant one. Very late replies keep the
     /// leader from stepping down.
     pub(crate) fn expire_lease(&mut self) {
         if self.raft.uses_leases() {

@@ -95,7 +95,7 @@ class Verdicts(unittest.TestCase):
         (result,) = simulate_all(varied("commit-old-term"), scenarios=["figure-8"])
         self.assertRegex(result["explanation"][-1], "^Rule:")
 
-    def test_a_leader_may_redirect_to_itself_and_a_follower_to_nobody(self):
+    def test_a_leader_may_redirect_to_itself_and_a_follower_to_ffff(self):
         self.assertTrue(verdict(*simulate_all(varied("bounce"), scenarios=["failover"])))
 
     def test_a_stall_is_no_verdict_while_the_simulator_is_delayed(self):
@@ -111,7 +111,7 @@ class Verdicts(unittest.TestCase):
         self.assertRegex(result["explanation"][0], "^No verdict")
         result = simulate_all(varied("one-election"))[-1]
         self.assertFalse(result["too_busy"])
-        self.assertIn("Nobody was elected", "".join(result["explanation"]))
+        self.assertIn("No leader was elected", "".join(result["explanation"]))
 
 
 class WithPrograms(unittest.TestCase):

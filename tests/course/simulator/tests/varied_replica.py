@@ -13,7 +13,7 @@ import sys
 import time
 import zlib
 
-NOBODY = "FFFF"
+NO_ID = "FFFF"
 CODECS = {
     "zlib": (lambda raw: base64.b64encode(zlib.compress(raw)).decode(),
              lambda text: zlib.decompress(base64.b64decode(text))),
@@ -31,14 +31,14 @@ class Replica:
         self.codec = next((CODECS[name] for name in CODECS if self.has(name)), None)
         self.timeout = 2.5 if self.has("slow") else 0.15 if self.has("fast") else 0.5
         self.term = self.commit = self.round = 0
-        self.role, self.leader, self.voted_for = "follower", NOBODY, None
+        self.role, self.leader, self.voted_for = "follower", NO_ID, None
         self.log = [{"term": 0}]
         self.votes, self.reads, self.mids, self.bounced = [], [], set(), set()
         self.next, self.match, self.rounds, self.store, self.pending = {}, {}, {}, {}, {}
         self.heard = 0
         self.restart_timer()
         if not self.has("unix"):
-            self.emit(NOBODY, "hello")
+            self.emit(NO_ID, "hello")
 
     def emit(self, to, kind, **fields):
         claims = self.has("candidate-claims") and self.role == "candidate"
@@ -69,7 +69,7 @@ class Replica:
             self.restart_timer()
         self.term, self.role, self.reads = term, "follower", []
         if not self.has("keep-leader"):
-            self.leader = NOBODY
+            self.leader = NO_ID
         if self.has("new-term-cuts-log"):
             del self.log[self.commit + 1:]
         self.note("enters term %d" % term)
@@ -84,9 +84,9 @@ class Replica:
         elif self.has("one-election") and self.commit:
             self.restart_timer()
         elif self.has("pre-vote"):
-            self.role, self.leader, self.votes = "polling", NOBODY, [self.me]
+            self.role, self.leader, self.votes = "polling", NO_ID, [self.me]
             self.restart_timer()
-            self.send(NOBODY, "poll", last=self.last())
+            self.send(NO_ID, "poll", last=self.last())
         else:
             self.campaign()
 
@@ -210,11 +210,11 @@ class Replica:
         request = {name: message[name] for name in ("src", "MID", "key", "value")
                    if name in message}
         content = (request["src"], request["key"], request.get("value"))
-        if self.role != "leader" and self.has("forward") and self.leader not in (NOBODY, self.me):
+        if self.role != "leader" and self.has("forward") and self.leader not in (NO_ID, self.me):
             self.send(self.leader, "forward", request=request)
         elif self.role != "leader":
             self.emit(request["src"], "fail" if self.has("fail") else "redirect",
-                      MID=request["MID"], leader=NOBODY if self.has("bounce") else self.leader)
+                      MID=request["MID"], leader=NO_ID if self.has("bounce") else self.leader)
         elif self.has("bounce") and content not in self.bounced:
             self.bounced.add(content)
             self.emit(request["src"], "redirect", MID=request["MID"])

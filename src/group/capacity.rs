@@ -6,6 +6,7 @@
 
 use quorate_base::budget::Budget;
 use quorate_base::lower_limits;
+use quorate_base::pool::{Account, Pool, Unaccounted};
 use quorate_base::time::{Instant, Span};
 use quorate_commands::ProcessInfo;
 use quorate_raft::NodeId;
@@ -52,6 +53,7 @@ impl Warning {
 pub(crate) struct Capacity {
     /// What this process may use.
     budget: Budget,
+    pool: Pool,
     /// What follows from the size of this node's memory; 0 if that is unknown.
     planned: u64,
     /// The size of the data when the process came close to its limit.
@@ -74,6 +76,8 @@ impl Capacity {
     fn measure(&mut self, process: &ProcessInfo, data: u64, version: ClusterVersion) {
         let ProcessInfo { memory_max, memory_available, resident, resident_files, .. } = *process;
         self.budget = Budget::new(memory_max);
+        let total = usize::try_from(memory_max).ok().filter(|bytes| *bytes > 0);
+        self.pool.set_measured(total.unwrap_or(usize::MAX), Unaccounted::default());
         self.planned = if version.has(Rule::LargerReserve) {
             self.budget.keys_max()
         } else {
@@ -121,6 +125,11 @@ impl Capacity {
 }
 
 impl Group {
+    /// The memory of this node.
+    pub fn pool(&self) -> &Pool {
+        &self.capacity.pool
+    }
+
     /// The memory that this process may use, with the present size of the data. Other nodes may have another
     /// budget, so the result of a log entry must not depend on it.
     pub fn budget(&self) -> Budget {
@@ -131,6 +140,9 @@ impl Group {
     pub fn check_capacity(&mut self, now: Instant, read: fn() -> ProcessInfo, notices: &mut Vec<Notice>) {
         let (data, id) = (self.replica.store().databases().memory() as u64, self.id());
         let (capacity, version) = (&mut self.capacity, self.replica.version());
+        capacity.pool.hold(Account::Keys, self.replica.store().databases().memory());
+        capacity.pool.hold(Account::Sessions, self.replica.store().sessions_bytes());
+        capacity.pool.hold(Account::Replication, self.replica.replication_bytes());
         let interval = if data >= capacity.planned / 8 { INTERVALS.0 } else { INTERVALS.1 };
         if capacity.measured.is_none_or(|(at, then)| now - at >= interval || then != version) {
             capacity.measured = Some((now, version));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_base::budget::Budget;
+use quorate_base::pool::Pool;
 use quorate_base::identity::ClusterId;
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{Member, NodeProcess, Rejection};
@@ -237,6 +238,11 @@ impl ClusterView<'_> {
     /// See [`Group::budget`].
     pub fn budget(&self) -> Budget {
         self.group.budget()
+    }
+
+    /// The memory of this node.
+    pub fn pool(&self) -> &Pool {
+        self.group.pool()
     }
 
     /// The present cluster time.

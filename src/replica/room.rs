@@ -5,6 +5,7 @@
 
 use quorate_base::budget::Budget;
 use quorate_base::limits::READ_REPLY_BYTES;
+use quorate_base::pool::{Account, Pool};
 use quorate_commands::Batch;
 use quorate_store::{Room, Rule};
 
@@ -50,6 +51,14 @@ impl Replica {
         let to_allocated =
             |bytes: u64| bytes.saturating_add(self.store.allocated_bytes()).saturating_sub(memory);
         let allowed = self.allowed_memory(memory, request_bytes as u64).map_or(u64::MAX, to_allocated);
+        if self.version().has(Rule::MemoryPool) && self.smallest_voter.total() > 0 {
+            let pool = Pool::new(usize::try_from(self.smallest_voter.total()).unwrap_or(usize::MAX));
+            pool.hold(Account::Keys, databases.memory());
+            pool.hold(Account::Sessions, self.store.sessions_bytes());
+            pool.hold(Account::EtcdHistory, self.store.etcd_history_bytes());
+            let growth = pool.spare().saturating_sub(pool.working_bytes());
+            return Room::from_pool(&self.store, pool.free(), growth, allowed);
+        }
         let survivable = self.survivable_memory(memory).map_or(u64::MAX, to_counted);
         Room::new(self.smallest_voter.with_keys(memory), allowed, survivable)
     }

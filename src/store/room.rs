@@ -98,6 +98,19 @@ impl Room {
         }
     }
 
+    /// The room from [`Rule::MemoryPool`] on. The entry may use `free` bytes while it is executed, of which
+    /// `growth` may remain in `store`. `keys_allowed` follows from `maxmemory`, in allocated bytes.
+    pub fn from_pool(store: &Store, free: usize, growth: usize, keys_allowed: u64) -> Room {
+        Room {
+            keys_allowed: Units::of(keys_allowed),
+            keys_max: Units::of((store.databases().counted_bytes() + growth.min(free / 2)) as u64),
+            execution: Units::of(free as u64 / 4),
+            etcd_history: Units::of(free as u64 / 16),
+            sessions: Units::of(free as u64 / 16),
+            lacks_permit: false,
+        }
+    }
+
     /// Its five sizes in little-endian order.
     pub fn encode(self) -> [u8; Room::ENCODED_BYTES] {
         let sizes = [self.keys_allowed, self.keys_max, self.execution, self.etcd_history, self.sessions];

@@ -246,5 +246,7 @@ rules! {
         SubscriberCounts,
         /// A node tells all others which of its blocked clients have left.
         CancellationReports,
+        /// Nodes report their measured memory, and a log entry can use all of it that is free.
+        MemoryPool,
     }
 }

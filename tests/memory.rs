@@ -24,7 +24,7 @@ const ROWS: [Row; 7] = [
 /// 9.1 and in cluster version 6.
 type Shape = (&'static str, u64, fn(u64) -> String, u64, usize);
 
-const SHAPES: [Shape; 9] = [
+const SHAPES: [Shape; 12] = [
     ("sadd", 300, |n| format!(" {}", integer(n)), 1_312, 5_477),
     ("sadd", 500, |n| format!(" {n}"), 1_056, 6_607),
     ("sadd", 100, |n| format!(" member:{n:03}"), 1_312, 2_347),
@@ -33,6 +33,9 @@ const SHAPES: [Shape; 9] = [
     ("hset", 30, |n| format!(" field:{n:02} {n:01000}"), 32_456, 33_967),
     ("zadd", 100, |n| format!(" {} member:{n:03}", integer(n)), 1_824, 5_655),
     ("zadd", 30, |n| format!(" {} {n:01000}", integer(n)), 39_568, 69_075),
+    ("rpush", 1, |n| format!(" {n:010}"), 56, 127),
+    ("rpush", 20, |n| format!(" {}", integer(n)), 144, 287),
+    ("rpush", 500, |n| format!(" {}", integer(n)), 2_592, 4_423),
     ("rpush", 30, |n| format!(" {n:01000}"), 30_952, 31_878),
 ];
 
@@ -100,6 +103,31 @@ fn collections_need_about_the_memory_of_valkey_and_an_upgrade_does_not_raise_it(
         assert!(reported <= before, "{shape}: {reported} after {before}");
         assert!(bytes.abs_diff(reported as u64) < bytes / 5, "{shape}: {reported} instead of {bytes}");
     }
+}
+
+#[test]
+fn reads_and_snapshots_keep_no_copies_of_lists() {
+    let reads = "llen #,lrange # 0 -1,lindex # 0,lpos # 7,sort_ro #,type #,dump #,object encoding #,\
+                 memory usage #,ttl #,mget #,get #,hget # f,scard #,zunion 1 #,xlen #,scan 0 type list";
+    let mut store = Store::default();
+    store.activate(SupportedVersions::default().latest);
+    for at in 1..200 {
+        execute(&mut store, 1, &format!("rpush {at}{}", join(at, |n| format!(" {}", integer(n)))));
+    }
+    let mut read = |key: u64| {
+        for command in reads.replace('#', &key.to_string()).split(',') {
+            let batch = Batch::one(&command.split(' ').collect::<Vec<_>>());
+            apply(&mut store, &Update::decode(&Update::encode(ClusterTime(1), None, &batch)).unwrap());
+        }
+    };
+    // The first calls create the tables of commands.
+    read(1);
+    assert_eq!(growth(|| (2..200).for_each(read)), 0);
+    let kept = growth(|| {
+        store.begin_snapshot(1 << 16);
+        std::iter::from_fn(|| store.next_snapshot_block()).for_each(drop);
+    });
+    assert!(kept < 1_000, "{kept}");
 }
 
 #[test]

@@ -211,7 +211,9 @@ impl Converter {
         let read = reader.read(block, |database, keys, key, entry| {
             let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
             let (database, name) = (database.number(), key.as_bytes());
-            if writer.key(database, name, expires_at, |give| visit(keys, entry.value(), give)) {
+            if writer
+                .key(database, name, expires_at, |give| entry.with_value(|value| visit(keys, value, give)))
+            {
                 report.copied += 1;
             } else {
                 report.skip("some fields expire, which needs --redis 7.4 or --valkey 9.0", 1, Some(name));

@@ -88,7 +88,8 @@ mod tests {
     use super::*;
     use crate::stream::StreamId;
     use crate::{
-        ClusterVersion, Database, Expiry, Hash, Key, Keyspace, List, ObjectRef, Score, SortedSet, Stream,
+        ClusterVersion, Database, Expiry, Hash, Key, Keyspace, List, ListRef, ObjectRef, Score, SortedSet,
+        Stream,
     };
 
     const TEXT: [u8; 100] = [b't'; 100];
@@ -108,10 +109,9 @@ mod tests {
 
     /// Where each string and each element is, in the order of the keys.
     fn addresses(databases: &Databases) -> Vec<*const u8> {
-        let of_value = |value| -> Vec<*const u8> {
+        let of_value = |value: ObjectRef<'_>| -> Vec<*const u8> {
             match value {
                 ObjectRef::String(bytes) => vec![bytes.as_ptr()],
-                ObjectRef::List(list) => list.range(0..list.len()).map(<[u8]>::as_ptr).collect(),
                 ObjectRef::Hash(hash) => hash.iter().map(|(_, value)| value.as_ptr()).collect(),
                 ObjectRef::SortedSet(set) => set.iter().map(|(member, _)| member.as_ptr()).collect(),
                 ObjectRef::Stream(stream) => {
@@ -122,7 +122,10 @@ mod tests {
             }
         };
         let entries = databases.spaces.iter().flat_map(|space| space.entries.iter());
-        entries.flat_map(|(_, entry)| of_value(entry.value())).collect()
+        let of_list = |list: ListRef<'_>| list.range(0..list.len()).map(|value| value.as_ptr()).collect();
+        entries
+            .flat_map(|(_, entry)| entry.list().map_or_else(|| entry.with_value(of_value), of_list))
+            .collect()
     }
 
     fn steps(databases: &mut Databases) -> usize {

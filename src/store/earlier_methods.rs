@@ -5,7 +5,9 @@
 
 use std::ops::{Bound, Range};
 
-use crate::{ClusterTime, Entry, Key, Map, Name, Object, ObjectRef, ObjectType, Score, SortedSet, User};
+use crate::{
+    ClusterTime, Entry, Key, List, Map, Name, Object, ObjectRef, ObjectType, Score, SortedSet, User,
+};
 
 /// Defines methods that call those of the view.
 macro_rules! through_view {
@@ -29,6 +31,11 @@ through_view! { Object:
     fn is_collection() -> bool;
     fn len() -> usize;
     fn is_empty() -> bool;
+}
+
+through_view! { List:
+    fn positions_of(value: &[u8], length: usize, from_end: bool, count: usize) -> Vec<usize>;
+    fn average_bytes() -> usize;
 }
 
 through_view! { Map:

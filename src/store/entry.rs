@@ -8,8 +8,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::bytes::Bytes;
 use super::key::{Key, KeyRef};
-use super::object::{Collection, Object, ObjectRef, WrongType};
-use super::record::{NewRecord, Record, record_bytes};
+use super::lent_lists::LentLists;
+use super::object::{Collection, List, ListRef, Object, ObjectRef, ObjectType, WrongType};
+use super::record::{NewRecord, Record, StoredValue, record_bytes};
 use super::sizes::Sizes;
 use super::types::ClusterTime;
 use super::version::ClusterVersion;
@@ -40,7 +41,7 @@ pub struct EntryRef<'a>(Form<'a>);
 
 #[derive(Clone, Copy, Debug)]
 enum Form<'a> {
-    Packed(Record<'a>),
+    Packed(Record<'a>, &'a LentLists),
     Whole(&'a Entry),
 }
 
@@ -156,19 +157,89 @@ impl Entry {
     }
 }
 
-impl<'a> From<Record<'a>> for EntryRef<'a> {
-    fn from(record: Record<'a>) -> EntryRef<'a> {
-        EntryRef(Form::Packed(record))
-    }
-}
-
 impl<'a> EntryRef<'a> {
-    /// The value.
+    #[inline]
+    pub(super) fn of_record(record: Record<'a>, lent_lists: &'a LentLists) -> EntryRef<'a> {
+        EntryRef(Form::Packed(record, lent_lists))
+    }
+
+    /// The value. For a short list, the table keeps a copy until it changes. The other methods keep none, so
+    /// the server uses only those.
     #[inline]
     pub fn value(self) -> ObjectRef<'a> {
         match self.0 {
-            Form::Packed(record) => record.value(),
+            Form::Packed(record, lent_lists) => match record.value() {
+                StoredValue::Object(value) => value,
+                StoredValue::ShortList(list) => ObjectRef::List(lent_lists.lend(list)),
+            },
             Form::Whole(entry) => entry.value.view(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn stored(self) -> StoredValue<'a> {
+        match self.0 {
+            Form::Packed(record, _) => record.value(),
+            Form::Whole(entry) => StoredValue::Object(entry.value.view()),
+        }
+    }
+
+    /// Calls `read` with the value, whatever type it has.
+    #[inline]
+    pub fn with_value<R>(self, read: impl FnOnce(ObjectRef<'_>) -> R) -> R {
+        match self.stored() {
+            StoredValue::Object(value) => read(value),
+            StoredValue::ShortList(list) => read(ObjectRef::List(&List::of_view(list))),
+        }
+    }
+
+    /// The value, if it is a string.
+    #[inline]
+    pub fn string(self) -> Option<&'a [u8]> {
+        if let StoredValue::Object(ObjectRef::String(bytes)) = self.stored() { Some(bytes) } else { None }
+    }
+
+    /// The value, if it is a list.
+    #[inline]
+    pub fn list(self) -> Option<ListRef<'a>> {
+        match self.stored() {
+            StoredValue::Object(value) => List::of(value).map(List::view),
+            StoredValue::ShortList(list) => Some(list),
+        }
+    }
+
+    /// The value, if it has this type. For a list, [`EntryRef::list`] needs less memory.
+    #[inline]
+    #[allow(clippy::disallowed_methods, reason = "the caller asks for a `List`")]
+    pub fn collection<T: Collection>(self) -> Option<T::Ref<'a>> {
+        match self.stored() {
+            StoredValue::Object(value) => T::of(value),
+            StoredValue::ShortList(_) if T::CAN_BE_LIST => T::of(self.value()),
+            StoredValue::ShortList(_) => None,
+        }
+    }
+
+    /// The type of the value.
+    #[inline]
+    pub fn object_type(self) -> ObjectType {
+        match self.stored() {
+            StoredValue::Object(value) => value.object_type(),
+            StoredValue::ShortList(_) => ObjectType::List,
+        }
+    }
+
+    /// Whether the value is not a string.
+    #[inline]
+    pub fn is_collection(self) -> bool {
+        self.string().is_none()
+    }
+
+    /// The number of elements of a collection; 1 for a string.
+    #[inline]
+    pub fn elements(self) -> usize {
+        match self.stored() {
+            StoredValue::Object(value) => value.len(),
+            StoredValue::ShortList(list) => list.len(),
         }
     }
 
@@ -176,7 +247,7 @@ impl<'a> EntryRef<'a> {
     #[inline]
     pub fn expires_at(self) -> Option<ClusterTime> {
         match self.0 {
-            Form::Packed(record) => record.expires_at(),
+            Form::Packed(record, _) => record.expires_at(),
             Form::Whole(entry) => entry.expires_at(),
         }
     }
@@ -185,7 +256,7 @@ impl<'a> EntryRef<'a> {
     #[inline]
     pub fn revision(self) -> Revision {
         match self.0 {
-            Form::Packed(record) => record.revision(),
+            Form::Packed(record, _) => record.revision(),
             Form::Whole(entry) => entry.revision,
         }
     }
@@ -210,7 +281,7 @@ impl<'a> EntryRef<'a> {
     pub(super) fn to_entry(self, key: KeyRef<'_>) -> Entry {
         let Form::Whole(entry) = self.0 else {
             let expires_at = self.expires_at().unwrap_or_default();
-            let mut entry = Entry { value: self.value().to_object(), expires_at, revision: self.revision() };
+            let mut entry = Entry { value: self.to_object(), expires_at, revision: self.revision() };
             entry.update_digest(key);
             return entry;
         };
@@ -218,9 +289,13 @@ impl<'a> EntryRef<'a> {
     }
 
     /// A copy of the value. It shares memory with the original where that is possible.
+    #[inline]
     pub fn to_object(self) -> Object {
         match self.0 {
-            Form::Packed(record) => record.value().to_object(),
+            Form::Packed(record, _) => match record.value() {
+                StoredValue::Object(value) => value.to_object(),
+                StoredValue::ShortList(list) => Object::List(List::of_view(list)),
+            },
             Form::Whole(entry) => entry.value.clone(),
         }
     }
@@ -245,11 +320,9 @@ impl<'a> EntryRef<'a> {
     /// This entry's digest in builds before release 0.2.0, which hash long strings differently. It is needed
     /// to check their snapshots.
     pub(super) fn old_digest(self, key: KeyRef<'_>) -> u64 {
-        match self.value() {
-            ObjectRef::String(bytes) => {
-                xxh3_64_with_seed(bytes, digest_seed(key, self.expires_at(), self.revision()))
-            }
-            _ => self.digest(key),
+        match self.string() {
+            Some(bytes) => xxh3_64_with_seed(bytes, digest_seed(key, self.expires_at(), self.revision())),
+            None => self.digest(key),
         }
     }
 
@@ -262,30 +335,41 @@ impl<'a> EntryRef<'a> {
     /// version does so, and its snapshots contain the digest. Longer strings and collections have a digest of
     /// their own, which is updated with each change.
     pub(super) fn digest(self, key: KeyRef<'_>) -> u64 {
-        let (value, seed) = (self.value(), digest_seed(key, self.expires_at(), self.revision()));
-        let content = match value {
-            ObjectRef::String(bytes) => match self.whole_string().and_then(|it| Some((it, it.digest()?))) {
-                None => return xxh3_64_with_seed(bytes, seed),
-                Some((string, digest)) if !string.is_hashed_in_chunks() => return digest,
-                Some((_, digest)) => digest,
-            },
-            _ => value.collection_digest(),
+        let seed = digest_seed(key, self.expires_at(), self.revision());
+        let content = match self.stored() {
+            StoredValue::Object(ObjectRef::String(bytes)) => {
+                match self.whole_string().and_then(|it| Some((it, it.digest()?))) {
+                    None => return xxh3_64_with_seed(bytes, seed),
+                    Some((string, digest)) if !string.is_hashed_in_chunks() => return digest,
+                    Some((_, digest)) => digest,
+                }
+            }
+            StoredValue::Object(value) => value.collection_digest(),
+            StoredValue::ShortList(list) => list.digest(),
         };
-        let parts = [value.object_type() as u64, content].map(u64::to_le_bytes);
+        let parts = [self.object_type() as u64, content].map(u64::to_le_bytes);
         xxh3_64_with_seed(parts.as_flattened(), seed)
     }
 
     /// The sizes of the entry with its key.
     pub(super) fn sizes(self, key: KeyRef<'_>) -> Sizes {
-        let (value, expires_at) = (self.value(), self.expires_at());
-        let mut sizes = value.sizes();
-        let record_size = match self.0 {
-            Form::Packed(Record(bytes)) => Some(bytes.len()),
-            Form::Whole(entry) => record_bytes(key.as_bytes(), value, expires_at, entry.revision),
+        let expires_at = self.expires_at();
+        let (mut sizes, is_list) = match self.stored() {
+            StoredValue::Object(value) => (value.sizes(), matches!(value, ObjectRef::List(_))),
+            StoredValue::ShortList(list) => (list.sizes(), true),
         };
+        let record_size = match self.0 {
+            Form::Packed(Record(bytes), _) => Some(bytes.len()),
+            Form::Whole(entry) => {
+                record_bytes(key.as_bytes(), entry.value.view(), expires_at, entry.revision)
+            }
+        };
+        // Up to cluster version 7, every list counts as a whole entry.
+        let old_record_size = record_size.filter(|_| !is_list);
         let whole = key.memory() + ENTRY_BYTES;
-        sizes.allocated = record_size.unwrap_or(whole + sizes.allocated);
-        sizes.real = record_size.unwrap_or(whole + sizes.real).min(sizes.allocated);
+        sizes.allocated = old_record_size.unwrap_or(whole + sizes.allocated);
+        sizes.packed = old_record_size.unwrap_or(whole + sizes.packed).min(sizes.allocated);
+        sizes.real = record_size.unwrap_or(whole + sizes.real).min(sizes.packed);
         sizes.counted += key.memory();
         sizes += TABLE_SIZES;
         if expires_at.is_some() {

@@ -10,7 +10,7 @@ use super::bytes::Bytes;
 use super::entry::{Entry, EntryRef, Revision};
 use super::key::Key;
 use super::keyspace::{Keyspace, Write};
-use super::object::{Object, ObjectRef};
+use super::object::Object;
 use super::types::WallOffset;
 use super::value::Value;
 use super::version::ClusterVersion;
@@ -55,10 +55,8 @@ impl Excerpt {
         let mut copy = space.for_excerpt();
         let revisions = keys.into_iter().map(|key| {
             let Some(entry) = space.get(&key) else { return (key, None) };
-            let value = match entry.value() {
-                ObjectRef::String(_) => Object::String(Bytes::default()),
-                collection => collection.to_object(),
-            };
+            let value =
+                if entry.is_collection() { entry.to_object() } else { Object::String(Bytes::default()) };
             let entry = Entry::new(&key, value, entry.expires_at(), entry.revision());
             let revision = entry.revision();
             copy.restore(&key, entry).expect("each key is added once");

@@ -8,8 +8,10 @@
 //!
 //! * The metadata of the etcd API are still freed at once.
 
+use super::entry::EntryRef;
 use super::expirations::Expirations;
-use super::object::{ObjectRef, Removed};
+use super::object::Removed;
+use super::record::StoredValue;
 use super::table::Table;
 
 /// The number of buckets, with about ten keys each, that are freed in a turn. That takes about 0.1 ms.
@@ -63,8 +65,10 @@ impl Garbage {
 
     /// Adds the elements of a value that is about to be dropped, if it is a large collection.
     #[inline]
-    pub(super) fn add_value(&mut self, value: ObjectRef<'_>) {
-        if value.is_collection() {
+    pub(super) fn add_value(&mut self, entry: EntryRef<'_>) {
+        if let StoredValue::Object(value) = entry.stored()
+            && value.is_collection()
+        {
             self.add_elements(value.garbage());
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::entry::EntryRef;
-use super::object::{Collection, ExpiringHash};
+use super::object::ExpiringHash;
 use super::types::ClusterTime;
 
 /// The time in which a stored hash is missing only because of its fields.
@@ -19,7 +19,7 @@ impl HashEnd {
     #[inline]
     pub(super) fn of(entry: EntryRef<'_>) -> Option<HashEnd> {
         entry.next_field_expiry()?;
-        let (last_field, key) = (ExpiringHash::of(entry.value())?.last_expiry()?, entry.expires_at());
+        let (last_field, key) = (entry.collection::<ExpiringHash>()?.last_expiry()?, entry.expires_at());
         key.is_none_or(|key| last_field < key).then_some(HashEnd { last_field, key })
     }
 }

@@ -31,7 +31,7 @@ use super::extension::{Extension, Load};
 use super::garbage::{FREED_PER_TURN, Garbage};
 use super::hash_ends::{HashEnd, HashEnds};
 use super::key::{Key, KeyRef};
-use super::object::{Collection, ExpiringHash, Object, ObjectRef, Removed, WrongType};
+use super::object::{Collection, ExpiringHash, ListRef, Object, Removed, WrongType};
 use super::paused_expiry::PausedExpiry;
 use super::recent_deletions::Deletion;
 use super::settings::Settings;
@@ -436,7 +436,7 @@ impl Keyspace {
 
     /// When a key ends: at its expiry time, or with its last field.
     pub fn end_of(&self, entry: EntryRef<'_>) -> Option<ClusterTime> {
-        let hash = ExpiringHash::of(entry.value()).filter(|_| self.version.has(Rule::HiddenExpiredFields));
+        let hash = entry.collection::<ExpiringHash>().filter(|_| self.version.has(Rule::HiddenExpiredFields));
         hash.and_then(ExpiringHash::last_expiry).into_iter().chain(entry.expires_at()).min()
     }
 
@@ -450,7 +450,7 @@ impl Keyspace {
     #[inline]
     pub fn with_hidden_fields<'a>(&self, entry: EntryRef<'a>) -> Option<&'a ExpiringHash> {
         let hides = entry.next_field_expiry()? <= self.clock && self.version.has(Rule::HiddenExpiredFields);
-        ExpiringHash::of(entry.value()).filter(|_| hides)
+        entry.collection::<ExpiringHash>().filter(|_| hides)
     }
 
     /// Records that a command has seen something that expires at this time. If the time has passed, it stands
@@ -522,20 +522,25 @@ impl Keyspace {
     ///
     /// [`WrongType`] if the value is not a string.
     pub fn string(&self, key: &Key) -> Result<Option<&[u8]>, WrongType> {
-        match self.get(key).map(EntryRef::value) {
-            Some(ObjectRef::String(bytes)) => Ok(Some(bytes)),
-            Some(_) => Err(WrongType),
-            None => Ok(None),
-        }
+        self.get(key).map(|entry| entry.string().ok_or(WrongType)).transpose()
     }
 
-    /// The list, hash, set or sorted set of a key.
+    /// The list of a key.
+    ///
+    /// # Errors
+    ///
+    /// [`WrongType`] if the value is not a list.
+    pub fn list(&self, key: &Key) -> Result<Option<ListRef<'_>>, WrongType> {
+        self.get(key).map(|entry| entry.list().ok_or(WrongType)).transpose()
+    }
+
+    /// The collection of a key. For a list, [`Keyspace::list`] needs less memory.
     ///
     /// # Errors
     ///
     /// [`WrongType`] if the value has another type.
     pub fn collection<T: Collection>(&self, key: &Key) -> Result<Option<T::Ref<'_>>, WrongType> {
-        self.get(key).map(|entry| T::of(entry.value()).ok_or(WrongType)).transpose()
+        self.get(key).map(|entry| entry.collection::<T>().ok_or(WrongType)).transpose()
     }
 
     /// Loads the entries of keys with these hashes into the CPU caches.
@@ -687,7 +692,7 @@ impl Keyspace {
         let clock = self.clock;
         let has_expired = |entry: &EntryRef<'_>| entry.next_field_expiry().is_some_and(|time| time <= clock);
         let Some(entry) = self.entries.get(key).filter(has_expired) else { return 0 };
-        let hash = ExpiringHash::of(entry.value()).expect("only hashes have fields that expire");
+        let hash = entry.collection::<ExpiringHash>().expect("only hashes have fields that expire");
         // How many names are copied for the event.
         let records_fields = self.records_fields();
         let listed = |count: usize| if records_fields { count } else { 0 };
@@ -788,7 +793,7 @@ impl Keyspace {
             if let Some(snapshot) = &mut self.snapshot {
                 snapshot.save(view, found);
             }
-            self.garbage.add_value(found.value());
+            self.garbage.add_value(found);
             self.entries.replace(&key, slot, entry);
         } else {
             self.entries.insert(&key, entry);
@@ -858,7 +863,7 @@ impl Keyspace {
             }
             // An unchanged collection keeps its old revision.
             self.revision = entry.revision().max(self.revision);
-            (result, after.value().is_empty())
+            (result, entry.value().view().is_empty())
         });
         if self.writes.is_some() && result.is_ok() {
             self.record_change(key);
@@ -920,7 +925,7 @@ impl Keyspace {
             self.put(key, new.into(), Expiry::Keep);
             return Ok(result);
         };
-        if entry.value().is_collection() {
+        if entry.is_collection() {
             return Err(WrongType);
         }
         if let Some(times) = &self.access_times {
@@ -972,7 +977,7 @@ impl Keyspace {
             return;
         }
         if let Some(entry) = self.old_entries.is_recording().then(|| self.entries.get(&key)).flatten() {
-            match entry.value().is_collection() && self.version.has(Rule::WholeTransactions) {
+            match entry.is_collection() && self.version.has(Rule::WholeTransactions) {
                 true => self.old_entries.save_shared(&key, Some(entry)),
                 false => self.old_entries.save_parts(&key, entry, &[]),
             }
@@ -1016,7 +1021,7 @@ impl Keyspace {
         self.expirations.update(key, entry.expires_at(), None, &self.entries);
         update_expirations(&mut self.field_expirations, key, entry.next_field_expiry(), None);
         self.hash_ends.update(HashEnd::of(entry), None);
-        self.garbage.add_value(entry.value());
+        self.garbage.add_value(entry);
         // A deletion is a change, too.
         self.revision.0 += 1;
         let has_expired = entry.is_expired(self.clock);
@@ -1085,7 +1090,7 @@ impl Keyspace {
     /// last copy.
     pub(super) fn forget_old_entries(&mut self) {
         self.complete_flush();
-        self.old_entries.forget(|entry| self.garbage.add_value(entry.value().view()));
+        self.old_entries.forget(|entry| self.garbage.add_value(entry.view()));
     }
 
     /// Queues the memory of elements that were removed from a collection, so that `free_garbage` frees it in

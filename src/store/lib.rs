@@ -51,6 +51,7 @@ mod hash_ends;
 mod hash_slot_counts;
 mod key;
 mod keyspace;
+mod lent_lists;
 mod messages;
 mod object;
 mod old_items;
@@ -95,8 +96,9 @@ pub use key::{Key, KeyRef};
 pub use keyspace::{Expiry, Keyspace};
 pub use messages::Message;
 pub use object::{
-    AnyObject, Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, Map, MapRef, Name, Object,
-    ObjectRef, ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType, stream,
+    AnyObject, Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, ListRef, Map, MapRef,
+    Name, Object, ObjectRef, ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType,
+    stream,
 };
 pub use old_items::OldItems;
 pub use room::{Room, RoomUsage};

@@ -11,7 +11,7 @@
 //! Records only exist in memory.
 
 use super::entry::Revision;
-use super::object::{MapRef, ObjectRef, SmallRef, SortedSetRef};
+use super::object::{ListHead, ListRef, MapRef, ObjectRef, SmallRef, SortedSetRef};
 use super::types::ClusterTime;
 
 /// A longer string is not stored in a record, because its digest would be calculated again for each change.
@@ -26,7 +26,8 @@ const FINE_BYTES_MAX: usize = 256;
 // The first byte.
 const STRING: u8 = 0;
 const HASH: u8 = 1;
-const SET: u8 = 2;
+/// The head of the value tells the two apart.
+const SET_OR_LIST: u8 = 2;
 const SORTED_SET: u8 = 3;
 const TYPE_BITS: u8 = 3;
 const EXPIRES: u8 = 4;
@@ -78,6 +79,7 @@ pub(super) fn record_bytes(
     let value_bytes = match value {
         ObjectRef::String(bytes) if bytes.len() <= STRING_BYTES_MAX => bytes.len(),
         ObjectRef::Hash(map) | ObjectRef::Set(map) => map.small_bytes()?,
+        ObjectRef::List(list) => list.view().record_bytes()?,
         ObjectRef::SortedSet(set) => set.small_bytes()?,
         _ => return None,
     };
@@ -92,6 +94,8 @@ pub(super) struct NewRecord<'a> {
     revision: Revision,
     expires_at: ClusterTime,
     key: &'a [u8],
+    /// The first part of the value, if that is a list.
+    list_head: Option<ListHead>,
     value: &'a [u8],
     /// The size with the padding, in bytes.
     pub(super) size: usize,
@@ -106,18 +110,25 @@ impl<'a> NewRecord<'a> {
         expires_at: Option<ClusterTime>,
         revision: Revision,
     ) -> Option<NewRecord<'a>> {
+        let mut list_head = None;
         let (mut flags, value) = match value {
             ObjectRef::String(bytes) if bytes.len() <= STRING_BYTES_MAX => (STRING, bytes),
             ObjectRef::Hash(map) => (HASH, map.small()?.0),
-            ObjectRef::Set(map) => (SET, map.small()?.0),
+            ObjectRef::Set(map) => (SET_OR_LIST, map.small()?.0),
+            ObjectRef::List(list) => {
+                let (head, leaf) = list.view().to_record()?;
+                list_head = Some(head);
+                (SET_OR_LIST, leaf)
+            }
             ObjectRef::SortedSet(set) => (SORTED_SET, set.small()?.0),
             _ => return None,
         };
         flags |= flags_of(expires_at, revision);
-        let used = key_start(flags) + key.len() + value.len();
+        let used = key_start(flags) + key.len() + list_head.map_or(0, |head| head.len()) + value.len();
         let size = padded(used);
         let head = [flags | u8::try_from(size - used).ok()? << PADDING_SHIFT, u8::try_from(key.len()).ok()?];
-        Some(NewRecord { head, revision, expires_at: expires_at.unwrap_or_default(), key, value, size })
+        let expires_at = expires_at.unwrap_or_default();
+        Some(NewRecord { head, revision, expires_at, key, list_head, value, size })
     }
 
     /// Overwrites `bytes`, which have the size of the record.
@@ -130,8 +141,12 @@ impl<'a> NewRecord<'a> {
         if flags & EXPIRES != 0 {
             bytes[revision_end(flags)..][..8].copy_from_slice(&self.expires_at.0.to_le_bytes());
         }
-        let (key, rest) = bytes[key_start(flags)..].split_at_mut(self.key.len());
+        let (key, mut rest) = bytes[key_start(flags)..].split_at_mut(self.key.len());
         key.copy_from_slice(self.key);
+        if let Some(head) = &self.list_head {
+            rest[..head.len()].copy_from_slice(head);
+            rest = &mut rest[head.len()..];
+        }
         rest[..self.value.len()].copy_from_slice(self.value);
     }
 }
@@ -163,16 +178,27 @@ impl<'a> Record<'a> {
     }
 
     #[inline]
-    pub(super) fn value(self) -> ObjectRef<'a> {
+    pub(super) fn value(self) -> StoredValue<'a> {
         let (flags, key_bytes) = (self.0[0], usize::from(self.0[1]));
         let bytes = &self.0[key_start(flags) + key_bytes..self.0.len() - usize::from(flags >> PADDING_SHIFT)];
-        match flags & TYPE_BITS {
+        StoredValue::Object(match flags & TYPE_BITS {
             STRING => ObjectRef::String(bytes),
             HASH => ObjectRef::Hash(MapRef::of_small(SmallRef(bytes))),
-            SET => ObjectRef::Set(MapRef::of_small(SmallRef(bytes))),
+            SET_OR_LIST => match ListRef::of_record(bytes) {
+                Some(list) => return StoredValue::ShortList(list),
+                None => ObjectRef::Set(MapRef::of_small(SmallRef(bytes))),
+            },
             _ => ObjectRef::SortedSet(SortedSetRef::of_small(SmallRef(bytes))),
-        }
+        })
     }
+}
+
+/// A value as the table has it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum StoredValue<'a> {
+    Object(ObjectRef<'a>),
+    /// A list in a record, to which no [`ObjectRef`] can refer.
+    ShortList(ListRef<'a>),
 }
 
 #[cfg(test)]
@@ -196,7 +222,7 @@ mod tests {
                     (record.key(), record.expires_at(), record.revision()),
                     (&key[..], time, revision)
                 );
-                assert_eq!(record.value().to_object(), value.clone().into());
+                assert!(matches!(record.value(), StoredValue::Object(ObjectRef::String(it)) if it == value));
             }
         }
         assert!(NewRecord::new(&[0; 256], ObjectRef::String(b""), None, Revision(1)).is_none());

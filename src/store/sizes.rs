@@ -18,7 +18,9 @@ pub(super) struct Sizes {
     pub(super) counted: usize,
     /// The memory in cluster version 6. MEMORY USAGE returns it in log entries, so it never changes.
     pub(super) allocated: usize,
-    /// About the memory that this build needs. For an entry, it is never above `allocated`.
+    /// The memory in cluster version 7. For an entry, it is never above `allocated`.
+    pub(super) packed: usize,
+    /// About the memory that this build needs. For an entry, it is never above `packed`.
     pub(super) real: usize,
 }
 
@@ -26,13 +28,15 @@ impl Sizes {
     /// The sizes of something that needs the same memory in all cluster versions from 6 on.
     #[inline]
     pub(super) const fn new(counted: usize, real: usize) -> Sizes {
-        Sizes { counted, allocated: real, real }
+        Sizes { counted, allocated: real, packed: real, real }
     }
 
     /// The size for `maxmemory`, INFO and MEMORY USAGE.
     pub(super) fn memory(self, version: ClusterVersion) -> usize {
-        if version.has(Rule::PackedSizes) {
+        if version.has(Rule::CompactListSizes) {
             self.real
+        } else if version.has(Rule::PackedSizes) {
+            self.packed
         } else if version.has(Rule::AllocatedSizes) {
             self.allocated
         } else {
@@ -45,6 +49,7 @@ impl AddAssign for Sizes {
     fn add_assign(&mut self, other: Sizes) {
         self.counted += other.counted;
         self.allocated += other.allocated;
+        self.packed += other.packed;
         self.real += other.real;
     }
 }
@@ -53,6 +58,7 @@ impl SubAssign for Sizes {
     fn sub_assign(&mut self, other: Sizes) {
         self.counted -= other.counted;
         self.allocated -= other.allocated;
+        self.packed -= other.packed;
         self.real -= other.real;
     }
 }

@@ -10,6 +10,7 @@ use std::mem;
 
 use super::entry::{Entry, EntryRef};
 use super::key::{Key, KeyRef};
+use super::lent_lists::LentLists;
 use super::object::Removed;
 use super::record::{NewRecord, RECORD_BYTES_MIN, Record, class_of};
 
@@ -100,6 +101,7 @@ pub(super) struct Slots {
     classes: Vec<Class>,
     /// All chunks but the last one are full.
     whole: Vec<Vec<(Key, Entry)>>,
+    lent_lists: LentLists,
 }
 
 impl Slots {
@@ -111,6 +113,7 @@ impl Slots {
 
     #[inline]
     fn record_mut(&mut self, chunk: usize, at: usize) -> &mut [u8] {
+        self.lent_lists.clear();
         let Chunk { bytes, size } = &mut self.chunks[chunk];
         &mut bytes[at * *size..][..*size]
     }
@@ -125,7 +128,7 @@ impl Slots {
         match slot.location() {
             Location::Record(chunk, at) => {
                 let record = self.record(chunk, at);
-                (record.key(), record.into())
+                (record.key(), EntryRef::of_record(record, &self.lent_lists))
             }
             Location::Whole(at) => {
                 let (key, entry) = &self.whole[at / WHOLE_PER_CHUNK][at % WHOLE_PER_CHUNK];
@@ -246,6 +249,7 @@ impl Slots {
     }
 
     fn remove_record(&mut self, slot: Slot, size: usize) -> Option<(Slot, Slot)> {
+        self.lent_lists.clear();
         let Class { chunks, holes } = &mut self.classes[class_of(size)];
         holes.push(slot);
         if holes.len() <= HOLES_MAX {

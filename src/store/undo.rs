@@ -17,7 +17,7 @@ use std::ops::Range;
 use super::bytes::Bytes;
 use super::entry::{Entry, EntryRef};
 use super::key::Key;
-use super::object::{Object, ObjectRef};
+use super::object::Object;
 use super::types::ClusterTime;
 use crate::{Keyspace, Rule};
 
@@ -162,9 +162,9 @@ impl OldEntries {
 
     /// Like `save`, before a change of only the expiry time and these bytes of a string, which may also grow.
     pub(super) fn save_parts(&mut self, key: &Key, old: EntryRef<'_>, ranges: &[Range<usize>]) {
-        let string = match old.value() {
+        let string = match old.string() {
             _ if self.recording != Recording::On => return,
-            ObjectRef::String(string) if string.len() > lower_limits::for_large(COPIED_BYTES_MAX) => string,
+            Some(string) if string.len() > lower_limits::for_large(COPIED_BYTES_MAX) => string,
             _ => return self.save(key, Some(old)),
         };
         let OldEntry { copy: None, parts, .. } = self.of(key) else { return };
@@ -249,7 +249,7 @@ impl MovedBytes {
         let is_shared =
             space.old_entries.recording == Recording::On && space.version().has(Rule::WholeTransactions);
         let entry = is_shared.then(|| space.entries.get(key)).flatten();
-        let Some(entry) = entry.filter(|entry| entry.value().is_collection()) else { return MovedBytes(0) };
+        let Some(entry) = entry.filter(|entry| entry.is_collection()) else { return MovedBytes(0) };
         MovedBytes(mem::take(&mut space.old_entries.with_copy(key, Some(entry)).shared_bytes))
     }
 

@@ -49,7 +49,7 @@ fn estimate(space: &Keyspace, invocation: &Invocation<'_>, kind: Temporary) -> u
     };
     let size = |key: &Key| {
         let Some(entry) = space.peek(key) else { return (0, 0) };
-        let elements = if entry.value().is_collection() { entry.value().len() } else { 0 };
+        let elements = if entry.is_collection() { entry.elements() } else { 0 };
         (elements, entry.counted_bytes(key))
     };
     // The bytes for a copy of a value, with `each` more for an element.

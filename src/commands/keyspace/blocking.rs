@@ -7,7 +7,7 @@
 //! timeout has passed.
 
 use quorate_base::time::Span;
-use quorate_store::{BlockedId, ClusterVersion, Key, Keyspace, List, Rule, SortedSet, Store, Stream, Value};
+use quorate_store::{BlockedId, ClusterVersion, Key, Keyspace, Rule, SortedSet, Store, Stream, Value};
 
 use super::collections::numbered_keys;
 use super::lists::{
@@ -316,7 +316,7 @@ pub(crate) fn can_serve(command: &Command, store: &Keyspace, key: &Key) -> bool 
     } else if categories.has(Categories::STREAM) {
         command.is_write() || matches!(store.collection::<Stream>(key), Ok(Some(_)))
     } else {
-        matches!(store.collection::<List>(key), Ok(Some(_)))
+        matches!(store.list(key), Ok(Some(_)))
     }
 }
 

@@ -86,7 +86,7 @@ pub(super) fn put_new(
 /// The events for the present value of a key, if it is replaced by this one.
 fn replacement_events(store: &Keyspace, key: &Key, new: &Object) -> &'static [&'static str] {
     // The names are compared, because a hash has another type when its fields expire.
-    match store.peek(key).map(|old| old.value().object_type().name()) {
+    match store.peek(key).map(|old| old.object_type().name()) {
         None => &[],
         Some(old) if old == new.view().object_type().name() => &[OVERWRITTEN],
         Some(_) => &[OVERWRITTEN, TYPE_CHANGED],

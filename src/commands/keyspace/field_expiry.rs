@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_base::portable::to_usize;
 use quorate_store::{
-    ClusterTime, Collection, EntryRef, ExpiringHash, Expiry, Hash, Key, Keyspace, Object, ObjectRef, Rule,
+    ClusterTime, Collection, EntryRef, ExpiringHash, Expiry, Hash, Key, Keyspace, Object, ObjectType, Rule,
     Value,
 };
 
@@ -257,7 +257,7 @@ fn values_of(
 
 /// Converts a plain hash to one whose fields can expire.
 fn make_expiring(store: &mut Keyspace, key: &Key) {
-    let is_plain = |entry: EntryRef<'_>| matches!(entry.value(), ObjectRef::Hash(_));
+    let is_plain = |entry: EntryRef<'_>| entry.object_type() == ObjectType::Hash;
     if store.get(key).is_some_and(is_plain)
         && let Some(entry) = store.take(key)
     {
@@ -275,7 +275,7 @@ pub(super) fn persist<'a>(
     key: &Key,
     fields: impl Iterator<Item = &'a [u8]>,
 ) -> Result<(), CommandError> {
-    if store.get(key).is_some_and(|entry| matches!(entry.value(), ObjectRef::ExpiringHash(_))) {
+    if store.get(key).is_some_and(|entry| entry.object_type() == ObjectType::ExpiringHash) {
         store.change(key, |hash: &mut ExpiringHash| {
             fields.for_each(|field| {
                 hash.persist(field);
@@ -290,10 +290,10 @@ pub(super) fn persist<'a>(
 fn expiry_of(store: &Keyspace, key: &Key, field: &[u8]) -> Result<ClusterTime, i64> {
     let entry = store.get(key).ok_or(NO_KEY)?;
     let has_expired = store.with_hidden_fields(entry).is_some_and(|it| it.has_expired(field, store.clock()));
-    if has_expired || !Hash::of(entry.value()).is_some_and(|hash| hash.contains(field)) {
+    if has_expired || !entry.collection::<Hash>().is_some_and(|hash| hash.contains(field)) {
         return Err(NO_KEY);
     }
-    ExpiringHash::of(entry.value()).and_then(|hash| hash.expires_at(field)).ok_or(NO_EXPIRY)
+    entry.collection::<ExpiringHash>().and_then(|hash| hash.expires_at(field)).ok_or(NO_EXPIRY)
 }
 
 /// `HPERSIST key FIELDS number field ...`

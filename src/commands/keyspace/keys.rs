@@ -121,7 +121,7 @@ fn count_keys(store: &Keyspace, args: &Arguments<'_>, exists: impl Fn(&Key) -> b
 }
 
 fn value_type(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    let name = |entry: EntryRef<'_>| entry.value().object_type().name();
+    let name = |entry: EntryRef<'_>| entry.object_type().name();
     Ok(Value::Text(store.inspect(&args.key(0)?).map_or("none", name).into()))
 }
 

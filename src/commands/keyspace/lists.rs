@@ -1,7 +1,7 @@
 //! Lists: values in order.
 
 use quorate_base::portable::to_usize;
-use quorate_store::{Key, Keyspace, List, Removed, Value};
+use quorate_store::{Key, Keyspace, List, ListRef, Removed, Value};
 
 use super::collections::{check_size, numbered_keys, positions, reply, reply_within, to_count};
 use super::{events, searches, work};
@@ -53,7 +53,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "list" "1.0.0" "O(1)"
         "Returns the length of a list."
         syntax "key"
-        => Run::Read(|store, args| Ok(Value::count(list_of(store, args)?.map_or(0, List::len))));
+        => Run::Read(|store, args| Ok(Value::count(list_of(store, args)?.map_or(0, ListRef::len))));
     "lindex" 3 [READONLY VERSION_4] [LIST] Keys::One(usage::RO_ACCESS),
         "list" "1.0.0" "O(log N) with N values"
         "Returns the value at a position."
@@ -146,13 +146,13 @@ impl End {
 
     /// Returns up to `count` values, starting from this end. Does not remove them yet: if they are larger
     /// than `bytes_max`, the command must fail without changing the list.
-    fn values(self, list: &List, count: usize, bytes_max: usize) -> Result<Vec<Value>, CommandError> {
+    fn values(self, list: ListRef<'_>, count: usize, bytes_max: usize) -> Result<Vec<Value>, CommandError> {
         let count = count.min(list.len());
         match self {
-            End::Left => reply_within(bytes_max, list.range(0..count).map(Value::bytes)),
+            End::Left => reply_within(bytes_max, list.range(0..count).map(|value| Value::bytes(&value))),
             End::Right => {
                 let last = list.range(list.len() - count..list.len());
-                let mut values = reply_within(bytes_max, last.map(Value::bytes))?;
+                let mut values = reply_within(bytes_max, last.map(|value| Value::bytes(&value)))?;
                 values.reverse();
                 Ok(values)
             }
@@ -178,8 +178,8 @@ impl End {
 }
 
 /// The list whose key is the first argument; `None` if it does not exist.
-fn list_of<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Option<&'a List>, CommandError> {
-    Ok(store.collection::<List>(&args.key(0)?)?)
+fn list_of<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Option<ListRef<'a>>, CommandError> {
+    Ok(store.list(&args.key(0)?)?)
 }
 
 /// `LPUSH key value ...` and `RPUSH key value ...`. With `must_exist`: LPUSHX and RPUSHX, which only change
@@ -256,7 +256,7 @@ fn pop_values(
     count: usize,
     bytes_max: usize,
 ) -> Result<Option<Vec<Value>>, CommandError> {
-    let Some(list) = store.collection::<List>(key)? else { return Ok(None) };
+    let Some(list) = store.list(key)? else { return Ok(None) };
     let values = end.values(list, count, bytes_max)?;
     let removed = store.change(key, |list| end.remove(list, values.len()))?;
     store.discard(removed);
@@ -282,7 +282,7 @@ pub(super) fn to_pop_count(options: &[&[u8]]) -> Result<usize, CommandError> {
 
 /// The position that an index stands for; `None` if it is outside of the list. Negative indexes count from
 /// the end: -1 is the last value.
-fn position(list: &List, index: i64) -> Option<usize> {
+fn position(list: ListRef<'_>, index: i64) -> Option<usize> {
     let length = i64::try_from(list.len()).expect("a list is far shorter");
     let at = if index < 0 { length.checked_add(index)? } else { index };
     usize::try_from(at).ok().filter(|at| *at < list.len())
@@ -292,14 +292,14 @@ fn position(list: &List, index: i64) -> Option<usize> {
 fn index(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some(list) = list_of(store, args)? else { return Ok(Value::Nil) };
     let value = position(list, args.integer(1)?).and_then(|at| list.get(at));
-    Ok(value.map_or(Value::Nil, Value::bytes))
+    Ok(value.map_or(Value::Nil, |value| Value::bytes(&value)))
 }
 
 /// `LRANGE key start end`
 fn range(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (start, end) = (args.integer(1)?, args.integer(2)?);
     let Some(list) = list_of(store, args)? else { return Ok(Value::Array(vec![])) };
-    reply(list.range(positions(list.len(), start, end)).map(Value::bytes)).map(Value::Array)
+    reply(list.range(positions(list.len(), start, end)).map(|value| Value::bytes(&value))).map(Value::Array)
 }
 
 /// Parses the option `RANK` of LPOS: 2 is the second match, -2 the second one from the end.
@@ -319,8 +319,8 @@ fn to_rank(word: &[u8]) -> Result<i64, CommandError> {
     Ok(rank)
 }
 
-/// Like [`List::positions_of`], and counts the work for a script.
-fn positions_of(list: &List, value: &[u8], length: usize, from_end: bool, count: usize) -> Vec<usize> {
+/// Like [`ListRef::positions_of`], and counts the work for a script.
+fn positions_of(list: ListRef<'_>, value: &[u8], length: usize, from_end: bool, count: usize) -> Vec<usize> {
     let found = list.positions_of(value, length, from_end, count);
     let compared = match found.last().filter(|_| found.len() == count) {
         Some(last) if from_end => list.len() - last,
@@ -364,7 +364,7 @@ fn find(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 /// `LSET key index value`
 fn set(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (key, value) = (args.key(0)?, args.value(2)?);
-    let list = store.collection::<List>(&key)?.ok_or_else(CommandError::no_such_key)?;
+    let list = store.list(&key)?.ok_or_else(CommandError::no_such_key)?;
     let at = position(list, args.integer(1)?).ok_or_else(|| CommandError::new("index out of range"))?;
     store.change(&key, |list: &mut List| list.replace(at, value))?;
     store.notify(&key, "lset");
@@ -379,7 +379,7 @@ fn insert(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         _ => return Err(CommandError::syntax()),
     };
     let (key, value) = (args.key(0)?, args.value(3)?);
-    let Some(list) = store.collection::<List>(&key)? else { return Ok(Value::Integer(0)) };
+    let Some(list) = store.list(&key)? else { return Ok(Value::Integer(0)) };
     let Some(at) = positions_of(list, args[2], list.len(), false, 1).pop() else {
         return Ok(Value::Integer(-1));
     };
@@ -395,7 +395,7 @@ fn insert(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 /// negative, removes the last `-count` ones instead; if it is 0, all.
 fn remove(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (key, count) = (args.key(0)?, args.integer(1)?);
-    let Some(list) = store.collection::<List>(&key)? else { return Ok(Value::Integer(0)) };
+    let Some(list) = store.list(&key)? else { return Ok(Value::Integer(0)) };
     let wanted =
         if count == 0 { usize::MAX } else { usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX) };
     let mut found = positions_of(list, args[2], list.len(), count < 0, wanted);
@@ -430,9 +430,9 @@ pub(super) fn move_value(
     (from, to): (End, End),
     bytes_max: usize,
 ) -> Outcome {
-    let Some(list) = store.collection::<List>(source)? else { return Ok(Value::Nil) };
+    let Some(list) = store.list(source)? else { return Ok(Value::Nil) };
     // Check the type of the destination before the source is changed.
-    store.collection::<List>(destination)?;
+    store.list(destination)?;
     let at = if from == End::Left { 0 } else { list.len() - 1 };
     let value = list.get(at).expect("a list is not empty").to_vec();
     let reply = Value::bytes(&value);

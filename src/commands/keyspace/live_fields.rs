@@ -1,6 +1,6 @@
 //! Reads a hash without the fields that have expired, but are not deleted yet.
 
-use quorate_store::{ClusterTime, Collection, ExpiringHash, Hash, Key, Keyspace, MapRef, Name, WrongType};
+use quorate_store::{ClusterTime, ExpiringHash, Hash, Key, Keyspace, MapRef, Name, WrongType};
 
 /// The fields of a hash that have not expired. There is at least one.
 #[derive(Clone, Copy)]
@@ -17,7 +17,7 @@ impl<'a> LiveFields<'a> {
     pub(super) fn of(store: &'a Keyspace, key: &Key) -> Result<Option<LiveFields<'a>>, WrongType> {
         let Some(entry) = store.get(key) else { return Ok(None) };
         let expired = store.with_hidden_fields(entry).map(|hash| (hash, store.clock()));
-        Ok(Some(LiveFields { stored: Hash::of(entry.value()).ok_or(WrongType)?, expired }))
+        Ok(Some(LiveFields { stored: entry.collection::<Hash>().ok_or(WrongType)?, expired }))
     }
 
     pub(super) fn len(self) -> usize {

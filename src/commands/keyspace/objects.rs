@@ -24,7 +24,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the name of the encoding that Redis uses for such a value."
         syntax "key"
         => Run::Read(|store, args| {
-            of_entry(store, args, |entry| Ok(Value::bytes(encoding(entry.value(), store.version()))))
+            of_entry(store, args, |entry| Ok(Value::bytes(entry.with_value(|value| encoding(value, store.version())))))
         }),
         tips: &[tips::VARYING_OUTPUT];
     "object|freq" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
@@ -152,7 +152,7 @@ fn encoding(value: ObjectRef<'_>, version: ClusterVersion) -> &'static [u8] {
         ObjectRef::String(_) => b"raw",
         ObjectRef::List(list) => {
             // Each element needs at least two more bytes.
-            let bytes = || list.range(0..list.len()).map(|element| element.len() + 2).sum::<usize>();
+            let bytes = || list.view().range(0..list.len()).map(|element| element.len() + 2).sum::<usize>();
             let is_small = list.len() <= LIST_LISTPACK_BYTES_MAX / 2 && bytes() <= LIST_LISTPACK_BYTES_MAX;
             if is_new && is_small { b"listpack" } else { b"quicklist" }
         }

@@ -55,7 +55,7 @@ fn dump(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         return Err(CommandError::reply_too_long());
     }
     let mut payload = Vec::new();
-    let version = write_value(|give| visit(store, entry.value(), give), &mut payload);
+    let version = write_value(|give| entry.with_value(|value| visit(store, value, give)), &mut payload);
     let payload = encoding::seal(payload, version);
     if payload.len() > args.reply_bytes_max {
         Err(CommandError::reply_too_long())
@@ -70,7 +70,9 @@ pub fn visit(store: &Keyspace, value: ObjectRef<'_>, give: &mut dyn FnMut(&Part<
     let all = 0..value.len();
     match value {
         ObjectRef::String(bytes) => give(&Part::String(bytes.into())),
-        ObjectRef::List(list) => list.range(all).for_each(|element| give(&Part::Element(element.into()))),
+        ObjectRef::List(list) => {
+            list.view().range(all).for_each(|element| give(&Part::Element((*element).into())));
+        }
         ObjectRef::Set(set) => set.iter().for_each(|(member, _)| give(&Part::Member((*member).into()))),
         ObjectRef::SortedSet(set) => {
             set.range(all).for_each(|(member, score)| give(&Part::ScoredMember(member.into(), score.get())));

@@ -29,9 +29,9 @@ pub(super) struct Filter<'a> {
 
 impl Filter<'_> {
     fn accepts(&self, space: &Keyspace, key: KeyRef<'_>, entry: EntryRef<'_>) -> bool {
-        let has_type = self.value_type.is_none_or(|value_type| {
-            value_type.eq_ignore_ascii_case(entry.value().object_type().name().as_bytes())
-        });
+        let has_type = self
+            .value_type
+            .is_none_or(|value_type| value_type.eq_ignore_ascii_case(entry.object_type().name().as_bytes()));
         let has_name = || self.pattern.is_none_or(|pattern| matches(pattern, key.as_bytes()));
         let has_slot =
             self.slots.is_none_or(|(first, last)| (first..=last).contains(&hash_slot(key.as_bytes())));

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_base::portable::to_usize;
 use quorate_store::{
-    Collection, EntryRef, EventClasses, Expiry, Keyspace, List, Name, ObjectRef, Rule, Value, WrongType,
+    Collection, EventClasses, Expiry, Keyspace, List, Name, Rule, Set, SortedSet, Value, WrongType,
 };
 
 use super::collections::reply_within;
@@ -132,12 +132,13 @@ impl Weight<'_> {
 
 /// The elements of the list, set or sorted set, in their present order.
 fn elements<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Vec<Name<'a>>, CommandError> {
-    Ok(match store.get(&args.key(0)?).map(EntryRef::value) {
-        None => Vec::new(),
-        Some(ObjectRef::List(list)) => list.range(0..list.len()).map(Name::from).collect(),
-        Some(ObjectRef::Set(set)) => members(set, store.version()).collect(),
-        Some(ObjectRef::SortedSet(set)) => set.iter().map(|(member, _)| member.into()).collect(),
-        Some(_) => return Err(WrongType.into()),
+    let Some(entry) = store.get(&args.key(0)?) else { return Ok(Vec::new()) };
+    Ok(if let Some(list) = entry.list() {
+        list.range(0..list.len()).collect()
+    } else if let Some(set) = entry.collection::<Set>() {
+        members(set, store.version()).collect()
+    } else {
+        entry.collection::<SortedSet>().ok_or(WrongType)?.iter().map(|(member, _)| member.into()).collect()
     })
 }
 
@@ -180,8 +181,7 @@ fn sorted(
 ) -> Result<Vec<Value>, CommandError> {
     let names = elements(store, args)?;
     let mut elements: Vec<&[u8]> = names.iter().map(|name| &**name).collect();
-    let is_unordered =
-        store.get(&args.key(0)?).is_some_and(|entry| matches!(entry.value(), ObjectRef::Set(_)));
+    let is_unordered = store.get(&args.key(0)?).is_some_and(|entry| entry.collection::<Set>().is_some());
     // `BY nosort`, or another pattern without `*`, keeps the present order. But the elements of a set have no
     // order for clients, so they are sorted as text before they are stored, and for scripts.
     let keeps_order = options.by.is_some_and(|pattern| !pattern.contains(&b'*'));

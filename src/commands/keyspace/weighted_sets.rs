@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use quorate_base::portable::to_usize;
-use quorate_store::{
-    EntryRef, Key, Keyspace, MapRef, Name, ObjectRef, Rule, Score, SortedSet, SortedSetRef, WrongType,
-};
+use quorate_store::{Key, Keyspace, MapRef, Name, Rule, Score, Set, SortedSet, SortedSetRef, WrongType};
 
 use super::sets::{to_limit, without_repetitions};
 use super::sorted_sets::to_new_score;
@@ -146,11 +144,12 @@ pub(super) fn combine(
         if has_weights { keys.iter().collect() } else { without_repetitions(&keys).collect() };
     let (mut inputs, mut numbers) = (Vec::with_capacity(keys.len()), BTreeMap::new());
     for key in keys {
-        let members = match store.get(key).map(EntryRef::value) {
+        let members = match store.get(key) {
             None => Members::None,
-            Some(ObjectRef::Set(set)) => Members::Set(set),
-            Some(ObjectRef::SortedSet(set)) => Members::SortedSet(set),
-            Some(_) => return Err(WrongType.into()),
+            Some(entry) => match entry.collection::<Set>() {
+                Some(set) => Members::Set(set),
+                None => Members::SortedSet(entry.collection::<SortedSet>().ok_or(WrongType)?),
+            },
         };
         let next = numbers.len();
         inputs.push(Input { key: *numbers.entry(key).or_insert(next), members, weight: 1.0 });

@@ -6,7 +6,7 @@
 
 use quorate_base::limits::LARGE_COMMAND_STEPS;
 use quorate_base::lower_limits;
-use quorate_store::{Key, Keyspace, List, SortedSet};
+use quorate_store::{Key, Keyspace, SortedSet};
 
 use super::collections::{numbered_keys, positions, to_count};
 use super::score_ranges::{By, Query};
@@ -47,10 +47,10 @@ struct Size {
 
 impl Size {
     fn of(space: &Keyspace, key: &Key) -> Size {
-        let Some(entry) = space.get(key).filter(|entry| entry.value().is_collection()) else {
+        let Some(entry) = space.get(key).filter(|entry| entry.is_collection()) else {
             return Size::default();
         };
-        let elements = entry.value().len();
+        let elements = entry.elements();
         Size { elements, element_bytes: entry.counted_bytes(key) / elements.max(1) }
     }
 
@@ -144,7 +144,7 @@ pub(super) fn of_list_range(space: &Keyspace, args: &Arguments<'_>) -> Estimate 
 /// is known to end soon, otherwise the steps for the whole list.
 /// `count` has the meaning that it has for LREM.
 pub(super) fn of_list_search(space: &Keyspace, args: &Arguments<'_>, element: &[u8], count: i64) -> Estimate {
-    let Some(list) = space.collection::<List>(&args.key(0)?)? else { return Ok(0) };
+    let Some(list) = space.list(&args.key(0)?)? else { return Ok(0) };
     let (all, short) = (list.len() * COMPARE, lower_limits::for_work(LARGE_COMMAND_STEPS) / COMPARE);
     let Some(last) = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX).checked_sub(1) else {
         return Ok(all);
@@ -156,7 +156,7 @@ pub(super) fn of_list_search(space: &Keyspace, args: &Arguments<'_>, element: &[
     let lengths = std::iter::successors(Some(16), |length| Some(length * 8));
     let ends_early = lengths.take_while(|length| *length <= short).any(|length| {
         let part = if count < 0 { list.len() - length..list.len() } else { 0..length };
-        list.range(part).filter(|other| *other == element).nth(last).is_some()
+        list.range(part).filter(|other| **other == *element).nth(last).is_some()
     });
     Ok(if ends_early { 0 } else { all })
 }

@@ -155,12 +155,13 @@ impl Dataset {
             for (key, entry) in keys.walk(std::ops::Bound::Unbounded) {
                 let expires_at = entry.expires_at().map(|time| real_time(time.0));
                 sink.begin_key(database.number().into(), key.as_bytes().to_vec(), expires_at);
-                visit(keys, entry.value(), &mut |part| match part.clone() {
+                let mut add = |part: &Part<'_>| match part.clone() {
                     Part::Field(field, value, time) => {
                         sink.add(Part::Field(field, value, time.map(real_time)));
                     }
                     other => sink.add(other),
-                });
+                };
+                entry.with_value(|value| visit(keys, value, &mut add));
                 sink.end_key(None)?;
                 sink.report().show_progress(clock);
             }

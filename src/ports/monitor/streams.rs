@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use quorate_base::time::{Instant, Span};
-use quorate_store::{Collection, Database, Databases, EntryRef, Key, Stream};
+use quorate_store::{Database, Databases, EntryRef, Key, Stream};
 use serde::Serialize;
 
 use crate::report::printable;
@@ -94,7 +94,7 @@ fn describe(database: u8, key: &Key, stream: &Stream) -> StreamReport {
 }
 
 fn stream_of<'a>(entry: EntryRef<'a>, databases: &Databases) -> Option<&'a Stream> {
-    Stream::of(entry.value()).filter(|_| !entry.is_expired(databases.clock()))
+    entry.collection::<Stream>().filter(|_| !entry.is_expired(databases.clock()))
 }
 
 /// Finds a stream without counting an access, which would change the statistics and the order of eviction.

@@ -183,7 +183,7 @@ impl RdbTransfer {
                 let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
                 is_complete &= self.omits_keys
                     || writer.key(database.number(), key.as_bytes(), expires_at, |give| {
-                        visit(keys, entry.value(), give);
+                        entry.with_value(|value| visit(keys, value, give));
                     });
             });
             read.ok().filter(|()| is_complete)?;

@@ -5,7 +5,7 @@ use std::ops::{Bound, RangeInclusive};
 
 use quorate_base::limits::SHARD_CLOCKS_MILLISECONDS_MAX;
 use quorate_store::shards::SlotSet;
-use quorate_store::{ClusterTime, Database, Key, Object, ObjectRef, Revision, Store};
+use quorate_store::{ClusterTime, Database, ExpiringHash, Hash, Key, Object, Revision, Store};
 
 /// Keys, and each field of a hash by itself. Those that have expired are left out.
 #[derive(Debug)]
@@ -52,14 +52,11 @@ impl Contents {
                     expired.insert(key.to_key());
                 }
             };
-            let (fields, expiring) = match entry.value() {
-                ObjectRef::Hash(fields) => (fields, None),
-                ObjectRef::ExpiringHash(hash) => (hash.fields(), Some(hash)),
-                _ => {
-                    add(None, entry.to_object(), None);
-                    continue;
-                }
+            let Some(fields) = entry.collection::<Hash>() else {
+                add(None, entry.to_object(), None);
+                continue;
             };
+            let expiring = entry.collection::<ExpiringHash>();
             for (field, value) in fields.iter() {
                 add(
                     Some(&field),

@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Span};
-use quorate_store::{Database, EntryRef, ObjectRef};
+use quorate_store::{Database, EntryRef};
 use quorate_wire::resp::hash_slot::hash_slot;
 
 use super::set::ShardSet;
@@ -287,8 +287,8 @@ impl ShardSet {
                 return None;
             }
             let entry = self.checker.owner(hash_slot(key)).and_then(|owner| space(owner).peek(&key.into()));
-            let Some(ObjectRef::List(list)) = entry.map(EntryRef::value) else { return Some(Vec::new()) };
-            Some(list.range(0..list.len()).map(<[u8]>::to_vec).collect())
+            let Some(list) = entry.and_then(EntryRef::list) else { return Some(Vec::new()) };
+            Some(list.range(0..list.len()).map(|value| value.to_vec()).collect())
         })
     }
 }

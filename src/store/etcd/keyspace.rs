@@ -14,7 +14,7 @@ use crate::{Bytes, ClusterTime, ClusterVersion, Database, Key, Keyspace, Object,
 
 /// The value of an entry as the etcd API sees it, which only has strings.
 fn string(entry: Option<EntryRef<'_>>) -> Option<Bytes> {
-    let string = entry.filter(|entry| !entry.value().is_collection())?;
+    let string = entry.filter(|entry| !entry.is_collection())?;
     if let Object::String(bytes) = string.to_object() { Some(bytes) } else { None }
 }
 
@@ -96,7 +96,7 @@ impl Keyspace {
     /// proportional to the number of keys.
     pub fn enable_etcd(&mut self) {
         if self.extension.is_none() {
-            let strings = self.entries.iter().filter(|(_, entry)| !entry.value().is_collection());
+            let strings = self.entries.iter().filter(|(_, entry)| !entry.is_collection());
             let mut etcd = EtcdKeys::new(strings.map(|(key, _)| key.as_bytes()));
             // The data can be from a backup that is older than the first use of the API in its cluster.
             if self.version().has(Rule::RestoredEtcdRevisions) && self.revision().0 >= RESTORED_MIN {

@@ -3,7 +3,7 @@
 use super::{Change, EtcdKeys, KeyValue};
 use crate::entry::Entry;
 use crate::table::Table;
-use crate::{Bytes, Key, Object, ObjectRef};
+use crate::{Bytes, Key, Object};
 
 impl EtcdKeys {
     /// Adds a change from a snapshot. `entries` has the keys, which precede it there.
@@ -28,7 +28,7 @@ fn share_with_key(KeyValue { key, value, .. }: &KeyValue, entries: &mut Table) {
     let key = Key::new(key);
     let Some(slot) = entries.find(&key).filter(|_| value.is_shared()) else { return };
     let old = entries.at(slot);
-    if matches!(old.value(), ObjectRef::String(bytes) if *bytes == **value) {
+    if old.string().is_some_and(|bytes| *bytes == **value) {
         let entry = Entry::new(&key, Object::String(value.clone()), old.expires_at(), old.revision());
         entries.replace(&key, slot, entry);
     }

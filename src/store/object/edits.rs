@@ -178,9 +178,9 @@ fn replace(list: &List, replacements: &mut VecDeque<Replacement>, mut add: impl 
         if *removed > 0 {
             has_room = add(Edit::Cut(added.start, std::mem::take(removed)));
         }
-        let mut values = list.range(added.clone());
+        let mut values = list.view().range(added.clone());
         while has_room && let Some(value) = values.next() {
-            has_room = add(Edit::Insert(added.start, value.into()));
+            has_room = add(Edit::Insert(added.start, (*value).into()));
             added.start += 1;
         }
         replacements.pop_front_if(|(_, added)| added.start == added.end);

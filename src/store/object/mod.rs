@@ -3,7 +3,7 @@
 //! All but strings are collections, which are changed in place. One structure serves all large ones: a
 //! copy-on-write B+ tree of packed elements with positions ([`tree`], [`packed`]).
 //!
-//! * A [`List`] is in the order of its positions.
+//! * A [`List`] is in the order of its positions. The table stores a short one next to its key ([`ListRef`]).
 //! * A [`Hash`] and a [`Set`] are a [`Map`].
 //! * An [`ExpiringHash`] is a hash with fields that expire.
 //! * A [`SortedSet`] has a map from members to scores, and a tree ordered by score.
@@ -23,6 +23,10 @@ mod expiring_hash;
 mod large_map;
 mod large_sorted_set;
 mod list;
+mod list_ref;
+#[cfg(test)]
+mod list_tests;
+mod list_value;
 mod map;
 mod medium;
 mod medium_map;
@@ -46,6 +50,8 @@ pub(super) use edits::{Editable, Edits};
 pub use expiring_hash::ExpiringHash;
 pub use large_map::{LISTED_BYTES_MAX, LISTED_MAX};
 pub use list::List;
+pub(super) use list_ref::ListHead;
+pub use list_ref::ListRef;
 pub use map::{Map, MapRef};
 pub use name::Name;
 pub(super) use ordered_map::OrderedMap;
@@ -182,6 +188,8 @@ pub struct WrongType;
 pub trait Collection: Default + PartialEq {
     /// The collection, for reading.
     type Ref<'a>: Copy;
+    /// Whether [`Collection::of`] may accept a list.
+    const CAN_BE_LIST: bool = true;
     /// The value, if it has this type.
     fn of(object: ObjectRef<'_>) -> Option<Self::Ref<'_>>;
     /// Like [`Collection::of`], to change the value.
@@ -195,6 +203,7 @@ macro_rules! collection {
     ($type:ident, $view:ty) => {
         impl Collection for $type {
             type Ref<'a> = $view;
+            const CAN_BE_LIST: bool = matches!(ObjectType::$type, ObjectType::List);
             fn of(object: ObjectRef<'_>) -> Option<Self::Ref<'_>> {
                 if let ObjectRef::$type(collection) = object { Some(collection) } else { None }
             }
@@ -217,6 +226,7 @@ collection!(Stream, &'a Stream);
 /// Hashes with and without fields that expire.
 impl Collection for Hash {
     type Ref<'a> = MapRef<'a>;
+    const CAN_BE_LIST: bool = false;
     fn of(object: ObjectRef<'_>) -> Option<MapRef<'_>> {
         match object {
             ObjectRef::Hash(hash) => Some(hash),

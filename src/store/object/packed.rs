@@ -7,7 +7,6 @@
 //! Copies share their bytes. So elements are only changed in place if there is no copy, and a snapshot that
 //! still has the old ones is not affected.
 
-use std::borrow::Cow;
 use std::iter;
 use std::sync::Arc;
 
@@ -150,17 +149,6 @@ impl Packed {
         Some(Packed::of_bytes(Layout::WithKeys, bytes))
     }
 
-    /// The elements as a snapshot contains them.
-    pub(super) fn encode(&self) -> Cow<'_, [u8]> {
-        let elements = self.elements();
-        if elements.layout == Layout::WithKeys {
-            return Cow::Borrowed(elements.bytes);
-        }
-        let mut bytes = Vec::with_capacity(elements.bytes.len() + elements.count());
-        elements.for_each(|element| element.append_to(&mut bytes));
-        Cow::Owned(bytes)
-    }
-
     #[inline]
     pub(super) fn as_bytes(&self) -> &[u8] {
         self.elements().bytes
@@ -281,6 +269,11 @@ pub(super) struct Elements<'a> {
 }
 
 impl<'a> Elements<'a> {
+    /// The elements in the bytes of a leaf without keys.
+    pub(super) fn of_values(bytes: &'a [u8]) -> Elements<'a> {
+        Elements { bytes, layout: Layout::OnlyValues }
+    }
+
     /// The elements from this offset on.
     pub(super) fn from(self, offset: usize) -> Elements<'a> {
         Elements { bytes: &self.bytes[offset..], ..self }

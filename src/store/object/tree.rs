@@ -47,7 +47,7 @@ const FEW_BYTES_MAX: usize = (4 << 10) - OVERHEAD_BYTES;
 
 /// When elements are added at the start or end of a leaf that already has this number, a new leaf begins. A
 /// search in a leaf reads one element after the other, so it would be slow with hundreds of short elements.
-const LEAF_ELEMENTS_MAX: usize = 128;
+pub(super) const LEAF_ELEMENTS_MAX: usize = 128;
 
 /// A branch with more children is split.
 const CHILDREN_MAX: usize = 32;
@@ -200,7 +200,17 @@ impl Tree {
 
     /// A tree for elements without keys, with its first element.
     pub(super) fn list_of(first: Element<'_>) -> Tree {
-        Tree { root: Node::Leaf(Packed::of_element(Layout::OnlyValues, first)), len: 1 }
+        Tree::of_leaf(Packed::of_element(Layout::OnlyValues, first), 1)
+    }
+
+    /// A tree whose only leaf has `len` elements.
+    pub(super) fn of_leaf(leaf: Packed, len: usize) -> Tree {
+        Tree { root: Node::Leaf(leaf), len }
+    }
+
+    /// The root, if it is a leaf.
+    pub(super) fn only_leaf(&self) -> Option<&Packed> {
+        if let Node::Leaf(leaf) = &self.root { Some(leaf) } else { None }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -258,7 +268,7 @@ impl Tree {
     /// The elements at these positions. Positions after the end are left out.
     pub(super) fn range(&self, positions: Range<usize>) -> TreeRange<'_> {
         TreeRange {
-            tree: self,
+            tree: Some(self),
             next: positions.start,
             end: positions.end.min(self.len),
             leaf: Elements::default(),
@@ -266,10 +276,10 @@ impl Tree {
     }
 
     /// The bytes of the whole leaf that contains position `at`, and the position after the leaf. Snapshots
-    /// copy a tree leaf by leaf.
+    /// copy a tree with keys leaf by leaf.
     pub(super) fn packed_at(&self, at: usize) -> (Cow<'_, [u8]>, usize) {
         let (leaf, before) = self.leaf_at(at);
-        (leaf.encode(), before + leaf.elements().count())
+        (leaf.as_bytes().into(), before + leaf.elements().count())
     }
 
     /// The positions of the elements with this value, from the first on or from the last on. Only those among
@@ -297,7 +307,7 @@ impl Tree {
     }
 
     /// The leaf that contains position `at`, and the number of elements before the leaf.
-    fn leaf_at(&self, at: usize) -> (&Packed, usize) {
+    pub(super) fn leaf_at(&self, at: usize) -> (&Packed, usize) {
         let (mut node, mut len, mut before) = (&self.root, self.len, 0);
         loop {
             match node {
@@ -588,12 +598,21 @@ impl Child {
 /// Iterates over elements.
 #[derive(Clone, Debug)]
 pub(super) struct TreeRange<'a> {
-    tree: &'a Tree,
+    /// `None` if `leaf` has all elements.
+    tree: Option<&'a Tree>,
     /// The position of the next element.
     next: usize,
     end: usize,
     /// The remaining elements of the current leaf.
     leaf: Elements<'a>,
+}
+
+impl<'a> TreeRange<'a> {
+    /// Like [`Tree::range`], for a leaf with `len` elements that is not part of a tree.
+    pub(super) fn in_leaf(leaf: Elements<'a>, len: usize, positions: Range<usize>) -> TreeRange<'a> {
+        let (next, end) = (positions.start.min(len), positions.end.min(len));
+        TreeRange { tree: None, next, end, leaf: leaf.from(leaf.offset(next)) }
+    }
 }
 
 impl<'a> Iterator for TreeRange<'a> {
@@ -603,7 +622,7 @@ impl<'a> Iterator for TreeRange<'a> {
             return None;
         }
         let element = self.leaf.next().or_else(|| {
-            let (leaf, before) = self.tree.leaf_at(self.next);
+            let (leaf, before) = self.tree?.leaf_at(self.next);
             self.leaf = leaf.elements();
             self.leaf.nth(self.next - before)
         });

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use quorate_base::portable::counted_size;
 
-use super::tree::tree_memory;
 use super::{Collection, Hash, Object, ObjectRef, ObjectType, Removed, Set, Stream};
 use crate::bytes::INLINE_BYTES_MAX;
 use crate::sizes::{Sizes, allocated};
@@ -83,7 +82,7 @@ impl<'a> ObjectRef<'a> {
     fn collection_sizes(self) -> Sizes {
         match self {
             ObjectRef::String(_) => unreachable!("a string is not a collection"),
-            ObjectRef::List(list) => Sizes::new(list.counted_bytes(), tree_memory(list.tree().bytes(), 5)),
+            ObjectRef::List(list) => list.view().sizes(),
             ObjectRef::Hash(map) | ObjectRef::Set(map) => map.sizes(),
             ObjectRef::ExpiringHash(hash) => {
                 let mut sizes = EXPIRING_HASH_SIZES;
@@ -154,7 +153,7 @@ impl<'a> ObjectRef<'a> {
     pub(crate) fn packed_at(self, at: usize) -> (Cow<'a, [u8]>, usize) {
         match self {
             ObjectRef::String(_) => unreachable!("a string is not packed"),
-            ObjectRef::List(list) => list.tree().packed_at(at),
+            ObjectRef::List(list) => list.packed_at(at),
             ObjectRef::Hash(map) => map.packed_at(at),
             ObjectRef::ExpiringHash(hash) => match at.checked_sub(hash.fields().len()) {
                 None => hash.fields().packed_at(at),

@@ -24,7 +24,7 @@ use super::state::Departure;
 use crate::entry::{Entry, EntryRef, Revision};
 use crate::key::{Key, KeyRef};
 use crate::keyspace::Keyspace;
-use crate::object::ObjectRef;
+use crate::object::Stream;
 use crate::snapshot::{Block, PartWriter};
 use crate::state_machine::Store;
 use crate::types::{ClusterTime, Database};
@@ -270,7 +270,7 @@ impl SlotCopy {
     }
 
     fn add_key(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
-        self.needs_version_7 |= matches!(entry.value(), ObjectRef::Stream(it) if it.groups().has_places());
+        self.needs_version_7 |= entry.collection::<Stream>().is_some_and(|it| it.groups().has_places());
         match self.patcher.begin(key, entry, self.writer.bytes_max, self.round.is_last) {
             Form::Whole => self.writer.add_key(key, entry),
             Form::Lasting => {

@@ -125,7 +125,7 @@ impl Store {
         let Some(arrival) = self.shard().and_then(|shard| shard.arrival.as_ref()) else { return };
         // A collection has no expiry time as long as patches can follow.
         let entry = self.databases().get(Database::default()).peek(key);
-        let may_get_patches = entry.is_some_and(|it| it.value().is_collection() && it.expires_at().is_none());
+        let may_get_patches = entry.is_some_and(|it| it.is_collection() && it.expires_at().is_none());
         if may_get_patches && !arrival.has_evictions && arrival.slots.contains_key(key.as_bytes()) {
             self.change_shard(|shard| shard.arrival.iter_mut().for_each(|it| it.has_evictions = true))
                 .expect("it is a shard");

@@ -77,16 +77,20 @@ impl Patcher {
         bytes_max: usize,
         is_last: bool,
     ) -> Form {
-        let value = entry.value();
         let old = if self.sent.is_empty() { None } else { self.sent.remove(&key.to_key()) };
         // With edits, it would have no expiry time until the last round, so a cache could not evict it.
         let is_cache_entry = entry.expires_at().is_some()
-            && Hash::of(value).or(Set::of(value)).is_some_and(|map| map.len() <= LISTED_MAX);
-        if !value.has_edits() || value.sizes().counted <= bytes_max || is_cache_entry {
+            && entry
+                .collection::<Hash>()
+                .or(entry.collection::<Set>())
+                .is_some_and(|map| map.len() <= LISTED_MAX);
+        if entry.with_value(|value| !value.has_edits() || value.sizes().counted <= bytes_max)
+            || is_cache_entry
+        {
             return Form::Whole;
         }
-        let old = old.filter(|old| old.view().object_type() == value.object_type());
-        let (key, new) = (key.to_key(), value.to_object());
+        let old = old.filter(|old| old.view().object_type() == entry.object_type());
+        let (key, new) = (key.to_key(), entry.to_object());
         self.sent.insert(key.clone(), new.clone());
         let (is_first, edits) = (old.is_none(), Edits::between(old, new));
         if !edits.fit_into(lower_limits::for_work(STREAM_PATCH_BYTES_MAX)) {
@@ -94,7 +98,7 @@ impl Patcher {
         }
         let patch = Patch {
             key,
-            object_type: value.object_type() as u8,
+            object_type: entry.object_type() as u8,
             is_first,
             edits: Vec::new(),
             digest: None,
@@ -138,8 +142,8 @@ impl Patch {
             space.take(&self.key);
         }
         let object_type = ObjectType::ALL.into_iter().find(|it| *it as u8 == self.object_type)?;
-        let found = space.peek(&self.key).map(EntryRef::value);
-        found.is_none_or(|value| value.object_type() == object_type).then_some(())?;
+        let found = space.peek(&self.key);
+        found.is_none_or(|entry| entry.object_type() == object_type).then_some(())?;
         match object_type {
             ObjectType::List => self.edit::<List>(space)?,
             ObjectType::Hash => self.edit::<Hash>(space)?,
@@ -151,15 +155,17 @@ impl Patch {
                 space.change(&self.key, edit).ok()??;
             }
             ObjectType::Stream => {
-                let edited =
-                    found.and_then(Stream::of).unwrap_or(&Stream::default()).with_edits(&self.edits)?;
+                let edited = found
+                    .and_then(EntryRef::collection::<Stream>)
+                    .unwrap_or(&Stream::default())
+                    .with_edits(&self.edits)?;
                 space.put(self.key.clone(), edited.into_object(), Expiry::Never);
             }
             ObjectType::String => return None,
         }
         // Fields have other expiry times here, and may be gone already.
         if let Some(digest) = self.digest.filter(|_| object_type != ObjectType::ExpiringHash) {
-            (space.peek(&self.key)?.value().collection_digest() == digest).then_some(())?;
+            (space.peek(&self.key)?.with_value(|value| value.collection_digest()) == digest).then_some(())?;
         }
         Some(())
     }

@@ -15,7 +15,7 @@ use super::iterator::Remaining;
 use crate::entry::{EntryRef, Revision};
 use crate::extension::ExtensionSnapshot;
 use crate::key::{Key, KeyRef};
-use crate::object::{ObjectRef, Removed};
+use crate::object::Removed;
 use crate::table::Table;
 use crate::types::Database;
 
@@ -204,7 +204,7 @@ impl KeySnapshot {
 
     /// Adds a string to the current block, or queues a collection, which is written in pieces.
     fn write(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
-        let ObjectRef::String(value) = entry.value() else {
+        let Some(value) = entry.string() else {
             self.incomplete_collections.push_back(PartialCollection::new(key.to_key(), entry.to_entry(key)));
             return;
         };

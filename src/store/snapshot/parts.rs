@@ -6,7 +6,7 @@ use super::block::{Block, Content, DecodedReply, PartialCollection, Reader};
 use crate::bytes::Bytes;
 use crate::entry::{EntryRef, Revision};
 use crate::key::{Key, KeyRef};
-use crate::object::{Builder, Object, ObjectRef};
+use crate::object::{Builder, Object};
 use crate::shards::Arrival;
 use crate::types::{ClusterTime, Database};
 
@@ -56,7 +56,7 @@ impl PartWriter {
     }
 
     pub(crate) fn add_key(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
-        if let ObjectRef::String(value) = entry.value() {
+        if let Some(value) = entry.string() {
             self.strings.add_string(key, value, entry);
         } else {
             self.collection = Some(PartialCollection::new(key.to_key(), entry.to_entry(key)));

@@ -8,7 +8,7 @@
 //! on, [`searches`](crate::keyspace::searches) and deletions count afterwards, by what they have done.
 
 use quorate_base::limits::{SCAN_VISITED_MAX, SCRIPT_STEPS_MAX_V5};
-use quorate_store::{ClusterVersion, EntryRef, Key, ObjectRef, Rule, Store, Value};
+use quorate_store::{ClusterVersion, EntryRef, Key, Rule, Store, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::invocation::Invocation;
@@ -117,10 +117,7 @@ pub(super) fn of_hash(bytes: usize) -> usize {
 /// The size of a value in elements. A string counts as one element for as many bytes as can be copied in
 /// `ELEMENT` steps.
 fn size(entry: EntryRef<'_>) -> usize {
-    match entry.value() {
-        ObjectRef::String(bytes) => bytes.len() / (ELEMENT * BYTES),
-        collection => collection.len(),
-    }
+    entry.string().map_or_else(|| entry.elements(), |bytes| bytes.len() / (ELEMENT * BYTES))
 }
 
 /// How many elements a call of SCAN visits at most.

@@ -4,7 +4,7 @@
 
 use quorate_base::time::WallClock;
 use quorate_store::shards::SlotState;
-use quorate_store::{ClusterTime, Collection, Database, Key, Store, Stream, Value};
+use quorate_store::{ClusterTime, Database, Key, Store, Stream, Value};
 use quorate_wire::resp::hash_slot::hash_slot;
 
 use super::read::claiming_group;
@@ -36,7 +36,7 @@ fn claims<'a>(store: &'a Store, visited: &mut u64) -> impl Iterator<Item = (Clus
         if store.shard().is_some_and(|shard| shard.state_of(hash_slot(key.as_bytes())) != SlotState::Owned) {
             return None;
         }
-        let stream = Stream::of(store.databases().get(database).peek(key)?.value())?;
+        let stream = store.databases().get(database).peek(key)?.collection::<Stream>()?;
         let pending = stream.groups().pending_by_time(&stream.groups().get(name)?);
         // A deleted entry remains pending, but cannot be claimed.
         let (_, first) = pending.inspect(|_| *visited += 1).find(|(id, _)| stream.get(*id).is_some())?;

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{Child, Node, Tree};
 use crate::object::list::{digest, power};
+use crate::object::list_value::decode;
 
 /// The digest that a list with the values of a node would have; 0 if it is unknown. It is atomic, because
 /// copies of a tree on other threads share the node.
@@ -31,7 +32,7 @@ impl Node {
         let children = match self {
             Node::Leaf(packed) => {
                 quorate_base::work::count_step();
-                return digest(packed.elements().take(count).map(|element| element.value));
+                return digest(packed.elements().take(count).map(|element| decode(element.value)));
             }
             Node::Branch(children) => children,
         };

@@ -70,11 +70,9 @@ fn send(patcher: &mut Patcher, key: &Key, from: &Keyspace, to: &mut Keyspace) ->
         patch.apply(to, identity).unwrap();
         assert!(patch.bytes() < 10_000, "{key:?}");
         bytes += patch.bytes();
-        to.peek(key)
-            .map(EntryRef::value)
-            .filter(|it| Stream::of(*it).is_some())
-            .into_iter()
-            .for_each(assert_loads);
+        if let Some(entry) = to.peek(key).filter(|entry| entry.object_type() == ObjectType::Stream) {
+            entry.with_value(assert_loads);
+        }
     }
     bytes
 }

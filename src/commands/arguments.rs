@@ -9,6 +9,7 @@ use quorate_store::{Bytes, ClusterVersion, Database, Key, Rule};
 use quorate_wire::resp::number::parse_i64;
 
 use super::error::CommandError;
+use super::fullness::Shortage;
 
 /// Up to this number of words are stored without an allocation. Most requests have no more.
 const INLINE_WORDS: usize = 4;
@@ -57,6 +58,8 @@ pub struct Arguments<'a> {
     pub(super) reply_bytes_max: usize,
     /// Whether a script executes the command.
     pub(super) is_in_script: bool,
+    /// Set if the keys exceed the capacity.
+    pub(super) shortage: Option<Shortage>,
     /// Whether only this node executes the command. Only then may its reply depend on the node.
     pub(super) is_local: bool,
     /// Whether the command has the flag `WRITE`, for parsers that it shares with a command that only reads.
@@ -69,7 +72,15 @@ impl<'a> Arguments<'a> {
     #[inline]
     pub(super) fn named(command: &'static str, is_write: bool, words: &'a [&'a [u8]]) -> Arguments<'a> {
         let reply_bytes_max = REPLY_BYTES_MAX;
-        Arguments { command, reply_bytes_max, is_in_script: false, is_local: false, is_write, words }
+        Arguments {
+            command,
+            reply_bytes_max,
+            is_in_script: false,
+            shortage: None,
+            is_local: false,
+            is_write,
+            words,
+        }
     }
 
     /// The key at `index`.

@@ -38,8 +38,8 @@ impl Add for Growth {
 }
 
 impl Growth {
-    /// The estimate for a command, or for all commands of a transaction. It is empty for commands that are
-    /// allowed when the memory is full, such as GET and DEL.
+    /// The estimate for a command, or for all commands of a transaction. It is empty for commands that
+    /// add nothing, such as GET and DEL.
     pub fn of(store: &Store, invocation: &Invocation<'_>) -> Growth {
         match invocation.transaction().or_else(|| invocation.blocking()) {
             Some(commands) => {
@@ -53,7 +53,7 @@ impl Growth {
 fn of_command(store: &Store, invocation: &Invocation<'_>) -> Growth {
     let (command, arguments) = (invocation.command, invocation.arguments());
     let is_script = matches!(command.run, Run::Script { is_readonly: false });
-    if !is_script && !invocation.may_grow() {
+    if !is_script && !invocation.may_grow() && !invocation.grows_in_margin() {
         return Growth::default();
     }
     let own_bytes: usize = arguments.iter().map(|argument| argument.len() + BYTES_PER_ARGUMENT).sum();
@@ -66,6 +66,10 @@ fn of_command(store: &Store, invocation: &Invocation<'_>) -> Growth {
         (0, true)
     } else if command.flags.has(Flags::COPIES_VALUES) {
         (key_bytes(), true)
+    } else if let Some(growth) = command.properties.growth {
+        // Such a command adds less than it returns.
+        let bytes = growth(store.databases().get(invocation.database), &arguments);
+        (bytes.min(store.room().reply_bytes_max()), false)
     } else {
         (padded_length(invocation).map_or(0, padding), false)
     };

@@ -4,6 +4,7 @@ use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_store::{Database, Origin, UserId};
 
 use super::arguments::{Arguments, Words};
+use super::fullness::Shortage;
 use super::mark::Mark;
 use super::spec::Command;
 use crate::spec::{Flags, Run};
@@ -26,6 +27,8 @@ pub struct Invocation<'a> {
     /// Whether the memory limit was exceeded when the leader appended the command. Only set for scripts and
     /// the commands after them: the leader itself rejects other commands that may need more memory.
     pub is_memory_full: bool,
+    /// Set if the keys exceeded the capacity when the leader appended the command.
+    pub(super) shortage: Option<Shortage>,
     /// Whether a script executes the command.
     pub(super) is_in_script: bool,
     /// The encoded mark; empty without one. The commands of a script have that of the script.
@@ -42,7 +45,7 @@ impl<'a> Invocation<'a> {
         arguments: &[&'a [u8]],
     ) -> Invocation<'a> {
         let (reply_bytes_max, is_in_script) = (REPLY_BYTES_MAX, true);
-        let Invocation { user, origin, is_memory_full, mark, .. } = *script;
+        let Invocation { user, origin, is_memory_full, shortage, mark, .. } = *script;
         let words = Words::new(arguments.iter().copied());
         Invocation {
             command,
@@ -51,6 +54,7 @@ impl<'a> Invocation<'a> {
             origin,
             reply_bytes_max,
             is_memory_full,
+            shortage,
             is_in_script,
             mark,
             words,
@@ -83,6 +87,7 @@ impl Invocation<'_> {
         let mut arguments = Arguments::of(self.command, &self.words);
         arguments.reply_bytes_max = self.reply_bytes_max;
         arguments.is_in_script = self.is_in_script;
+        arguments.shortage = self.shortage;
         arguments
     }
 }

@@ -27,6 +27,7 @@
 //! | `topology`, `shards` | the replies of Redis Cluster; commands that move slots |
 //! | `sharing` | changes of users, functions and settings that other shards get, too |
 //! | `memory_limit`, `growth` | what happens when the memory is full; how much memory commands need |
+//! | `fullness` | which writes the leader refuses then |
 //! | `cross_slot` | finds requests that shards would reject |
 //! | `scripts` | the stored scripts and functions |
 //! | `table`, `acl`, `introspection`, `monitoring` | all rows, found by name; the commands that search them |
@@ -50,6 +51,7 @@ mod cross_slot;
 mod error;
 pub mod etcd;
 mod execute;
+mod fullness;
 pub mod generator;
 mod growth;
 mod hot_keys;
@@ -93,7 +95,7 @@ pub use arguments::{Arguments, Words, to_database, to_key};
 pub use batch::{
     Attempt, Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password,
     identification, identified, new_version, new_wall_offset, password_reset, replica_count, skipped_entry,
-    skipping, transaction, unblocking, without_growth, without_growth_of, without_growth_on_disk,
+    skipping, transaction, unblocking,
 };
 pub use cluster_settings::{changes_cluster, cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};
@@ -113,6 +115,7 @@ pub use execute::{
     leading_reads, may_only_read, must_wait, next_claim, prefetch, read, read_within, redirection,
     replies_without_change, slots_of, stored_replies, with_logged_scripts,
 };
+pub use fullness::{Fullness, refuse_growth, without_growth, without_growth_of, without_growth_on_disk};
 pub use growth::{Growth, padding_of};
 pub use hot_keys::HotKeys;
 pub use invocation::Invocation;

@@ -41,6 +41,11 @@ pub(super) fn does_not_fit() -> CommandError {
 const OUT_OF_DISK: &str =
     "OOM command not allowed when the data is too large for the disks; delete keys, or use larger disks";
 
+/// The error for a command that is refused because the memory is full, or the disks.
+pub(super) fn refusal(is_disk: bool) -> &'static str {
+    if is_disk { OUT_OF_DISK } else { OUT_OF_MEMORY }
+}
+
 /// `_evict key...`
 fn evict(databases: &mut Databases, database: Database, args: &Arguments<'_>) -> Outcome {
     args.keys(0)?.iter().for_each(|key| databases.evict(database, key));

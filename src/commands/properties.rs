@@ -40,6 +40,10 @@ properties! {
     temporary: Temporary,
     /// Up to which byte it fills the string in its first argument with zeros.
     padding: OfWords<Option<usize>>,
+    /// Why it may run when the memory is full, although it can need more; see `fullness`.
+    when_full: WhenFull,
+    /// About how many bytes it adds besides its arguments; see `growth`.
+    growth: OfKeys<usize>,
     /// Its reply if it would not change its existing key, so that it needs no log entry.
     unchanged: OfKeys<Option<Value>>,
     /// Whether it is worthwhile to ask `unchanged`. Without this property, it always is.
@@ -80,6 +84,19 @@ properties! {
     in_script: fn(&Store, &[&[u8]]) -> Value,
     /// Replaces `in_script` for PUBSUB, which needs a permission, steps, and `Rule::SubscriberCounts`.
     from_subscribers: fn(&Store, &[&[u8]]) -> Outcome,
+}
+
+/// What a command adds that may use the margin of a full node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WhenFull {
+    /// It moves an element to the key in its second argument.
+    Moves,
+    /// It gives entries to consumers. The function says whether it stays within the bounds for a group.
+    Delivers(OfKeys<bool>),
+    /// It changes the expiry time of its key.
+    Expiry,
+    /// It changes something else about a value, such as its name or its groups.
+    Metadata,
 }
 
 /// How `execute::scripts::work` counts the steps of a command.

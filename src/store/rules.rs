@@ -240,6 +240,12 @@ rules! {
         WholeTransactions,
         /// A key that a command names several times counts once for the size of its result.
         DistinctSourceKeys,
+        /// Strings are not copied for the undo of RENAME or PFADD, and an undo restores them in place.
+        UndoInPlace,
+        /// A batch says how full the nodes are, so that consumers can continue while producers cannot.
+        ConsumerMargin,
+        /// XREADGROUP delivers as many entries as fit into its reply, unless it can be undone.
+        PartialDeliveries,
         /// A node tells the others that a write to its log does not end.
         StalledDiskReports,
         /// A leader evicts no keys for the capacity of the disks.

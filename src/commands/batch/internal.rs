@@ -9,10 +9,8 @@ use super::Batch;
 use super::update::Update;
 use crate::cluster::to_version;
 use crate::error::CommandError;
-use crate::invocation::Invocation;
 use crate::keyspace::blocking::BLOCK;
 use crate::keyspace::transactions::{EXEC, WatchedKey};
-use crate::spec::Run;
 use crate::table::find_name;
 
 /// The command `_exec` that executes `commands` if the watched keys have not changed.
@@ -68,58 +66,6 @@ pub fn eviction(victims: &Victims) -> Batch {
         }
     }
     batch
-}
-
-/// Copies a batch, and replaces the commands that may need more memory by `_oom`. The leader needs this while
-/// the memory limit is exceeded and no key can be evicted. A transaction or `_block` is replaced if one of
-/// the commands in it may need more memory.
-#[must_use]
-pub fn without_growth(batch: &Batch) -> Batch {
-    without_growth_of(batch, |_| true)
-}
-
-/// Like [`without_growth`], but keeps the commands that are not selected.
-#[must_use]
-pub fn without_growth_of(batch: &Batch, is_selected: impl Fn(&Invocation<'_>) -> bool) -> Batch {
-    replace_growth(batch, is_selected, None)
-}
-
-/// Like [`without_growth_of`], but the error says that the disks are too small. Needs cluster version 7.
-#[must_use]
-pub fn without_growth_on_disk(batch: &Batch, is_selected: impl Fn(&Invocation<'_>) -> bool) -> Batch {
-    replace_growth(batch, is_selected, Some(b"disk"))
-}
-
-/// `cause` is the last argument of `_oom`.
-fn replace_growth(
-    batch: &Batch,
-    is_selected: impl Fn(&Invocation<'_>) -> bool,
-    cause: Option<&[u8]>,
-) -> Batch {
-    let (oom, mut altered) = (find_name(b"_oom").expect("it is in the table"), batch.for_same_client());
-    for invocation in batch.commands() {
-        let is_script = |invocation: &Invocation<'_>| matches!(invocation.command.run, Run::Script { .. });
-        let has_script =
-            invocation.transaction().is_some_and(|mut inner| inner.any(|inner| is_script(&inner)));
-        if is_script(&invocation) || has_script {
-            // Only the script knows which commands it executes.
-            altered.set_memory_full();
-        }
-        altered.select(invocation.database);
-        let is_rejected = match invocation.transaction().or_else(|| invocation.blocking()) {
-            Some(mut inner) => inner.any(|invocation| invocation.may_grow()),
-            None => invocation.may_grow(),
-        };
-        let pushed = if is_rejected && is_selected(&invocation) {
-            // With the argument `exec`, `_oom` returns the error of a transaction.
-            let exec = invocation.transaction().map(|_| &b"exec"[..]);
-            altered.push_marked(invocation.mark(), oom, &exec.into_iter().chain(cause).collect::<Vec<_>>())
-        } else {
-            altered.push_marked(invocation.mark(), invocation.command, &invocation.arguments())
-        };
-        pushed.expect("the command was in a batch already, so it is not too large");
-    }
-    altered
 }
 
 /// The command that activates a version of the cluster.
@@ -190,6 +136,7 @@ mod tests {
 
     use super::*;
     use crate::memory_limit::OUT_OF_MEMORY;
+    use crate::without_growth;
 
     /// The database and the name of each command.
     fn names(batch: &Batch) -> Vec<(u8, &'static str)> {

@@ -20,7 +20,8 @@
 //!   has sent the commands. It is only there if that connection gets no invalidation messages for its own
 //!   changes (CLIENT TRACKING with NOLOOP).
 //! * A word of two bytes, a zero and a one, says that the memory limit was exceeded when the leader appended
-//!   the following commands. It is only there before scripts.
+//!   the following commands. It is only there before scripts. A zero and a number from 4 to 7 is a
+//!   [`Shortage`]: bit 0 says that the margin is used up, and bit 1 that the disks are full.
 //! * A longer word that begins with 1, 2 or 3 is a [`Mark`], such as a token. It applies only to the next
 //!   command.
 //!
@@ -42,7 +43,6 @@ use std::fmt;
 pub use internal::{
     activated_version, blocking, eviction, first_password, identification, identified, new_version,
     new_wall_offset, password_reset, replica_count, skipped_entry, skipping, transaction, unblocking,
-    without_growth, without_growth_of, without_growth_on_disk,
 };
 use quorate_base::limits::{
     COMMAND_BYTES_MAX, COMMAND_BYTES_MAX_V3, KEYS_PER_COMMAND_MAX, REPLY_BYTES_MAX, RESP_ARGUMENTS_MAX,
@@ -56,6 +56,7 @@ pub use update::{Attempt, Update};
 use super::acl;
 use super::arguments::Words;
 use super::error::CommandError;
+use super::fullness::Shortage;
 use super::invocation::Invocation;
 use super::keyspace::geo::{
     GEORADIUS_STORE, {self},
@@ -111,6 +112,7 @@ pub struct Commands<'a> {
     database: Database,
     origin: Option<Origin>,
     is_memory_full: bool,
+    shortage: Option<Shortage>,
     /// The encoded room, if these are the commands of a log entry that has one.
     room: Option<&'a [u8; Room::ENCODED_BYTES]>,
     /// See [`Room::lacks_permit`].
@@ -168,6 +170,13 @@ impl Batch {
         write_length(&mut self.bytes, 1);
         write_word(&mut self.bytes, MEMORY_FULL);
         self.version = self.version.max(ClusterVersion::V5);
+    }
+
+    /// Marks the commands that are added from now on: the keys exceed the capacity.
+    pub(super) fn set_shortage(&mut self, Shortage { is_exhausted, is_disk }: Shortage) {
+        write_length(&mut self.bytes, 1);
+        write_word(&mut self.bytes, &[0, 4 | u8::from(is_disk) << 1 | u8::from(is_exhausted)]);
+        self.version = self.version.max(Rule::ConsumerMargin.since());
     }
 
     /// An empty batch with the same user and origin.
@@ -239,7 +248,7 @@ impl Batch {
         self.usually_changes_data = self.usually_changes_data || command.usually_changes_data(arguments);
         self.may_be_large |= command.may_be_large();
         self.may_pad |= command.may_pad();
-        self.needs_room |= command.needs_room(self.database);
+        self.needs_room |= command.needs_room(self.database) || command.delivers();
         self.may_change_items |= command.properties.items.is_some();
         self.version = self.version.max(own_version(command, self.database, arguments));
         if let Run::Transaction = command.run {
@@ -524,6 +533,10 @@ impl<'a> Commands<'a> {
                 self.is_memory_full = true;
                 true
             }
+            [0, bits @ 4..=7] => {
+                self.shortage = Some(Shortage { is_exhausted: bits & 1 != 0, is_disk: bits & 2 != 0 });
+                true
+            }
             [0, number @ ..] => {
                 let origin = number.try_into().ok().map(|number| Origin(u64::from_le_bytes(number)));
                 self.origin = origin.or(self.origin);
@@ -600,7 +613,7 @@ impl<'a> Iterator for Commands<'a> {
             self.end(true);
             return None;
         }
-        let Commands { user, database, origin, is_memory_full, .. } = *self;
+        let Commands { user, database, origin, is_memory_full, shortage, .. } = *self;
         Some(Invocation {
             command,
             user,
@@ -608,6 +621,7 @@ impl<'a> Iterator for Commands<'a> {
             origin,
             reply_bytes_max: REPLY_BYTES_MAX,
             is_memory_full,
+            shortage,
             is_in_script: false,
             mark: std::mem::take(&mut self.mark),
             words,
@@ -629,8 +643,15 @@ impl Invocation<'_> {
     /// The commands encoded in an argument. The encoding has no user and no origin: they are those of this
     /// command.
     fn inner_commands(&self, argument: usize) -> Commands<'_> {
-        let Invocation { user, origin, is_memory_full, .. } = *self;
-        Commands { user, origin, is_memory_full, bytes: self.words[argument], ..Commands::default() }
+        let Invocation { user, origin, is_memory_full, shortage, .. } = *self;
+        Commands {
+            user,
+            origin,
+            is_memory_full,
+            shortage,
+            bytes: self.words[argument],
+            ..Commands::default()
+        }
     }
 }
 

@@ -121,6 +121,12 @@ fn may_grow(invocation: &Invocation<'_>) -> bool {
     decode(invocation).is_ok_and(|request| request.accesses().ranges.iter().any(|(name, _)| *name == "set"))
 }
 
+/// Whether a command is a request of the etcd API that creates a lease.
+pub(crate) fn grants_lease(invocation: &Invocation<'_>) -> bool {
+    matches!(invocation.command.run, Run::WriteGuarded(..))
+        && matches!(decode(invocation), Ok(EtcdRequest::Grant(..)))
+}
+
 fn encode(reply: &EtcdReply) -> Value {
     Value::Bytes(codec::encode(reply).into())
 }

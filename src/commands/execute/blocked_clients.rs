@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_store::{BlockedClient, BlockedId, ClusterTime, Database, GroupName, Key, Rule, Store, Value};
 
-use super::{check, notifications};
+use super::{check, margin, notifications, room};
 use crate::batch::{Batch, Commands};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
@@ -32,7 +32,8 @@ pub(super) fn block(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     let id = to_id(args[0], args[1])?;
     let inner = invocation.blocking().and_then(|mut commands| commands.next());
     let inner = inner.filter(|inner| inner.command.flags.has(Flags::BLOCKING));
-    let inner = inner.ok_or_else(|| CommandError::new("invalid command"))?;
+    let mut inner = inner.ok_or_else(|| CommandError::new("invalid command"))?;
+    limit_deliveries(store, &mut inner);
     let outcome = take_or_wait(store, id, &inner);
     if !matches!(outcome, Ok(None)) {
         store.blocked_mut().note_executed(id);
@@ -49,6 +50,7 @@ fn take_or_wait(
     invocation: &Invocation<'_>,
 ) -> Result<Option<Value>, CommandError> {
     check(store, invocation)?;
+    margin::check(store, invocation)?;
     let arguments = invocation.arguments();
     let request = Request::parse(invocation.command, &arguments, store.version())?;
     let database = invocation.database;
@@ -75,6 +77,15 @@ fn take_or_wait(
         .add_within(client, bytes_max)
         .map_err(|_| CommandError::new("nothing was done: too many clients wait for elements"))?;
     Ok(None)
+}
+
+/// Keeps the reply and the pending entries of XREADGROUP within the room of the log entry. One entry can serve
+/// thousands of groups, so each gets a single stream entry once the keys have filled the room.
+fn limit_deliveries(store: &Store, invocation: &mut Invocation<'_>) {
+    if invocation.command.delivers() && store.version().has(Rule::PartialDeliveries) {
+        let is_filled = store.databases().counted_bytes() as u64 > store.room().keys_max();
+        invocation.reply_bytes_max = if is_filled { 0 } else { room::reply_bytes_max(store) };
+    }
 }
 
 /// Called after each command of a client, transaction or script. If the command may have added elements to
@@ -185,7 +196,8 @@ fn serve_client(
         return false;
     }
     let bytes = bytes.clone();
-    let invocation = Commands::new(&bytes).next().expect("it was checked when the client was added");
+    let mut invocation = Commands::new(&bytes).next().expect("it was checked when the client was added");
+    limit_deliveries(store, &mut invocation);
     let arguments = invocation.arguments();
     let request = Request::parse(invocation.command, &arguments, store.version())
         .expect("it was parsed when the client was added");

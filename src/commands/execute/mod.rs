@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `checks` | whether a command may run: cluster version, permission and memory |
 //! | `room` | refuses or undoes what needs too much memory |
+//! | `margin` | what may still grow when the keys exceed the capacity |
 //! | `limits` | which commands can reach a limit, and which errors report one |
 //! | `permits` | writes that wait for memory for their reply |
 //! | `once` | commands with a token |
@@ -26,6 +27,7 @@ mod key_listing;
 pub mod large;
 pub(crate) mod limits;
 mod lookups;
+mod margin;
 mod notifications;
 mod once;
 mod permits;
@@ -351,6 +353,15 @@ pub(super) fn execute_all(store: &mut Store, commands: Commands<'_>, mut more: u
 /// have cached, and publishes keyspace notifications. Expired keys are missing for every command.
 pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     check(store, invocation)?;
+    match invocation.shortage {
+        Some(_) => margin::execute(store, invocation, execute_in_room),
+        None => execute_in_room(store, invocation),
+    }
+}
+
+/// The part of [`execute`] that keeps a command within the room of its log entry.
+#[inline]
+fn execute_in_room(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     match store.room().is_limited() {
         true => room::execute(store, invocation, execute_permitted),
         false => execute_permitted(store, invocation),

@@ -6,6 +6,7 @@ use quorate_wire::resp::errors::UndoneTransaction;
 
 use super::checks::{check, is_open};
 use super::limits::{SHORT_REPLY_BYTES, aborts_transaction, may_reach_limit};
+use super::margin::Trial;
 use super::{REPLY_HEAD_BYTES, execute_all, notifications, reply, room};
 use crate::batch::{Batch, Commands};
 use crate::error::{CommandError, DISCARDED};
@@ -68,7 +69,9 @@ fn execute_all_or_none(
     mut commands: Commands<'_>,
     count: usize,
 ) -> Result<Vec<Value>, CommandError> {
-    let attempted = (1..).zip(commands).filter(|(_, it)| may_reach_limit(it)).last().map_or(0, |it| it.0);
+    let trial = Trial::begin(store, exec);
+    let is_attempted = |invocation: &Invocation<'_>| trial.is_some() || may_reach_limit(invocation);
+    let attempted = (1..).zip(commands).filter(|(_, it)| is_attempted(it)).last().map_or(0, |it| it.0);
     // Short replies need no more memory than their commands, so only the size of a message limits them.
     let memory = room::reply_bytes_max(store) + count * SHORT_REPLY_BYTES;
     let reserved = (count - attempted) * SHORT_REPLY_BYTES;
@@ -86,11 +89,16 @@ fn execute_all_or_none(
                     CommandError(UndoneTransaction { error: &error, position: replies.values.len() }.text())
                 })?;
                 if room - replies.room > permitted { Err(CommandError::reply_too_long()) } else { Ok(()) }
-            })
+            })?;
+            trial.map_or(Ok(()), |trial| trial.end(store, exec))
         });
         outcome.inspect_err(|_| old_items.into_iter().for_each(|items| items.restore(store)))?;
     }
-    commands.for_each(|invocation| replies.add_short(reply(super::execute(store, &invocation))));
+    for mut invocation in commands {
+        // The transaction was admitted as a whole.
+        invocation.shortage = None;
+        replies.add_short(reply(super::execute(store, &invocation)));
+    }
     Ok(replies.values)
 }
 

@@ -10,6 +10,7 @@ use quorate_store::{ClusterTime, Database, Databases, Expiry, Keyspace, Value, W
 use super::events;
 use crate::arguments::{Arguments, to_option};
 use crate::error::CommandError;
+use crate::properties::WhenFull;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
@@ -48,27 +49,32 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "O(1)"
         "Sets the expiry time of a key in seconds from now."
         syntax "key seconds [NX | XX | GT | LT]"
-        => Run::Write(|store, args| expire(store, args, Unit::Seconds, TimeBase::Now));
+        => Run::Write(|store, args| expire(store, args, Unit::Seconds, TimeBase::Now)),
+        when_full: WhenFull::Expiry;
     "pexpire" -3 [WRITE FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "2.6.0" "O(1)"
         "Sets the expiry time of a key in milliseconds from now."
         syntax "key milliseconds [NX | XX | GT | LT]"
-        => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Now));
+        => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Now)),
+        when_full: WhenFull::Expiry;
     "expireat" -3 [WRITE FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "1.2.0" "O(1)"
         "Sets the expiry time of a key as Unix time in seconds."
         syntax "key unix-seconds [NX | XX | GT | LT]"
-        => Run::Write(|store, args| expire(store, args, Unit::Seconds, TimeBase::Epoch));
+        => Run::Write(|store, args| expire(store, args, Unit::Seconds, TimeBase::Epoch)),
+        when_full: WhenFull::Expiry;
     "pexpireat" -3 [WRITE FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "2.6.0" "O(1)"
         "Sets the expiry time of a key as Unix time in milliseconds."
         syntax "key unix-milliseconds [NX | XX | GT | LT]"
-        => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Epoch));
+        => Run::Write(|store, args| expire(store, args, Unit::Milliseconds, TimeBase::Epoch)),
+        when_full: WhenFull::Expiry;
     "persist" 2 [WRITE FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RW_UPDATE),
         "generic" "2.2.0" "O(1)"
         "Removes the expiry time of a key."
         syntax "key"
-        => Run::Write(persist);
+        => Run::Write(persist),
+        when_full: WhenFull::Expiry;
     "ttl" 2 [READONLY FAST SHORT_REPLY] [KEYSPACE] Keys::One(usage::RO_ACCESS),
         "generic" "1.0.0" "O(1)"
         "Returns the remaining time to live of a key in seconds."

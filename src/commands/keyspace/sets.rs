@@ -19,7 +19,7 @@ use super::set_operations::{difference, intersection, union};
 use super::{events, work};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
-use crate::properties::{ScriptWork, Temporary};
+use crate::properties::{ScriptWork, Temporary, WhenFull};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
@@ -39,7 +39,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "set" "1.0.0" "O(1)"
         "Moves a member from one set to another."
         syntax "source destination member"
-        => Run::Write(move_member);
+        => Run::Write(move_member),
+        when_full: WhenFull::Moves;
     "spop" -2 [WRITE FAST VERSION_4] [SET] Keys::One(usage::RW_ACCESS_DELETE),
         "set" "1.0.0" "O(N) with N members returned"
         "Removes and returns random members of a set."

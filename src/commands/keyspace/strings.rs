@@ -14,7 +14,7 @@ use super::expiry::{TimeBase, Unit, expiry_time};
 use super::options::{Comparison, Condition, Permitted, StringOptions};
 use crate::arguments::{Arguments, to_integer, to_option, to_pairs};
 use crate::error::CommandError;
-use crate::properties::ScriptWork;
+use crate::properties::{ScriptWork, WhenFull};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
@@ -37,7 +37,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "string" "6.2.0" "O(1)"
         "Returns the value of a key and may change its expiry time."
         syntax "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]"
-        => Run::Write(getex);
+        => Run::Write(getex),
+        when_full: WhenFull::Expiry;
     "getdel" 2 [WRITE FAST RETURNS_OLD_VALUE] [STRING] Keys::One(usage::RW_ACCESS_DELETE),
         "string" "6.2.0" "O(1)"
         "Returns the value of a key and deletes the key."

@@ -23,6 +23,11 @@ pub(super) struct Flushed {
 }
 
 impl Keyspace {
+    /// Whether a script or a transaction is running that may still be undone.
+    pub fn may_be_undone(&self) -> bool {
+        self.old_entries.is_recording()
+    }
+
     /// Removes all entries, and keeps them for [`Keyspace::undo_flush`]. After an earlier flush of the same
     /// attempt, they are all new, and need not be kept.
     pub(super) fn set_entries_aside(&mut self) {

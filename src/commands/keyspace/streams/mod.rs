@@ -18,6 +18,7 @@ use quorate_store::{Key, Keyspace, Rule, Value};
 
 use crate::arguments::Arguments;
 use crate::error::CommandError;
+use crate::properties::WhenFull;
 use crate::spec::{Command, Keys, Run, commands, usage};
 use crate::subcommands::{container, help};
 use crate::tips;
@@ -27,6 +28,7 @@ mod entries;
 mod groups;
 mod ids;
 mod info;
+mod margin;
 mod producers;
 mod read;
 mod references;
@@ -75,7 +77,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "stream" "8.6.0" "O(1)"
         "Sets how long and how many messages of each producer are remembered for XADD IDMP."
         syntax "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]"
-        => Run::Write(producers::configure);
+        => Run::Write(producers::configure),
+        when_full: WhenFull::Metadata;
     "xidmprecord" 5 [WRITE DENYOOM FAST VERSION_6] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "8.6.2" "O(log N) with N entries"
         "Remembers the message of a producer for an existing entry."
@@ -107,12 +110,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "stream" "5.0.0" "O(log N) with N groups"
         "Creates a consumer group."
         syntax "key group <id | $> [MKSTREAM] [ENTRIESREAD count]"
-        => Run::Write(groups::create);
+        => Run::Write(groups::create),
+        when_full: WhenFull::Metadata;
     "xgroup|createconsumer" 5 [WRITE DENYOOM VERSION_5] [STREAM] Keys::One(usage::RW_INSERT),
         "stream" "6.2.0" "O(log N) with N consumers"
         "Creates a consumer in a group."
         syntax "key group consumer"
-        => Run::Write(groups::create_consumer);
+        => Run::Write(groups::create_consumer),
+        when_full: WhenFull::Metadata;
     "xgroup|delconsumer" 5 [WRITE VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "5.0.0" "O(N) with N pending entries of the consumer"
         "Deletes a consumer with its pending entries. Returns their number."
@@ -131,14 +136,17 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "stream" "5.0.0" "O(log N) with N groups"
         "Sets the id after which a group reads."
         syntax "key group <id | $> [ENTRIESREAD count]"
-        => Run::Write(groups::set_id);
+        => Run::Write(groups::set_id),
+        when_full: WhenFull::Delivers(|_, _| true);
     "xreadgroup" -7 [WRITE BLOCKING MOVABLEKEYS WAKES_NO_CLIENTS VERSION_5] [STREAM]
         Keys::Streams(usage::RO_ACCESS, 4),
         "stream" "5.0.0" "O(M log N) with N entries, M of them returned"
         "Delivers entries of streams to a consumer of a group. Can wait until there are some."
         syntax "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] \
                 STREAMS key [key ...] id [id ...]"
-        => Run::Write(read::read_group);
+        => Run::Write(read::read_group),
+        when_full: WhenFull::Delivers(read::is_bounded),
+        growth: read::pending_bytes;
     "xack" -4 [WRITE FAST WAKES_NO_CLIENTS VERSION_5 SHORT_REPLY] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(M log N) with N pending entries, M of them acknowledged"
         "Acknowledges entries. Returns how many of them were pending."
@@ -153,7 +161,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "stream" "8.8.0" "O(M log N) with N pending entries, M of them released"
         "Releases pending entries, so that any consumer can claim them at once."
         syntax "key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]"
-        => Run::Write(references::release);
+        => Run::Write(references::release),
+        when_full: WhenFull::Delivers(margin::is_not_forced);
     "xpending" -3 [READONLY NEEDS_ENTRY VERSION_5] [STREAM] Keys::One(usage::RO_ACCESS),
         "stream" "5.0.0" "O(log N+M) with N pending entries, M of them returned"
         "Returns the entries that a group has not acknowledged."
@@ -167,13 +176,15 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key group consumer min-idle-time id [id ...] [IDLE milliseconds] [TIME unix-milliseconds] \
                 [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]"
         => Run::Write(groups::claim),
-        tips: &[tips::VARYING_OUTPUT];
+        tips: &[tips::VARYING_OUTPUT],
+        when_full: WhenFull::Delivers(margin::is_bounded_claim);
     "xautoclaim" -6 [WRITE FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "6.2.0" "O(M log N) with N pending entries and M claims"
         "Delivers pending entries that are old enough to another consumer."
         syntax "key group consumer min-idle-time start [COUNT count] [JUSTID]"
         => Run::Write(groups::claim_next),
-        tips: &[tips::VARYING_OUTPUT];
+        tips: &[tips::VARYING_OUTPUT],
+        when_full: WhenFull::Delivers(margin::is_bounded_claim);
     "xinfo" -2 [CONTAINER] [] Keys::None,
         "stream" "5.0.0" "Depends on the subcommand"
         "Container for commands that describe streams."

@@ -5,12 +5,13 @@
 
 use quorate_base::portable::to_usize;
 use quorate_base::time::Span;
-use quorate_store::stream::{GroupEditor, Stream, StreamEntry, StreamId};
+use quorate_store::stream::{Group, GroupEditor, Stream, StreamEntry, StreamId};
 use quorate_store::{ClusterVersion, Key, Keyspace, Rule, SupportedVersions, Value};
 
 use super::entries::reply_entry;
 use super::groups::{count_delivery, idle, is_idle};
 use super::ids::{invalid, reply_id, to_id};
+use super::margin::{admits_consumer, find_group};
 use super::{add_consumer, no_group, see_idle_consumer, wall_time};
 use crate::arguments::{Arguments, to_integer, to_key, to_option};
 use crate::error::CommandError;
@@ -24,6 +25,12 @@ const SERVED_MAX: usize = 1_000;
 /// In cluster version 6, `CLAIM` shortens a timeout, but not below this many milliseconds.
 const CLAIM_WAIT_MIN: u64 = 100;
 
+/// About the memory of a pending entry, in bytes.
+const PENDING_BYTES: usize = 96;
+
+/// An estimate visits at most this number of entries.
+const COUNTED_MAX: usize = 128;
+
 /// The parsed arguments of XREAD and XREADGROUP.
 pub(crate) struct StreamRead<'a> {
     /// How long to wait; 0 without a limit. `None`: do not wait.
@@ -36,6 +43,44 @@ pub(crate) struct StreamRead<'a> {
     reply_bytes_max: usize,
     /// Whether the command is executed again for a client that waits.
     has_waited: bool,
+    /// Whether the margin of a full node is used up.
+    is_exhausted: bool,
+}
+
+/// The room that is left in the reply to XREADGROUP.
+struct DeliveryRoom {
+    bytes: usize,
+    /// Whether the entries that do not fit are left for the next call. Otherwise they cause an error.
+    is_partial: bool,
+    /// The first entry of a partial reply may have this size, so that a consumer always makes progress.
+    first_bytes: usize,
+}
+
+impl DeliveryRoom {
+    /// Collects the entries that fit, and reduces the room by their size.
+    fn fill(&mut self, entries: impl Iterator<Item = Value>) -> Result<Vec<Value>, CommandError> {
+        if !self.is_partial {
+            let taken = reply_within(self.bytes, entries)?;
+            self.bytes = self.bytes.saturating_sub(taken.iter().map(Value::size).sum());
+            return Ok(taken);
+        }
+        let mut taken = Vec::new();
+        for entry in entries {
+            let size = entry.size();
+            if size > self.bytes.max(std::mem::take(&mut self.first_bytes)) {
+                return if taken.is_empty() { Err(CommandError::reply_too_long()) } else { Ok(taken) };
+            }
+            self.bytes = self.bytes.saturating_sub(size);
+            taken.push(entry);
+        }
+        Ok(taken)
+    }
+
+    /// The list of these entries, which needs a little room itself.
+    fn finish(&mut self, entries: Vec<Value>) -> Value {
+        self.bytes = self.bytes.saturating_sub(Value::OWN_BYTES);
+        Value::Array(entries)
+    }
 }
 
 /// A consumer of a group.
@@ -126,6 +171,7 @@ impl<'a> StreamRead<'a> {
             ids,
             reply_bytes_max: args.reply_bytes_max,
             has_waited: false,
+            is_exhausted: args.shortage.is_some_and(|shortage| shortage.is_exhausted),
         })
     }
 
@@ -233,16 +279,16 @@ impl<'a> StreamRead<'a> {
     pub(crate) fn deliver(&self, store: &mut Keyspace) -> Result<Option<Value>, CommandError> {
         let reader = self.reader.expect("it was parsed as XREADGROUP");
         let starts = self.starts(store)?;
-        let mut bytes_max = self.reply_bytes_max;
+        let mut room = self.delivery_room(store);
+        let is_single = self.is_exhausted && room.is_partial && reader.needs_acknowledgement;
+        let new_count = if is_single { Some(1) } else { self.count };
         let mut found = Vec::new();
         for (key, start) in self.keys.iter().zip(&starts) {
             let name = Value::bytes(key);
-            bytes_max = bytes_max.saturating_sub(name.size());
+            room.bytes = room.bytes.saturating_sub(name.size());
             let entries = match start {
-                Start::New => deliver_new(store, key, reader, self.count, &mut bytes_max),
-                Start::After(id) => {
-                    deliver_again(store, key, reader, *id, self.count, &mut bytes_max).map(Some)
-                }
+                Start::New => deliver_new(store, key, reader, new_count, &mut room),
+                Start::After(id) => deliver_again(store, key, reader, *id, self.count, &mut room).map(Some),
             };
             match entries {
                 Ok(Some(entries)) => found.extend([name, entries]),
@@ -254,6 +300,20 @@ impl<'a> StreamRead<'a> {
             }
         }
         Ok(Some(found).filter(|found| !found.is_empty()).map(Value::PairedMap))
+    }
+
+    fn delivery_room(&self, store: &Keyspace) -> DeliveryRoom {
+        // The next command of a transaction or a script may rely on having got all entries.
+        let is_partial = store.version().has(Rule::PartialDeliveries) && !store.may_be_undone();
+        DeliveryRoom { bytes: self.reply_bytes_max, is_partial, first_bytes: store.value_bytes_max() }
+    }
+
+    /// The existing streams of XREADGROUP with their groups, and whether it makes new entries pending there.
+    fn groups<'s>(&self, store: &'s Keyspace) -> impl Iterator<Item = (&'s Stream, Group, bool)> {
+        self.keys.iter().zip(self.ids).filter_map(move |(key, id)| {
+            let (stream, group) = find_group(store, key, self.reader?.group)?;
+            Some((stream, group, *id == b">" && self.reader?.needs_acknowledgement))
+        })
     }
 
     /// Serves a client that has waited for one of the streams. `None` if it has no new entries for the
@@ -276,7 +336,7 @@ impl<'a> StreamRead<'a> {
                     let text = "NOGROUP the consumer group this client was blocked on no longer exists";
                     return Err(CommandError(text.into()));
                 }
-                deliver_new(store, key, reader, count, &mut bytes_max)?
+                deliver_new(store, key, reader, count, &mut self.delivery_room(store))?
             }
             None => {
                 let at =
@@ -366,7 +426,7 @@ fn deliver_new(
     key: &[u8],
     reader: Reader<'_>,
     count: Option<usize>,
-    bytes_max: &mut usize,
+    room: &mut DeliveryRoom,
 ) -> Result<Option<Value>, CommandError> {
     let (key, now, version) = (Key::new(key), wall_time(store), store.version());
     if reader.min_idle.is_some() {
@@ -401,7 +461,10 @@ fn deliver_new(
         ids.push(entry.id);
         reply(&entry, 0, 0)
     });
-    let entries = reply_within(*bytes_max, claimable.chain(new).take(count.unwrap_or(usize::MAX)))?;
+    let entries = room.fill(claimable.chain(new).take(count.unwrap_or(usize::MAX)))?;
+    // The last entry that was visited may not have fitted.
+    claimed.truncate(entries.len());
+    ids.truncate(entries.len() - claimed.len());
     if entries.is_empty() {
         return Ok(None);
     }
@@ -423,7 +486,7 @@ fn deliver_new(
         }
     };
     store.change(&key, |stream: &mut Stream| stream.change_group(reader.group, deliver))?;
-    Ok(finish(entries, bytes_max))
+    Ok(Some(room.finish(entries)))
 }
 
 /// Returns the entries after an id that were delivered to the consumer before, and not acknowledged.
@@ -433,7 +496,7 @@ fn deliver_again(
     reader: Reader<'_>,
     id: StreamId,
     count: Option<usize>,
-    bytes_max: &mut usize,
+    room: &mut DeliveryRoom,
 ) -> Result<Value, CommandError> {
     let (key, now, version) = (Key::new(key), wall_time(store), store.version());
     add_consumer(store, &key, reader.group, reader.consumer)?;
@@ -444,25 +507,49 @@ fn deliver_again(
     let mut delivered = Vec::new();
     let first = id.next();
     let pending = first.into_iter().flat_map(|first| groups.owned(&group, &consumer, first, StreamId::MAX));
-    let entries = pending.take(count.unwrap_or(usize::MAX)).map(|(id, pending)| match stream.get(id) {
-        Some(entry) => {
-            delivered.push((id, count_delivery(pending.deliveries, version)));
-            reply_entry(&entry)
-        }
-        // The entry was deleted.
-        None => Value::Array(vec![reply_id(id), Value::NilArray]),
-    });
-    let entries = reply_within(*bytes_max, entries)?;
+    let entries = room.fill(pending.take(count.unwrap_or(usize::MAX)).map(|(id, pending)| {
+        // `None` if the entry was deleted.
+        let entry = stream.get(id);
+        delivered.push(entry.is_some().then(|| (id, count_delivery(pending.deliveries, version))));
+        entry.map_or_else(|| Value::Array(vec![reply_id(id), Value::NilArray]), |entry| reply_entry(&entry))
+    }))?;
+    delivered.truncate(entries.len());
     let deliver = |group: &mut GroupEditor<'_>| {
         group.keep_order(version);
         let active_at = |before| if version.has(Rule::ConsumerActiveTimes) { before } else { Some(now) };
         let consumer = group.set_times(reader.consumer, now, active_at).expect("it was added");
-        delivered.iter().for_each(|(id, deliveries)| group.deliver(*id, &consumer, now, *deliveries));
+        delivered
+            .iter()
+            .flatten()
+            .for_each(|(id, deliveries)| group.deliver(*id, &consumer, now, *deliveries));
     };
     store.change(&key, |stream: &mut Stream| stream.change_group(reader.group, deliver))?;
-    let entries = Value::Array(entries);
-    *bytes_max = bytes_max.saturating_sub(entries.size());
-    Ok(entries)
+    Ok(room.finish(entries))
+}
+
+/// Whether XREADGROUP stays within the bounds of [`margin`](super::margin).
+pub(super) fn is_bounded(store: &Keyspace, args: &Arguments<'_>) -> bool {
+    let Some(read @ StreamRead { reader: Some(reader), .. }) = parse_any(args) else { return true };
+    read.groups(store).all(|(stream, group, adds_pending)| {
+        // The first CLAIM builds an index of all pending entries.
+        let adds_index = reader.min_idle.is_some() && !stream.groups().is_ordered_by_time(&group);
+        let has_new = group.last_id < stream.totals().last_id;
+        admits_consumer(stream, &group, reader.consumer)
+            && (stream.groups().pending_count(&group) == 0 || !(adds_pending && has_new || adds_index))
+    })
+}
+
+/// About the memory of the entries that XREADGROUP makes pending, in bytes.
+pub(super) fn pending_bytes(store: &Keyspace, args: &Arguments<'_>) -> usize {
+    let Some(read) = parse_any(args) else { return 0 };
+    let wanted = read.count.unwrap_or(usize::MAX);
+    let counts = read.groups(store).filter(|(.., adds_pending)| *adds_pending).map(|(stream, group, _)| {
+        let new = group.last_id.next().into_iter().flat_map(|first| stream.range(first, StreamId::MAX));
+        // Only a few entries are counted. If there are more, all entries of the stream may be new.
+        let counted = if wanted > COUNTED_MAX { new.take(COUNTED_MAX).count() } else { wanted };
+        if counted < COUNTED_MAX { counted } else { wanted.min(stream.len()) }
+    });
+    counts.fold(0, usize::saturating_add).saturating_mul(PENDING_BYTES)
 }
 
 /// XREAD without waiting.

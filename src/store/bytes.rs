@@ -10,6 +10,7 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::mem;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
@@ -41,6 +42,11 @@ enum Form {
         bytes: Arc<[u8]>,
         digest: u64,
     },
+    /// Like `Shared`, but it is made from `Heap` without a copy, and becomes that again without one.
+    Lent {
+        bytes: Arc<Vec<u8>>,
+        digest: u64,
+    },
 }
 
 /// Data up to this size is stored inline.
@@ -48,6 +54,9 @@ pub(super) const INLINE_BYTES_MAX: usize = 38;
 
 /// The size of the chunks that are hashed for the digest.
 const CHUNK_BYTES: usize = 4 << 10;
+
+/// A string that grows in small steps reserves its length divided by this. No limit counts that memory.
+const SPARE_DIVISOR: usize = 7;
 
 impl Bytes {
     /// The size that counts for this value without its allocation: tag, length and the bytes fill five words.
@@ -61,7 +70,31 @@ impl Bytes {
         Bytes(Form::Shared { bytes: bytes.into(), digest: 0 })
     }
 
-    /// Whether clones share the data.
+    /// Makes later clones share the data, without copying it.
+    pub(super) fn lend(&mut self) {
+        if let Form::Heap { bytes, digest } = &mut self.0 {
+            self.0 = Form::Lent { bytes: Arc::new(mem::take(bytes)), digest: *digest };
+        }
+    }
+
+    /// Ends the sharing with clones, so that the data can change.
+    fn make_unique(&mut self) {
+        let (bytes, digest) = match &mut self.0 {
+            Form::Shared { bytes, digest } => (bytes.to_vec(), *digest),
+            Form::Lent { bytes, digest } => (mem::take(Arc::make_mut(bytes)), *digest),
+            Form::Inline { .. } | Form::Heap { .. } => return,
+        };
+        self.0 = Form::Heap { bytes, digest };
+    }
+
+    /// Removes the data beyond this length, and frees its memory.
+    pub(super) fn truncate(&mut self, length: usize) {
+        if length < self.len() {
+            *self = Bytes::from(&self[..length]);
+        }
+    }
+
+    /// Whether it was made by [`Bytes::shared`].
     pub(super) fn is_shared(&self) -> bool {
         matches!(self.0, Form::Shared { .. })
     }
@@ -80,6 +113,7 @@ impl Bytes {
             Form::Inline { .. } => return,
             Form::Heap { bytes, digest } => (bytes, digest),
             Form::Shared { bytes, digest } => (bytes, digest),
+            Form::Lent { bytes, digest } => (bytes, digest),
         };
         if !is_hashed_in_chunks {
             *digest = of_all(bytes);
@@ -92,7 +126,10 @@ impl Bytes {
     /// that is so.
     pub(super) fn postpone_digest(&mut self) -> bool {
         let is_slow = self.len() > CHUNK_BYTES && !self.is_hashed_in_chunks();
-        if is_slow && let Form::Heap { digest, .. } = &mut self.0 {
+        if is_slow
+            && let Form::Heap { digest, .. } | Form::Shared { digest, .. } | Form::Lent { digest, .. } =
+                &mut self.0
+        {
             *digest = 0;
         }
         is_slow
@@ -105,7 +142,7 @@ impl Bytes {
 
     /// The digest that [`Bytes::update_digest`] has stored. `None` for inline data.
     pub(super) fn digest(&self) -> Option<u64> {
-        if let Form::Heap { digest, .. } | Form::Shared { digest, .. } = &self.0 {
+        if let Form::Heap { digest, .. } | Form::Shared { digest, .. } | Form::Lent { digest, .. } = &self.0 {
             Some(*digest)
         } else {
             None
@@ -114,9 +151,7 @@ impl Bytes {
 
     /// Changes the bytes in a range in place. If the data is shorter, zeros are appended first.
     pub fn write<R>(&mut self, range: Range<usize>, change: impl FnOnce(&mut [u8]) -> R) -> R {
-        if let Form::Shared { bytes, digest } = &self.0 {
-            self.0 = Form::Heap { bytes: bytes.to_vec(), digest: *digest };
-        }
+        self.make_unique();
         // The chunks to hash again. If the data grows, its last chunk changes, too.
         let changed = self.len().min(range.start) / CHUNK_BYTES..range.end.div_ceil(CHUNK_BYTES);
         // The digest without the changed chunks. `None` if it must be calculated again.
@@ -132,13 +167,16 @@ impl Bytes {
                 *digest = kept_digest.map_or(0, |kept| kept.wrapping_add(hash_chunks(bytes, &changed)));
                 result
             }
-            Form::Shared { .. } => unreachable!("the data was copied above"),
+            Form::Shared { .. } | Form::Lent { .. } => unreachable!("the sharing was ended above"),
         }
     }
 
     /// Moves the data to a new allocation, unless it is very long or in use by a clone. Returns the number of
     /// copied bytes.
     pub(super) fn reallocate(&mut self) -> usize {
+        if matches!(&self.0, Form::Lent { bytes, .. } if Arc::strong_count(bytes) == 1) {
+            self.make_unique();
+        }
         match &mut self.0 {
             Form::Heap { bytes, .. } if bytes.len() <= MOVED_BYTES_MAX => *bytes = bytes.clone(),
             Form::Shared { bytes, .. } if bytes.len() <= MOVED_BYTES_MAX && Arc::strong_count(bytes) == 1 => {
@@ -157,7 +195,9 @@ impl Bytes {
         if let Form::Heap { bytes, .. } = &mut self.0 {
             if length > bytes.capacity() {
                 // Reserve more than needed, so that most later changes do not copy a long value again.
-                let room = if length < CHUNK_BYTES { 0 } else { length / 4 };
+                // A large step costs about as much as that copy, and is often the only one.
+                let spare = length / SPARE_DIVISOR;
+                let room = if length < CHUNK_BYTES || length - bytes.len() >= spare { 0 } else { spare };
                 bytes.reserve_exact(length + room - bytes.len());
             }
             bytes.resize(length, 0);
@@ -191,6 +231,7 @@ impl Deref for Bytes {
             Form::Inline { length, bytes } => &bytes[..usize::from(*length)],
             Form::Heap { bytes, .. } => bytes,
             Form::Shared { bytes, .. } => bytes,
+            Form::Lent { bytes, .. } => bytes,
         }
     }
 }
@@ -337,14 +378,16 @@ mod tests {
         let (mut bytes, mut reallocations) = (Bytes::from(vec![0; 1 << 20]), 0);
         let capacity = |bytes: &Bytes| match &bytes.0 {
             Form::Heap { bytes, .. } => bytes.capacity(),
-            Form::Inline { .. } | Form::Shared { .. } => 0,
+            _ => 0,
         };
         for _ in 0..20_000 {
             let (length, old_capacity) = (bytes.len(), capacity(&bytes));
             bytes.write(length..length + 100, |bytes| bytes.fill(1));
             reallocations += u32::from(capacity(&bytes) != old_capacity);
-            assert!(capacity(&bytes) <= bytes.len() + bytes.len() / 4);
+            assert!(capacity(&bytes) <= bytes.len() + bytes.len() / 7);
         }
         assert!(reallocations < 10, "{reallocations}");
+        bytes.write(0..5 << 20, |bytes| bytes.fill(2));
+        assert_eq!(capacity(&bytes), 5 << 20, "a large step reserves nothing");
     }
 }

@@ -11,6 +11,7 @@
 //! ([`Keyspace::expire_fields`]).
 
 mod flushed;
+mod old_values;
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -38,7 +39,7 @@ use super::settings::Settings;
 use super::shards::SlotSet;
 use super::sizes::Sizes;
 use super::slots::Slot;
-use super::snapshot::{Block, KeySnapshot};
+use super::snapshot::{Block, Identity, KeySnapshot};
 use super::table::Table;
 use super::types::{ClusterTime, Database, WallOffset};
 use super::undo::{OldEntries, OldEntry};
@@ -787,12 +788,13 @@ impl Keyspace {
         self.hash_ends.update(found.and_then(HashEnd::of), HashEnd::of(entry.view()));
         self.digest = self.digest.wrapping_add(entry.view().digest(view));
         self.sizes += entry.view().sizes(view);
+        if let Some(snapshot) = &mut self.snapshot {
+            found.into_iter().for_each(|found| snapshot.save_replaced(view, found));
+            snapshot.kept.set_removed(entry.view(), false);
+        }
         if let Some((slot, found)) = slot.zip(found) {
             self.digest = self.digest.wrapping_sub(found.digest(view));
             self.sizes -= found.sizes(view);
-            if let Some(snapshot) = &mut self.snapshot {
-                snapshot.save(view, found);
-            }
             self.garbage.add_value(found);
             self.entries.replace(&key, slot, entry);
         } else {
@@ -803,9 +805,12 @@ impl Keyspace {
 
     /// Gives a key the entry that it had before a script that is undone.
     pub(super) fn put_back(&mut self, key: Key, old: OldEntry) {
-        match old.restore(&key, self.entries.get(&key)) {
-            Some((value, expires_at)) => self.put(key, value, expires_at.map_or(Expiry::Never, Expiry::At)),
-            None => drop(self.take(&key)),
+        if let Some(string) = old.changed_in_place().filter(|_| self.version.has(Rule::UndoInPlace)) {
+            self.put_parts_back(key, &string.parts, string.expires_at);
+        } else if let Some((value, expires_at)) = old.restore(&key, self.entries.get(&key)) {
+            self.put(key, value, expires_at.map_or(Expiry::Never, Expiry::At));
+        } else {
+            self.take(&key);
         }
         if let Some(extension) = self.extension.as_mut().filter(|_| self.version.has(Rule::UndoRestoresEtcd))
         {
@@ -824,7 +829,7 @@ impl Keyspace {
         key: &Key,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<R, WrongType> {
-        let Some((slot, _)) = self.access(key) else {
+        let Some((slot, found)) = self.access(key) else {
             let mut new = T::default();
             let result = change(&mut new);
             if new != T::default() {
@@ -832,6 +837,10 @@ impl Keyspace {
             }
             return Ok(result);
         };
+        if !found.is_collection() && self.version.has(Rule::UndoInPlace) {
+            // Saving the old entry would copy the string.
+            return Err(WrongType);
+        }
         // The collection gets this revision if it is different after the call of `change`.
         let revision = Revision(self.revision.0 + 1);
         let (result, is_empty) = self.entries.change(key, slot, |entry| {
@@ -842,6 +851,7 @@ impl Keyspace {
             // This copy is cheap: it shares its memory with the collection, except for what changes.
             let old =
                 self.snapshot.as_ref().filter(|snapshot| snapshot.needs(view, before)).map(|_| entry.clone());
+            let identity = self.snapshot.as_ref().map(|_| before.with_value(Identity::of));
             let result = entry.change(revision, change);
             let (after, is_changed) = (entry.view(), entry.revision() == revision);
             if result.is_ok() {
@@ -858,8 +868,13 @@ impl Keyspace {
             update_expirations(&mut self.field_expirations, key, old_field_expiry, after.next_field_expiry());
             self.hash_ends.update(old_end, HashEnd::of(after));
             self.digest = self.digest.wrapping_sub(old_digest).wrapping_add(after.digest(view));
-            if let (Some(snapshot), Some(old), true) = (&mut self.snapshot, old, is_changed) {
-                snapshot.save(view, old.view());
+            if let (Some(snapshot), Some(identity), true) = (&mut self.snapshot, identity, is_changed) {
+                old.iter().for_each(|old| snapshot.save(view, old.view()));
+                snapshot.kept.count_change(
+                    identity,
+                    entry.value().view(),
+                    old_sizes.real.saturating_sub(sizes.real),
+                );
             }
             // An unchanged collection keeps its old revision.
             self.revision = entry.revision().max(self.revision);
@@ -896,8 +911,8 @@ impl Keyspace {
         self.change_in_place(key, None, change)
     }
 
-    /// Like [`Keyspace::change_string`], if `change` only appends bytes and overwrites those in `parts`. In a
-    /// script, this is much faster for a long string.
+    /// Like [`Keyspace::change_string`], if `change` only appends bytes and overwrites those in `parts`. Then
+    /// neither an undo nor a snapshot needs a copy of a long string.
     ///
     /// # Errors
     ///
@@ -937,15 +952,22 @@ impl Keyspace {
             None => self.old_entries.save(&key, Some(entry)),
         }
         self.changes.add_written(&key, Some(entry), clock, Expiry::Keep);
-        if let Some(snapshot) = &mut self.snapshot {
-            snapshot.save(key.view(), entry);
+        if self.version.has(Rule::UndoInPlace) {
+            self.old_entries.count_moved_string(&key);
         }
         self.revision.0 += 1;
         let (result, is_unhashed) = self.entries.change(&key, slot, |entry| {
             let view = key.view();
             self.digest = self.digest.wrapping_sub(entry.view().digest(view));
             self.sizes -= entry.view().sizes(view);
-            let result = entry.change_string(&key, self.revision, change);
+            if let Some(snapshot) = self.snapshot.as_mut().filter(|it| it.needs(view, entry.view())) {
+                old_values::lend(entry);
+                snapshot.save(view, entry.view());
+            }
+            let result = entry.change_string(&key, self.revision, |string| match &mut self.snapshot {
+                Some(snapshot) => snapshot.kept.change_string(string, parts, change),
+                None => change(string),
+            });
             self.digest = self.digest.wrapping_add(entry.view().digest(view));
             self.sizes += entry.view().sizes(view);
             (result, entry.view().is_unhashed())
@@ -1009,7 +1031,11 @@ impl Keyspace {
 
     /// Removes an entry, without recording for WATCH that the key was deleted.
     fn remove(&mut self, key: &Key) -> Option<Entry> {
-        let removed = self.entries.remove(key)?;
+        let mut removed = self.entries.remove(key)?;
+        if self.snapshot.as_ref().is_some_and(|snapshot| snapshot.needs(key.view(), removed.view())) {
+            // The caller may store the value again, with another key or expiry time.
+            old_values::lend(&mut removed);
+        }
         let entry = removed.view();
         before_change(&mut self.extension, key, Some(entry));
         self.old_entries.save(key, Some(entry));
@@ -1017,6 +1043,7 @@ impl Keyspace {
         self.sizes -= entry.sizes(key.view());
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.save(key.view(), entry);
+            snapshot.kept.set_removed(entry, true);
         }
         self.expirations.update(key, entry.expires_at(), None, &self.entries);
         update_expirations(&mut self.field_expirations, key, entry.next_field_expiry(), None);
@@ -1058,7 +1085,9 @@ impl Keyspace {
         if self.old_entries.is_recording() && self.version.has(Rule::WholeTransactions) {
             self.set_entries_aside();
         } else {
-            self.snapshot.iter_mut().for_each(|snapshot| snapshot.save_all(&mut self.entries));
+            self.snapshot
+                .iter_mut()
+                .for_each(|snapshot| snapshot.save_all(&mut self.entries, self.sizes.real));
             self.old_entries.give_up();
         }
         self.discard_entries();
@@ -1144,7 +1173,7 @@ impl Keyspace {
     /// Ends the snapshot, even if it is not complete.
     pub(super) fn cancel_snapshot(&mut self) {
         let Some(mut snapshot) = self.snapshot.take() else { return };
-        snapshot.cancel_collections();
+        snapshot.drop_kept();
         self.garbage.add_elements(snapshot.take_garbage());
         if let Some(old_table) = snapshot.into_old_table() {
             self.garbage.add_table(old_table);

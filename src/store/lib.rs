@@ -55,6 +55,7 @@ mod lent_lists;
 mod messages;
 mod object;
 mod old_items;
+mod old_parts;
 mod paused_expiry;
 mod recent_deletions;
 mod record;

@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::ops::Range;
 
-use super::bytes::Bytes;
 use super::entry::{Entry, EntryRef};
 use super::key::Key;
 use super::object::Object;
+use super::old_parts::OldParts;
 use super::types::ClusterTime;
 use crate::{Keyspace, Rule};
 
@@ -32,10 +32,7 @@ const COPIED_BYTES_MAX: usize = 1 << 10;
 const ENTRY_BYTES: usize = 160;
 
 /// A change of a collection copies about this many bytes that it has shared with its old entry.
-const CHANGE_BYTES: usize = 2 << 10;
-
-/// The memory for a saved part of a string besides its bytes.
-const PART_BYTES: usize = quorate_base::portable::counted_size::<(usize, Bytes)>(48);
+pub(super) const CHANGE_BYTES: usize = 2 << 10;
 
 /// What is needed to restore one key.
 #[derive(Clone, Debug, Default)]
@@ -43,23 +40,24 @@ pub(super) struct OldEntry {
     /// The entry after the changes in `parts`, and before all others; `Some(None)` if the key did not exist.
     /// `None` if there were no other changes.
     copy: Option<Option<Entry>>,
-    parts: Option<Box<OldParts>>,
+    parts: Option<Box<OldString>>,
     /// How much of `copy` is not counted yet, because it is shared with the present entry, in bytes.
     shared_bytes: usize,
 }
 
-/// The parts of a string that were overwritten.
+/// What has changed of a string.
 #[derive(Clone, Debug)]
-struct OldParts {
-    length: usize,
-    expires_at: Option<ClusterTime>,
-    /// The offset and the bytes of each part, in the order of the changes.
-    parts: Vec<(usize, Bytes)>,
-    /// The memory of `parts`, in bytes.
-    bytes: usize,
+pub(super) struct OldString {
+    pub(super) parts: OldParts,
+    pub(super) expires_at: Option<ClusterTime>,
 }
 
 impl OldEntry {
+    /// What has changed, if the key still has the same string.
+    pub(super) fn changed_in_place(&self) -> Option<&OldString> {
+        self.parts.as_deref().filter(|_| self.copy.is_none())
+    }
+
     /// The value and the expiry time before the script; `None` if the key did not exist. `present` is the
     /// entry of the key now.
     pub(super) fn restore(
@@ -72,10 +70,8 @@ impl OldEntry {
             let expires_at = entry.expires_at();
             return Some((entry.into_value(), expires_at));
         };
-        let mut bytes = changed[..old.length].to_vec();
-        for (offset, part) in old.parts.iter().rev() {
-            bytes[*offset..][..part.len()].copy_from_slice(part);
-        }
+        let mut bytes = changed[..old.parts.length()].to_vec();
+        old.parts.write_back(&mut bytes);
         Some((bytes.into(), old.expires_at))
     }
 
@@ -168,20 +164,20 @@ impl OldEntries {
             _ => return self.save(key, Some(old)),
         };
         let OldEntry { copy: None, parts, .. } = self.of(key) else { return };
-        let (length, expires_at) = (string.len(), old.expires_at());
-        let saved = parts
-            .get_or_insert_with(|| Box::new(OldParts { length, expires_at, parts: Vec::new(), bytes: 0 }));
-        let before = saved.bytes;
-        for range in ranges.iter().filter(|range| range.start < saved.length) {
-            let part = &string[range.start..range.end.min(saved.length)];
-            saved.bytes += PART_BYTES + part.len();
-            if saved.bytes > saved.length {
-                // A copy needs less memory than ever more parts.
-                return self.save(key, Some(old));
-            }
-            saved.parts.push((range.start, part.into()));
+        let new = || Box::new(OldString { parts: OldParts::new(string.len()), expires_at: old.expires_at() });
+        let saved = &mut parts.get_or_insert_with(new).parts;
+        let before = saved.bytes();
+        if !saved.save(string, ranges) {
+            return self.save(key, Some(old));
         }
-        self.bytes += (saved.bytes - before) as u64;
+        self.bytes += (saved.bytes() - before) as u64;
+    }
+
+    /// Must be called before a string is overwritten. If it has moved here, that copies it.
+    pub(super) fn count_moved_string(&mut self, key: &Key) {
+        if self.recording == Recording::On {
+            self.bytes += mem::take(&mut self.of(key).shared_bytes) as u64;
+        }
     }
 
     /// Saves nothing from a call with `true` until one with `false`.
@@ -238,7 +234,7 @@ impl OldEntries {
     }
 }
 
-/// The bytes that a collection shares with its old entry, while it moves to another key. It needs no more
+/// The bytes that a value shares with its old entry, while it moves to another key. It needs no more
 /// memory there, so they only count when it changes.
 #[derive(Debug)]
 pub struct MovedBytes(usize);
@@ -246,10 +242,19 @@ pub struct MovedBytes(usize);
 impl MovedBytes {
     /// Must be called before the value is taken from its key.
     pub fn take(space: &mut Keyspace, key: &Key) -> MovedBytes {
-        let is_shared =
-            space.old_entries.recording == Recording::On && space.version().has(Rule::WholeTransactions);
-        let entry = is_shared.then(|| space.entries.get(key)).flatten();
-        let Some(entry) = entry.filter(|entry| entry.is_collection()) else { return MovedBytes(0) };
+        if space.old_entries.recording != Recording::On || !space.version().has(Rule::WholeTransactions) {
+            return MovedBytes(0);
+        }
+        space.lend_string(key);
+        let shares_strings = space.version().has(Rule::UndoInPlace);
+        let entry = space.entries.get(key).filter(|entry| match entry.string() {
+            // The undo of a string with saved parts needs a copy.
+            Some(bytes) => {
+                shares_strings && bytes.len() > COPIED_BYTES_MAX && space.old_entries.of(key).parts.is_none()
+            }
+            None => true,
+        });
+        let Some(entry) = entry else { return MovedBytes(0) };
         MovedBytes(mem::take(&mut space.old_entries.with_copy(key, Some(entry)).shared_bytes))
     }
 
@@ -265,7 +270,7 @@ impl MovedBytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Expiry;
+    use crate::{Bytes, Expiry};
 
     #[test]
     fn a_long_string_is_only_copied_when_its_saved_parts_would_be_larger() {

@@ -15,7 +15,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_store::{Key, Keyspace, Value};
+use std::ops::Range;
+
+use quorate_store::{Bytes, Key, Keyspace, Rule, Value};
 
 use super::events;
 use crate::arguments::Arguments;
@@ -124,7 +126,12 @@ impl HyperLogLog {
         // Mark the estimate as outdated.
         bytes[HEAD_BYTES - 1] = 1 << 7;
         bytes.extend(body);
-        events::update(store, key, bytes.into(), "pfadd");
+        let Some(parts) = changed_parts(store, key, &bytes) else {
+            return events::update(store, key, bytes.into(), "pfadd");
+        };
+        let write = |value: &mut Bytes| value.write(0..bytes.len(), |old| old.copy_from_slice(&bytes));
+        store.change_parts(key.clone(), &parts, write).expect("the key has a string");
+        store.notify(key, "pfadd");
     }
 
     fn add(&mut self, element: &[u8]) {
@@ -154,6 +161,16 @@ impl HyperLogLog {
         let sum = counts[1..=HASH_BITS].iter().rev().fold(start, |sum, count| (sum + count) * 0.5);
         (FACTOR * registers * registers / (sum + registers * sigma(counts[0] / registers))).round()
     }
+}
+
+/// Where the string of a key differs from a new one of the same length. A snapshot or an undo then needs only
+/// these parts.
+fn changed_parts(store: &Keyspace, key: &Key, new: &[u8]) -> Option<Vec<Range<usize>>> {
+    const PART_BYTES: usize = 32;
+    let old = store.peek(key)?.string()?;
+    let parts = (0..new.len()).step_by(PART_BYTES).map(|start| start..new.len().min(start + PART_BYTES));
+    (old.len() == new.len() && store.version().has(Rule::UndoInPlace))
+        .then(|| parts.filter(|part| old[part.clone()] != new[part.clone()]).collect())
 }
 
 /// The function sigma in Ertl's paper: a series, which is summed until the sum does not change any more.

@@ -23,11 +23,6 @@ pub(super) struct Flushed {
 }
 
 impl Keyspace {
-    /// Whether a script or a transaction is running that may still be undone.
-    pub fn may_be_undone(&self) -> bool {
-        self.old_entries.is_recording()
-    }
-
     /// Removes all entries, and keeps them for [`Keyspace::undo_flush`]. After an earlier flush of the same
     /// attempt, they are all new, and need not be kept.
     pub(super) fn set_entries_aside(&mut self) {
@@ -51,7 +46,7 @@ impl Keyspace {
     pub(super) fn complete_flush(&mut self) {
         let Some(mut flushed) = self.flushed.take() else { return };
         if let Some(snapshot) = &mut self.snapshot {
-            snapshot.save_all(&mut flushed.entries);
+            snapshot.save_all(&mut flushed.entries, flushed.sizes.real);
         }
         self.garbage.add_table(flushed.entries);
         self.garbage.add_expirations(flushed.expirations);

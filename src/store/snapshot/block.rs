@@ -13,6 +13,7 @@ use crate::entry::{Entry, EntryRef, Revision};
 use crate::extension::ExtensionSnapshot;
 use crate::key::{Key, KeyRef};
 use crate::object::{ObjectType, Removed, Score};
+use crate::old_parts::OldParts;
 use crate::recent_deletions::RecentDeletions;
 use crate::scripts::Scripts;
 use crate::session::Placement;
@@ -243,6 +244,14 @@ impl Block {
         self.has_room()
     }
 
+    /// Adds a key with its string as it was before the changes in `parts`.
+    pub(crate) fn add_old_string(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>, parts: &OldParts) {
+        let Some(changed) = entry.string() else { unreachable!("only strings have parts") };
+        self.add_string(key, &changed[..parts.length()], entry);
+        let start = self.bytes.len() - parts.length();
+        parts.write_back(&mut self.bytes[start..]);
+    }
+
     /// Adds a record with the next elements of a collection, until the block is full. Returns whether the
     /// block has room for more.
     pub(crate) fn add_piece(&mut self, collection: &mut PartialCollection) -> bool {
@@ -300,7 +309,7 @@ impl Block {
         self.bytes.len() - self.head_bytes
     }
 
-    fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self) -> bool {
         self.bytes.len() < self.block_bytes
     }
 

@@ -4,14 +4,15 @@
 //! snapshot and the iteration has not reached it yet, it is written to the current block immediately. When
 //! the iteration arrives there, it finds an entry with a higher revision, and skips it.
 //!
-//! A large collection is written in pieces. Until all are written, the snapshot has a copy, which shares its
-//! memory with the collection in the store.
+//! Collections and long strings wait in [`KeptValues`] instead, where they share their memory with the values
+//! in the store. A large collection is written in pieces.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 
-use super::block::{Block, PartialCollection};
+use super::block::Block;
 use super::iterator::Remaining;
+use super::kept::{KeptValues, Unwritten, is_long_string};
 use crate::entry::{EntryRef, Revision};
 use crate::extension::ExtensionSnapshot;
 use crate::key::{Key, KeyRef};
@@ -35,14 +36,18 @@ pub(crate) struct KeySnapshot {
     remaining: Remaining<Key>,
     /// The old table, if all keys have been deleted since the snapshot began.
     old_table: Option<Table>,
+    /// The memory of the entries in `old_table`, in bytes.
+    old_table_bytes: usize,
+    /// The size of `complete_blocks`, in bytes.
+    complete_bytes: usize,
     /// Blocks that are full, and have not been returned yet.
     complete_blocks: VecDeque<Vec<u8>>,
     /// The current block of strings.
     strings: Block,
     /// The current block of collections.
     collections: Block,
-    /// Collections that are not written completely yet.
-    incomplete_collections: VecDeque<PartialCollection>,
+    /// Collections and long strings that are not written completely yet.
+    pub(crate) kept: KeptValues,
     /// The memory of collections that are written completely. If such a collection was deleted meanwhile, the
     /// snapshot had the last copy.
     garbage: Removed,
@@ -69,10 +74,12 @@ impl KeySnapshot {
             bytes,
             remaining: Remaining::Everything,
             old_table: None,
+            old_table_bytes: 0,
+            complete_bytes: 0,
             complete_blocks: VecDeque::new(),
             strings: Block::of_strings(database, bytes),
             collections: Block::of_collections(database, bytes),
-            incomplete_collections: VecDeque::new(),
+            kept: KeptValues::default(),
             garbage: Removed::default(),
             extension,
             deleted,
@@ -81,6 +88,11 @@ impl KeySnapshot {
 
     pub(crate) fn database(&self) -> Database {
         self.database
+    }
+
+    /// See [`Store::old_values_bytes`](crate::Store::old_values_bytes).
+    pub(crate) fn old_values_bytes(&self) -> usize {
+        self.complete_bytes + self.kept.bytes() + self.old_table_bytes
     }
 
     /// Whether an entry is part of the snapshot, and has not been written yet.
@@ -106,18 +118,26 @@ impl KeySnapshot {
         }
     }
 
-    /// Saves an entry that is about to change or to be deleted.
+    /// Saves an entry that is about to change or to be removed. A long string should have been lent.
     pub(crate) fn save(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
         if self.needs(key, entry) {
-            self.write(key, entry);
+            if is_long_string(entry) { self.kept.push(key, entry) } else { self.write(key, entry) }
         }
     }
 
-    /// Takes over the table when all keys are deleted. If that happens again, the new keys are not part of
-    /// the snapshot.
-    pub(crate) fn save_all(&mut self, entries: &mut Table) {
+    /// Saves an entry whose value is about to be dropped.
+    pub(crate) fn save_replaced(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
+        if self.needs(key, entry) {
+            self.write(key, entry);
+        }
+        self.kept.set_removed(entry, true);
+    }
+
+    /// Takes over the table when all keys are deleted, with their memory in bytes. If that happens again, the
+    /// new keys are not part of the snapshot.
+    pub(crate) fn save_all(&mut self, entries: &mut Table, bytes: usize) {
         if self.old_table.is_none() && !matches!(self.remaining, Remaining::Nothing) {
-            self.old_table = Some(mem::take(entries));
+            (self.old_table, self.old_table_bytes) = (Some(mem::take(entries)), bytes);
         }
     }
 
@@ -129,7 +149,7 @@ impl KeySnapshot {
 
     /// The next block. `None`: the snapshot is complete.
     pub(crate) fn next_block(&mut self, entries: &Table) -> Option<Vec<u8>> {
-        self.continue_collections();
+        self.write_kept();
         if self.complete_blocks.is_empty() {
             match self.old_table.take() {
                 Some(mut old_table) => {
@@ -137,6 +157,11 @@ impl KeySnapshot {
                     self.continue_iteration(&old_table);
                     // Only the snapshot needs the old table. So free the entries that were written just now.
                     if let (Some(from), Remaining::From(next)) = (remaining_before.start(), &self.remaining) {
+                        let freed = old_table.range(from).take_while(|(key, _)| *key < next.view());
+                        for (key, entry) in freed {
+                            self.old_table_bytes -= entry.sizes(key).real;
+                            self.kept.set_removed(entry, true);
+                        }
                         old_table.free(from, next);
                     }
                     self.old_table = Some(old_table);
@@ -148,7 +173,7 @@ impl KeySnapshot {
         let strings = &mut self.strings;
         let collections = &mut self.collections;
         let (database, bytes) = (self.database, self.bytes);
-        (self.complete_blocks.pop_front())
+        (self.complete_blocks.pop_front().inspect(|block| self.complete_bytes -= block.len()))
             .or_else(|| mem::replace(strings, Block::of_strings(database, bytes)).finish())
             .or_else(|| mem::replace(collections, Block::of_collections(database, bytes)).finish())
             .or_else(|| Block::of_extension(self.extension.as_deref_mut()?, bytes))
@@ -165,36 +190,59 @@ impl KeySnapshot {
             }
             if self.includes(key, entry) {
                 self.write(key, entry);
-                self.continue_collections();
+                if entry.is_collection() {
+                    self.write_kept();
+                }
             }
         }
         self.remaining = Remaining::Nothing;
     }
 
-    /// Writes the queued collections until a block is complete.
-    fn continue_collections(&mut self) {
+    /// Writes the kept values until a block is complete.
+    fn write_kept(&mut self) {
         while self.complete_blocks.is_empty()
-            && let Some(mut collection) = self.incomplete_collections.pop_front()
+            && let Some(first) = self.kept.first()
         {
-            if !self.collections.add_piece(&mut collection) {
-                let block =
-                    mem::replace(&mut self.collections, Block::of_collections(self.database, self.bytes));
-                self.complete_blocks.extend(block.finish());
-            }
-            if collection.is_complete() {
+            let is_written = match first {
+                Unwritten::String(key, entry, parts) => {
+                    self.strings.add_old_string(key.view(), entry.view(), parts);
+                    true
+                }
+                Unwritten::Collection(collection) => {
+                    self.collections.add_piece(collection);
+                    collection.is_complete()
+                }
+            };
+            self.finish_full_blocks();
+            if is_written && let Some(Unwritten::Collection(collection)) = self.kept.pop() {
                 self.garbage.append(collection.garbage());
-            } else {
-                self.incomplete_collections.push_front(collection);
             }
         }
     }
 
-    /// For a snapshot that is canceled: drops the collections that are not written completely. `take_garbage`
-    /// then returns their memory.
-    pub(crate) fn cancel_collections(&mut self) {
-        self.incomplete_collections
-            .drain(..)
-            .for_each(|collection| self.garbage.append(collection.garbage()));
+    /// Replaces each current block that is full by an empty one.
+    fn finish_full_blocks(&mut self) {
+        let (database, bytes) = (self.database, self.bytes);
+        let mut finish = |current: &mut Block, new: fn(Database, usize) -> Block| {
+            if !current.has_room()
+                && let Some(block) = mem::replace(current, new(database, bytes)).finish()
+            {
+                self.complete_bytes += block.len();
+                self.complete_blocks.push_back(block);
+            }
+        };
+        finish(&mut self.strings, Block::of_strings);
+        finish(&mut self.collections, Block::of_collections);
+    }
+
+    /// For a snapshot that is canceled: drops the values that are not written completely. `take_garbage` then
+    /// returns the memory of the collections.
+    pub(crate) fn drop_kept(&mut self) {
+        while let Some(unwritten) = self.kept.pop() {
+            if let Unwritten::Collection(collection) = unwritten {
+                self.garbage.append(collection.garbage());
+            }
+        }
     }
 
     /// Returns the memory that the snapshot does not need any more.
@@ -204,13 +252,9 @@ impl KeySnapshot {
 
     /// Adds a string to the current block, or queues a collection, which is written in pieces.
     fn write(&mut self, key: KeyRef<'_>, entry: EntryRef<'_>) {
-        let Some(value) = entry.string() else {
-            self.incomplete_collections.push_back(PartialCollection::new(key.to_key(), entry.to_entry(key)));
-            return;
-        };
+        let Some(value) = entry.string() else { return self.kept.push(key, entry) };
         if !self.strings.add_string(key, value, entry) {
-            let block = mem::replace(&mut self.strings, Block::of_strings(self.database, self.bytes));
-            self.complete_blocks.extend(block.finish());
+            self.finish_full_blocks();
         }
     }
 }

@@ -4,9 +4,9 @@
 //! a time. Before an entry changes that the iteration has not reached yet, the old entry is added to the
 //! current block. So while a snapshot is in progress, each write copies a little more, and memory grows with
 //! the changes instead of the data. Entries that were written later have a higher revision and are skipped.
-//! Of a collection, only the tree nodes that change are copied. If all keys are deleted, the snapshot keeps
-//! the old table. The sessions use [`SnapshotIterator`], which saves replies that are removed before the
-//! iteration reaches them.
+//! Of a collection or a long string, only the parts that change are copied (see `kept`). If all keys are
+//! deleted, the snapshot keeps the old table. The sessions use [`SnapshotIterator`], which saves replies that
+//! are removed before the iteration reaches them.
 //!
 //! # Format
 //!
@@ -64,9 +64,11 @@
 //! # Known limitations
 //!
 //! * There are no incremental snapshots.
+//! * A string is in one block, so writing it needs its size once more.
 
 mod block;
 mod iterator;
+mod kept;
 mod keys;
 mod parts;
 mod restorer;
@@ -74,6 +76,7 @@ mod restorer;
 pub use block::find_shard;
 pub(super) use block::{Block, DecodedReply, Header, KIND_ANNEX};
 pub(super) use iterator::SnapshotIterator;
+pub(super) use kept::{Identity, is_long_string};
 pub(super) use keys::KeySnapshot;
 pub(super) use parts::{Item, PartWriter, read_part};
 pub use restorer::{KeyReader, Restorer};

@@ -77,6 +77,13 @@ impl Invocation<'_> {
         }
     }
 
+    /// Whether the keys exceeded the capacity when the leader appended the command. Then its result can be
+    /// `OOM`, depending on the data.
+    #[doc(hidden)]
+    pub fn is_above_capacity(&self) -> bool {
+        self.shortage.is_some()
+    }
+
     /// Sets the limit for the reply to a read that is not part of a log entry, in bytes.
     pub fn limit_reply(&mut self, bytes_max: usize) {
         self.reply_bytes_max = bytes_max;

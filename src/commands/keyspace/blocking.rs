@@ -19,7 +19,7 @@ use super::sorted_sets::{
 use super::streams::{StreamRead, claims, wait_time};
 use crate::arguments::{Arguments, to_keys};
 use crate::error::CommandError;
-use crate::properties::PopKind;
+use crate::properties::{PopKind, WhenFull};
 use crate::spec::{Categories, Command, Flags, Keys, Outcome, Run, commands, usage};
 
 /// The internal command that contains a blocking command.
@@ -46,14 +46,16 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Moves a value from one list to another. Waits until there is one."
         syntax "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout"
         => Run::Write(|store, args| pop(store, args, PopKind::Moved)),
-        pop: PopKind::Moved;
+        pop: PopKind::Moved,
+        when_full: WhenFull::Moves;
     "brpoplpush" 4 [WRITE DENYOOM BLOCKING NOSCRIPT_IN_REDIS_7 VERSION_4] [LIST]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "2.2.0" "O(1)"
         "Moves the last value of a list to the start of another. Waits until there is one."
         syntax "source destination timeout"
         => Run::Write(|store, args| pop(store, args, PopKind::Rotated)),
-        pop: PopKind::Rotated;
+        pop: PopKind::Rotated,
+        when_full: WhenFull::Moves;
     "blmpop" -5 [WRITE BLOCKING MOVABLEKEYS VERSION_4] [LIST]
         Keys::NumberedAfterTimeout(usage::RW_ACCESS_DELETE),
         "list" "7.0.0" "O(N+M) with N keys and M values returned"

@@ -13,6 +13,7 @@ use super::expiry::{Condition, NO_EXPIRY, NO_KEY, TimeBase, Unit, milliseconds_u
 use super::field_options::{FieldOptions, to_condition_and_fields, to_time};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
+use crate::properties::WhenFull;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
@@ -48,7 +49,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the values of fields and may change their expiry times."
         syntax "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST] \
                 FIELDS numfields field [field ...]"
-        => Run::Write(hgetex);
+        => Run::Write(hgetex),
+        when_full: WhenFull::Metadata;
     "hgetdel" -5 [WRITE FAST VERSION_6] [HASH] Keys::One(usage::RW_ACCESS_DELETE),
         "hash" "8.0.0" "O(N) with N fields"
         "Returns the values of fields and deletes the fields."
@@ -58,7 +60,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "hash" "7.4.0" "O(N) with N fields"
         "Removes the expiry times of fields."
         syntax "key FIELDS numfields field [field ...]"
-        => Run::Write(hpersist);
+        => Run::Write(hpersist),
+        when_full: WhenFull::Metadata;
     "httl" -5 [READONLY FAST VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "7.4.0" "O(N) with N fields"
         "Returns the remaining time to live of fields in seconds."

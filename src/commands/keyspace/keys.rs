@@ -12,7 +12,7 @@ use super::scan::{
 use super::{events, work};
 use crate::arguments::{Arguments, to_database, to_integer, to_option, to_pattern};
 use crate::error::CommandError;
-use crate::properties::{DatabaseUse, ScriptWork};
+use crate::properties::{DatabaseUse, ScriptWork, WhenFull};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::tips;
 
@@ -83,13 +83,15 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "O(1)"
         "Renames a key."
         syntax "key newkey"
-        => Run::Write(rename);
+        => Run::Write(rename),
+        when_full: WhenFull::Metadata;
     "renamenx" 3 [WRITE FAST NO_DEL_EVENT SHORT_REPLY] [KEYSPACE]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_INSERT),
         "generic" "1.0.0" "O(1)"
         "Renames a key if the new name does not exist."
         syntax "key newkey"
-        => Run::Write(renamenx);
+        => Run::Write(renamenx),
+        when_full: WhenFull::Metadata;
     "copy" -3 [WRITE DENYOOM COPIES_VALUES] [KEYSPACE] Keys::Two(usage::RO_ACCESS, usage::OW_UPDATE),
         "generic" "6.2.0" "O(1)"
         "Copies a value to another key."
@@ -106,7 +108,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key database"
         => Run::WriteDatabases(move_to_database),
         shard_refusal: |_| Some("MOVE is not allowed in cluster mode"),
-        databases: DatabaseUse::SelectedAndNamedFrom(1);
+        databases: DatabaseUse::SelectedAndNamedFrom(1),
+        when_full: WhenFull::Metadata;
 };
 
 fn delete(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {

@@ -7,7 +7,7 @@ use super::collections::{check_size, numbered_keys, positions, reply, reply_with
 use super::{events, searches, work};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
-use crate::properties::ScriptWork;
+use crate::properties::{ScriptWork, WhenFull};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
@@ -104,14 +104,16 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Write(|store, args| {
             let ends = (End::parse(args[2])?, End::parse(args[3])?);
             move_value(store, &args.key(0)?, &args.key(1)?, ends, args.reply_bytes_max)
-        });
+        }),
+        when_full: WhenFull::Moves;
     "rpoplpush" 3 [WRITE DENYOOM VERSION_4] [LIST] Keys::Two(usage::RW_ACCESS_DELETE, usage::RW_INSERT),
         "list" "1.2.0" "O(1)"
         "Moves the last value of a list to the start of another."
         syntax "source destination"
         => Run::Write(|store, args| {
             move_value(store, &args.key(0)?, &args.key(1)?, (End::Right, End::Left), args.reply_bytes_max)
-        });
+        }),
+        when_full: WhenFull::Moves;
 };
 
 /// An end of a list.

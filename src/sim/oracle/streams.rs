@@ -54,12 +54,25 @@ pub(super) fn execute(
         Some(before) if invocation.command.name == "xreadgroup" && words.len() - before > 3 => {
             Some(deliver_all(words[2], &words[before + 1..], value, actual))
         }
-        _ => execute_on_one(invocation, value),
+        // Without a margin, a group gets one entry at a time.
+        _ if invocation.is_above_capacity() && count_entries(actual) == Some(1) => {
+            execute_on_one(invocation, value, 1)
+        }
+        _ => execute_on_one(invocation, value, u64::MAX),
     }
 }
 
-/// Executes a command with one key.
-fn execute_on_one(invocation: &Invocation<'_>, value: impl Fn(&[u8]) -> Value) -> Option<Effect> {
+/// The number of entries of the first stream in a reply to XREADGROUP.
+fn count_entries(reply: &Value) -> Option<usize> {
+    Some(reply.elements()?.first()?.elements()?.get(1)?.elements()?.len())
+}
+
+/// Executes a command with one key. Without `COUNT`, XREADGROUP delivers up to `count_max` new entries.
+fn execute_on_one(
+    invocation: &Invocation<'_>,
+    value: impl Fn(&[u8]) -> Value,
+    count_max: u64,
+) -> Option<Effect> {
     let words = invocation.arguments();
     let key = key(invocation, &words);
     let old = value(key);
@@ -105,7 +118,8 @@ fn execute_on_one(invocation: &Invocation<'_>, value: impl Fn(&[u8]) -> Value) -
             if stream.group.is_none() {
                 return Some(missing_group(key, " in XREADGROUP with GROUP option"));
             }
-            let (consumer, count) = (words[2], if words[3] == b"COUNT" { id_in(words[4]) } else { u64::MAX });
+            let (consumer, count) =
+                (words[2], if words[3] == b"COUNT" { id_in(words[4]) } else { count_max });
             match words[words.len() - 1] {
                 b">" => stream.deliver(consumer, count).map_or(Value::Nil, |entries| named(key, entries)),
                 _ => named(key, stream.delivered(consumer)),
@@ -191,7 +205,7 @@ pub(super) fn take(
         let reply = read(invocation, value).filter(|reply| *reply != Value::Nil)?;
         return Some(Effect { changes: Vec::new(), reply });
     }
-    let effect = execute_on_one(invocation, value).filter(|effect| effect.reply != Value::Nil)?;
+    let effect = execute_on_one(invocation, value, u64::MAX).filter(|effect| effect.reply != Value::Nil)?;
     if has_own_error && matches!(effect.reply, Value::Error(_)) {
         return Some(error("NOGROUP the consumer group this client was blocked on no longer exists"));
     }

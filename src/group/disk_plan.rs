@@ -1,27 +1,31 @@
 //! How a node divides its disk.
 //!
-//! The *room* is the free space plus what the log and the snapshots use. Half of it is for two snapshots: the
-//! newest one, and the one that is being written. So the data may need a quarter. The log grows by at most an
-//! eighth between two snapshots. Segments without entries need a tenth, and the rest is for the writes during
-//! a snapshot. A large disk changes nothing, because snapshots are due earlier there.
+//! The *room* is the free space plus what the log and the snapshots use. The log needs a quarter of it. The
+//! rest is for two snapshots: the newest one, and the one that is being written. A large disk changes
+//! nothing, because snapshots are due earlier there.
+//!
+//! Files that another program adds do not stop writes while the log has space: the capacity follows from the
+//! room that the node had before. All that it depends on is in a [`DiskRecord`], which survives a restart.
 //!
 //! The disk is *short* of space if the next snapshot would leave less than an eighth free. Then the node
 //! gives up what it only keeps as a precaution, which is the previous snapshot and the log after it.
 
-/// A snapshot may need the room divided by this.
-const SNAPSHOT_DIVISOR: u64 = 4;
+use std::fmt::Debug;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 
-/// Between two snapshots, the log may grow by the room divided by this.
+/// Between two snapshots, the log may grow by the room divided by this. As much again is for segments without
+/// entries, and for the writes during a snapshot.
 const GROWTH_DIVISOR: u64 = 8;
 
-/// The same while the disk is short of space.
-const SHORT_GROWTH_DIVISOR: u64 = 64;
+/// During a snapshot, log writes must leave the room divided by this, and requests twice as much.
+const MARGIN_DIVISOR: u64 = 32;
 
-/// During a snapshot, the log must leave the space for it, and the room divided by this.
-const MARGIN_DIVISOR: u64 = 16;
+/// Of the room that other programs have taken, a node counts on about this many times its snapshot. So data
+/// that is stored much later is limited by the real room.
+const KEPT_ROOM_FACTOR: u64 = 8;
 
-/// The writes of clients wait when the log may only grow by the room divided by this.
-const LAST_ALLOWANCE_DIVISOR: u64 = 32;
+/// A node with little data counts on up to this many bytes of its earlier room.
+const KEPT_ROOM_BYTES_MIN: u64 = 128 << 20;
 
 /// The disk is measured again when the room divided by this was written.
 const MEASURING_DIVISOR: u64 = 256;
@@ -75,11 +79,21 @@ pub(crate) enum Waiting {
     LogWrites,
 }
 
-/// The sizes of the same data, in bytes.
-#[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct DataSizes {
-    pub(crate) memory: u64,
-    pub(crate) snapshot: u64,
+/// What the capacity depends on besides the present space, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct DiskRecord {
+    /// The room that the node has had, as far as it still counts on it.
+    pub room: u64,
+    /// The size that the data of the last snapshot had in memory.
+    pub memory: u64,
+    /// The size of the last snapshot.
+    pub snapshot: u64,
+}
+
+/// Keeps a [`DiskRecord`] for the next start.
+pub trait DiskRecordFile: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
+    /// Replaces the record, if that is possible.
+    fn write(&mut self, record: DiskRecord);
 }
 
 /// The space on the disk, and what follows from it. Arguments named `memory` are the size of the store.
@@ -87,14 +101,11 @@ pub(crate) struct DataSizes {
 pub(crate) struct DiskPlan {
     pub(crate) source: Option<MeasureDisk>,
     space: DiskSpace,
-    /// The largest room since the start. The capacity follows from it, so that it does not vary with the
-    /// files of other programs.
-    room_max: u64,
+    last: DiskRecord,
+    file: Option<Box<dyn DiskRecordFile>>,
     /// How many bytes were written since the last measurement.
     unmeasured: u64,
-    /// The data of the last snapshot.
-    pub(crate) last: DataSizes,
-    /// About how many seconds have passed since then.
+    /// About how many seconds have passed since the last snapshot.
     pub(crate) age_seconds: u64,
     /// The free space after the last attempt to take a snapshot, if it has failed.
     pub(crate) free_after_failure: Option<u64>,
@@ -104,13 +115,42 @@ impl DiskPlan {
     /// Measures the disk, and returns the free space.
     pub(crate) fn measure(&mut self, memory: u64) -> u64 {
         if let Some(source) = self.source {
-            self.set_space(source(PLENTY_BYTES + PLENTY_FACTOR * self.snapshot_bytes(memory)));
+            self.set_space(source(PLENTY_BYTES + PLENTY_FACTOR * self.snapshot_bytes(memory)), memory);
         }
         self.space.free
     }
 
-    pub(crate) fn set_space(&mut self, space: DiskSpace) {
-        (self.space, self.room_max, self.unmeasured) = (space, self.room_max.max(space.room()), 0);
+    pub(crate) fn set_space(&mut self, space: DiskSpace, memory: u64) {
+        (self.space, self.unmeasured) = (space, 0);
+        // Both numbers are rounded, so that the file is rarely written.
+        let kept = (KEPT_ROOM_FACTOR * self.snapshot_bytes(memory)).next_power_of_two();
+        let room = space.room() - space.room() % (space.room() / MEASURING_DIVISOR).next_power_of_two();
+        let room = room.max(self.last.room).min(kept.max(KEPT_ROOM_BYTES_MIN));
+        self.set_record(DiskRecord { room, ..self.last });
+    }
+
+    /// Continues with the record of the previous process.
+    pub(crate) fn resume(&mut self, record: DiskRecord, file: Box<dyn DiskRecordFile>) {
+        (self.last, self.file) = (record, Some(file));
+    }
+
+    /// Records the sizes of the data in the newest snapshot.
+    pub(crate) fn set_snapshot(&mut self, memory: u64, snapshot: u64) {
+        self.set_record(DiskRecord { memory, snapshot, ..self.last });
+    }
+
+    /// Estimates the record for the snapshot with which the node has started, unless it has that record.
+    pub(crate) fn set_first_snapshot(&mut self, memory: u64, snapshot: u64) {
+        if snapshot != self.last.snapshot {
+            self.set_snapshot(memory.min(snapshot), snapshot);
+        }
+    }
+
+    fn set_record(&mut self, record: DiskRecord) {
+        let previous = std::mem::replace(&mut self.last, record);
+        if let Some(file) = self.file.as_mut().filter(|_| record != previous) {
+            file.write(record);
+        }
     }
 
     /// Records that this many bytes were written to the log or to a snapshot.
@@ -129,25 +169,33 @@ impl DiskPlan {
         self.space.room() > 0
     }
 
+    /// The room from which the capacity follows.
+    fn planned_room(&self) -> u64 {
+        self.space.room().max(self.last.room)
+    }
+
     /// How much space further data needs in a snapshot, in percent of its memory.
     fn expansion_percent(&self) -> u64 {
-        let DataSizes { memory, snapshot } = self.last;
-        let small = SMALL_DATA_BYTES.max(self.room_max / SMALL_DATA_DIVISOR);
+        let DiskRecord { memory, snapshot, .. } = self.last;
+        let small = SMALL_DATA_BYTES.max(self.planned_room() / SMALL_DATA_DIVISOR);
         (100 * (snapshot + small) / (memory + small)).clamp(100, EXPANSION_PERCENT_MAX)
     }
 
     /// About the size of the next snapshot.
     fn snapshot_bytes(&self, memory: u64) -> u64 {
         let expanded = |bytes: u64| bytes * self.expansion_percent() / 100;
-        (self.last.snapshot + expanded(memory)).saturating_sub(expanded(self.last.memory)).max(memory)
+        let estimate = (self.last.snapshot + expanded(memory)).saturating_sub(expanded(self.last.memory));
+        estimate.max(memory.min(self.last.snapshot))
     }
 
     /// How many bytes of keys and values the disk can hold; 0 if that is unknown.
     pub(crate) fn capacity(&self) -> u64 {
-        let (allowed, shrunk) =
-            (self.room_max / SNAPSHOT_DIVISOR, |bytes: u64| bytes / self.expansion_percent() * 100);
-        let memory = (self.last.memory + shrunk(allowed)).saturating_sub(shrunk(self.last.snapshot));
-        memory.max(1).min(allowed)
+        if !self.is_known() {
+            return 0;
+        }
+        let shrunk = |bytes: u64| bytes / self.expansion_percent() * 100;
+        let allowed = snapshot_bytes_max(self.planned_room());
+        (self.last.memory + shrunk(allowed)).saturating_sub(shrunk(self.last.snapshot)).max(1)
     }
 
     /// Whether the disk is short of space.
@@ -161,9 +209,10 @@ impl DiskPlan {
             return false;
         }
         let (room, free) = (self.space.room(), self.space.free);
+        let least = room / MARGIN_DIVISOR / 2;
         let is_useful = match self.free_after_failure {
             // The log of a full disk cannot grow, so more space is a reason of its own.
-            Some(before) => free > before + room / SHORT_GROWTH_DIVISOR,
+            Some(before) => free > before + least,
             // Near the capacity, the size of changed data must be known, and deleted data must free its
             // space.
             None => {
@@ -174,7 +223,8 @@ impl DiskPlan {
                     || has_changed && self.last.snapshot > room / GROWTH_DIVISOR
             }
         };
-        let is_urgent = growth > room / SHORT_GROWTH_DIVISOR && self.is_short(memory);
+        let spare = free.saturating_sub(self.snapshot_bytes(memory));
+        let is_urgent = growth > least.max(spare / 2) && self.is_short(memory);
         growth > room / GROWTH_DIVISOR || (is_useful || is_urgent) && free >= self.snapshot_bytes(memory)
     }
 
@@ -183,18 +233,23 @@ impl DiskPlan {
     pub(crate) fn waiting(&self, written: u64, growth: u64, memory: u64) -> Waiting {
         let (room, snapshot) = (self.space.room(), self.snapshot_bytes(memory));
         let (rest, margin) = (snapshot.saturating_sub(written), room / MARGIN_DIVISOR);
-        if !self.is_known() || self.space.free < rest / 2 {
-            // If far too little is free, waiting would be useless.
+        if !self.is_known() || (room / GROWTH_DIVISOR..rest / 2).contains(&self.space.free) {
+            // The snapshot will probably fail. Writes only wait for its end, so that they find no full disk.
             return Waiting::Nothing;
         }
-        let planned = room / GROWTH_DIVISOR + 2 * (room / SNAPSHOT_DIVISOR);
-        let for_next = planned.saturating_sub(2 * snapshot).max(margin).saturating_sub(growth);
+        let planned = 2 * (snapshot_bytes_max(room) + margin);
+        let for_next = planned.saturating_sub(2 * snapshot).max(2 * margin).saturating_sub(growth);
         match self.space.free.saturating_sub(rest + margin).min(for_next) {
             0 => Waiting::LogWrites,
-            allowance if allowance < room / LAST_ALLOWANCE_DIVISOR => Waiting::Requests,
+            allowance if allowance < margin => Waiting::Requests,
             _ => Waiting::Nothing,
         }
     }
+}
+
+/// The largest snapshot of which two fit beside the log.
+fn snapshot_bytes_max(room: u64) -> u64 {
+    room / 2 - room / GROWTH_DIVISOR
 }
 
 #[cfg(test)]
@@ -205,27 +260,49 @@ mod tests {
 
     /// A disk with 1,600 MB of room. All sizes are in MB.
     fn plan(free: u64, memory: u64, snapshot: u64) -> DiskPlan {
-        let last = DataSizes { memory: memory * MB, snapshot: snapshot * MB };
+        let last = DiskRecord { room: 0, memory: memory * MB, snapshot: snapshot * MB };
         let mut plan = DiskPlan { last, ..DiskPlan::default() };
-        plan.set_space(DiskSpace { free: free * MB, used: (1_600 - free) * MB });
+        plan.set_space(DiskSpace { free: free * MB, used: (1_600 - free) * MB }, memory * MB);
         plan
     }
 
     #[test]
-    fn the_capacity_is_the_data_whose_snapshot_needs_a_quarter_of_the_room() {
+    fn the_capacity_is_the_data_of_which_two_snapshots_fit_beside_the_log() {
         let capacity = |memory, snapshot| plan(1_000, memory, snapshot).capacity().div_ceil(10 * MB) * 10;
-        assert_eq!([capacity(0, 0), capacity(100, 50), capacity(100, 390)], [400, 400, 110]);
-        assert_eq!(capacity(0, 240), 20, "the snapshot has other contents");
+        assert_eq!([capacity(0, 0), capacity(900, 600), capacity(100, 590)], [600, 900, 110]);
+        assert_eq!(capacity(100, 50), 650, "further data may be less compact");
+        assert_eq!(capacity(0, 440), 20, "the snapshot has other contents");
         assert_eq!((plan(0, 0, 800).capacity(), DiskPlan::default().capacity()), (1, 0));
-        let mut filled = plan(1_000, 0, 0);
-        filled.set_space(DiskSpace { free: 0, used: MB });
-        assert_eq!(filled.capacity(), 400 * MB, "another program has filled the disk");
+    }
+
+    #[test]
+    fn neither_another_program_nor_a_restart_stops_the_writes_to_stored_data() {
+        for (data, free) in [(3, 50), (153, 233), (153, 0), (280, 50)] {
+            let (mut before, space) =
+                (plan(1_000, data, data / 2), DiskSpace { free: free * MB, used: data * MB });
+            before.set_space(space, data * MB);
+            assert!(before.capacity() > 2 * data * MB, "{data} MB");
+            let mut after = DiskPlan { last: before.last, ..DiskPlan::default() };
+            after.set_first_snapshot(data * MB, data / 2 * MB);
+            after.set_space(space, data * MB);
+            assert_eq!(after.capacity(), before.capacity());
+        }
+    }
+
+    #[test]
+    fn data_that_follows_the_files_of_another_program_is_limited_by_the_real_room() {
+        let mut plan = plan(1_600, 0, 0);
+        for data in [0, 50, 150] {
+            plan.set_space(DiskSpace { free: (400 - data) * MB, used: data * MB }, data * MB);
+            assert_eq!(plan.capacity(), 150 * MB);
+        }
     }
 
     #[test]
     fn a_few_scripts_in_a_snapshot_do_not_make_a_large_disk_look_small() {
-        let mut plan = DiskPlan { last: DataSizes { memory: 0, snapshot: 10 * MB }, ..DiskPlan::default() };
-        plan.set_space(DiskSpace { free: 24_000 * MB, used: 0 });
+        let mut plan =
+            DiskPlan { last: DiskRecord { room: 0, memory: 0, snapshot: 10 * MB }, ..DiskPlan::default() };
+        plan.set_space(DiskSpace { free: 24_000 * MB, used: 0 }, 0);
         assert!(plan.capacity() > 4_000 * MB, "{}", plan.capacity());
         assert!(
             plan.needs_snapshot(0, plan.capacity() / 4 * 3),
@@ -237,7 +314,8 @@ mod tests {
     fn a_snapshot_is_due_before_the_log_takes_its_space() {
         let is_due = |free, growth: u64| plan(free, 100, 100).needs_snapshot(growth * MB, 100 * MB);
         assert!(!is_due(1_000, 200) && is_due(1_000, 201));
-        assert!(!is_due(300, 26) && is_due(299, 26) && !is_due(299, 25));
+        assert!(!is_due(300, 101) && is_due(299, 100) && !is_due(299, 99));
+        assert!(is_due(110, 26) && !is_due(110, 25));
         assert!(!is_due(99, 26), "it would not fit");
         assert!(!DiskPlan::default().needs_snapshot(u64::MAX, MB));
     }
@@ -251,7 +329,7 @@ mod tests {
 
     #[test]
     fn a_snapshot_whose_other_contents_prevent_writes_is_repeated() {
-        for (snapshot, age_seconds, is_due) in [(500, 100, false), (500, 500, true), (300, 500, false)] {
+        for (snapshot, age_seconds, is_due) in [(700, 100, false), (700, 700, true), (500, 700, false)] {
             let plan = DiskPlan { age_seconds, ..plan(1_000, 1, snapshot) };
             assert_eq!(plan.needs_snapshot(0, MB), is_due, "{snapshot} MB after {age_seconds} s");
         }
@@ -269,13 +347,14 @@ mod tests {
     fn the_log_leaves_the_space_for_the_rest_of_a_snapshot_and_for_the_next_one() {
         use Waiting::{LogWrites, Nothing, Requests};
         for (free, written, growth, data, expected) in [
-            (550, 0, 0, 400, Nothing),
-            (549, 0, 0, 400, Requests),
-            (500, 0, 0, 400, LogWrites),
-            (500, 100, 0, 400, Nothing),
-            (199, 0, 0, 400, Nothing),
-            (900, 0, 151, 400, Requests),
-            (900, 0, 200, 400, LogWrites),
+            (500, 0, 0, 400, Nothing),
+            (499, 0, 0, 400, Requests),
+            (450, 0, 0, 400, LogWrites),
+            (450, 50, 0, 400, Nothing),
+            (299, 0, 0, 600, Nothing),
+            (199, 100, 0, 600, LogWrites),
+            (900, 0, 451, 400, Requests),
+            (900, 0, 500, 400, LogWrites),
             (900, 0, 700, 100, Nothing),
         ] {
             let waiting = plan(free, data, data).waiting(written * MB, growth * MB, data * MB);

@@ -46,7 +46,7 @@ pub use backup::{BackupRequest, CompletedBackup};
 pub use barrier::{Barrier, Freshness};
 pub use buffers::{Buffers, ConnectionId, ConnectionIds, ConnectionKind, Received};
 pub use clock_check::ClockCheck;
-pub use disk_plan::{DiskSpace, MeasureDisk};
+pub use disk_plan::{DiskRecord, DiskRecordFile, DiskSpace, MeasureDisk};
 pub use file_checks::FileChecks;
 pub use group::Group;
 pub use info::{ClientsState, EtcdCounts};

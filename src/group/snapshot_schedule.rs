@@ -23,7 +23,7 @@ use quorate_commands::Condition;
 use quorate_raft::{Index, LogWrite, Position, Status};
 use quorate_replica::Replica;
 
-use crate::disk_plan::{DataSizes, DiskPlan, MeasureDisk, Waiting};
+use crate::disk_plan::{DiskPlan, DiskRecord, DiskRecordFile, MeasureDisk, Waiting};
 use crate::recovery::ReplicatedState;
 use crate::workers::{SnapshotReport, SnapshotRequest};
 
@@ -57,7 +57,7 @@ pub struct SnapshotSchedule {
     /// does not reduce it.
     log_bytes: u64,
     /// The memory of the store when the last snapshot was begun or received, in bytes. `None` until the first
-    /// call of `next` after a start with a snapshot, and after a received one.
+    /// call of `next` after a start with a snapshot.
     memory_at_start: Option<u64>,
     pub(crate) disk: DiskPlan,
     /// Whether the disk may have a snapshot beside the newest one.
@@ -146,6 +146,14 @@ impl SnapshotSchedule {
     /// Plans for the space that this function measures. Otherwise the disk has no limit.
     pub fn watch_disk(&mut self, measure: MeasureDisk) {
         self.disk.source = Some(measure);
+    }
+
+    /// Continues with the record of the previous process, and writes later ones to `file`.
+    pub fn keep_disk_record(&mut self, record: DiskRecord, file: Box<dyn DiskRecordFile>) {
+        self.disk.resume(record, file);
+        if self.last_bytes == 0 {
+            self.disk.set_snapshot(0, 0);
+        }
     }
 
     fn set_waiting(&mut self, waiting: Waiting, replica: &mut Replica) {
@@ -264,8 +272,8 @@ impl SnapshotSchedule {
         let is_expensive = has_long_scripts || self.has_slow_entries(replica);
         let memory = memory_of(replica);
         if self.memory_at_start.is_none() {
-            (self.memory_at_start, self.disk.last) =
-                (Some(memory), DataSizes { memory, snapshot: self.last_bytes });
+            self.memory_at_start = Some(memory);
+            self.disk.set_first_snapshot(memory, self.last_bytes);
         }
         self.disk.keep_current(memory);
         if self.is_in_progress() && durable >= self.awaited {
@@ -334,7 +342,7 @@ impl SnapshotSchedule {
                 self.complete(id.last, id.bytes);
                 // The writes that have waited continue, even if the next snapshot begins at once.
                 self.set_waiting(Waiting::Nothing, replica);
-                self.disk.last = DataSizes { memory: self.memory_at_start.unwrap_or(0), snapshot: id.bytes };
+                self.disk.set_snapshot(self.memory_at_start.unwrap_or(0), id.bytes);
                 replica.took_snapshot(id, keep_after);
             }
             SnapshotReport::NotTaken(position) => {
@@ -367,7 +375,8 @@ impl SnapshotSchedule {
                 self.complete(id.last, id.bytes);
                 let ReplicatedState { store, membership } = *state;
                 replica.install(id, store, membership);
-                self.memory_at_start = None;
+                self.memory_at_start = Some(memory_of(replica));
+                self.disk.set_snapshot(memory_of(replica), id.bytes);
                 self.reset_work(replica);
                 return was_in_progress.then_some(SnapshotRequest::Cancel);
             }
@@ -427,7 +436,7 @@ mod tests {
     /// Whether the first snapshot is due. Sizes are in MiB.
     fn is_due(log: u64, loaded: u64, room: u64) -> bool {
         let mut schedule = SnapshotSchedule::new(16 << 20, 0, 0);
-        schedule.disk.set_space(DiskSpace { free: room << 20, used: 0 });
+        schedule.disk.set_space(DiskSpace { free: room << 20, used: 0 }, 0);
         schedule.log_written(log << 20);
         schedule.is_due(Index(1), loaded << 20)
     }

@@ -33,9 +33,9 @@ use quorate_group::auto_membership::{AutoMembership, InquirySettings};
 use quorate_group::peers::{ClientAddresses, PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
-    Action, Buffers, ConnectionId, ConnectionKind, DiskSpace, Group, Job, JobResult, LeaderLoss, Notice,
-    Read, Received, SnapshotSchedule, StorageRequests, auto_membership, peers, recovery, test_faults,
-    workers,
+    Action, Buffers, ConnectionId, ConnectionKind, DiskRecord, DiskRecordFile, DiskSpace, Group, Job,
+    JobResult, LeaderLoss, Notice, Read, Received, SnapshotSchedule, StorageRequests, auto_membership, peers,
+    recovery, test_faults, workers,
 };
 use quorate_group::{
     ClientBatch, ClientPort, ClockCheck, ClusterView, Integrity, Port, Requester, Shared, Silence,

@@ -174,7 +174,7 @@ fn open_node_storage(
     has_met_peers: bool,
 ) -> Result<Storage<Directory>, Failure> {
     let (data, has_peers) = (Path::new(&settings.data), has_met_peers || settings.peers.len() > 1);
-    open_storage(data, identity, versions, Executor::Node, None, has_peers).and_then(reserve_space)
+    reserve_space(data, open_storage(data, identity, versions, Executor::Node, None, has_peers)?)
 }
 
 /// The members of the cluster; none if the log has lost entries, which may have changed them.

@@ -1,7 +1,7 @@
 //! Starts the threads of a node.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use log::info;
@@ -29,6 +29,7 @@ use signal_hook::iterator::Signals;
 
 use super::allocator::Pages;
 use super::certificates::Certificates;
+use super::data_directory::room;
 use super::declared::Sources;
 use super::event_loop::{EventLoop, LoopState, WAKE};
 use super::heartbeat_thread::HeartbeatThread;
@@ -182,20 +183,23 @@ pub fn run(setup: Setup) -> io::Result<()> {
 }
 
 /// The schedule for the snapshots of a node that has just recovered.
-fn snapshot_schedule(growth_min: u64, storage: &Storage<Directory>) -> SnapshotSchedule {
+fn snapshot_schedule(growth_min: u64, data: &Path, storage: &Storage<Directory>) -> SnapshotSchedule {
     let last_bytes = storage.recovered.snapshot.map_or(0, |id| id.bytes);
     let mut schedule = SnapshotSchedule::new(growth_min, last_bytes, storage.written_at_snapshot);
     schedule.count_recovery(storage.findings.duration, storage.writer.written_bytes());
     schedule.watch_disk(process_info::disk_space);
+    let (start, next) = storage.writer.range();
+    let (record, file) = room::open(data, next > start.index.next());
+    schedule.keep_disk_record(record, file);
     schedule
 }
 
 /// Runs a node on this thread until it has shut down or halted.
 pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Result<()> {
     let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
-    process_info::set_data_directory(setup.data);
     let (clock, seed) = (Clock::start(), arbitrary_seed());
-    let schedule = snapshot_schedule(setup.snapshot_bytes, &storage);
+    let schedule = snapshot_schedule(setup.snapshot_bytes, &setup.data, &storage);
+    process_info::set_data_directory(setup.data);
     let Storage { recovered, store, writer, snapshots, findings, .. } = storage;
     let (log_bytes, damage) = (writer.stored_bytes(), writer.damage());
     let (clients_max, sockets_max) = limit_clients(&listeners, &peers, options.io_threads, setup.clients_max);

@@ -5,6 +5,19 @@ use super::figures;
 use super::nodes::Nodes;
 
 #[test]
+fn an_empty_node_needs_little_space_also_after_a_restart() {
+    let mut nodes = Nodes::new("empty-space", 1).with_long_timeouts().started();
+    for _ in 0..2 {
+        assert_eq!(nodes.client(1).run(&["SET", "k", "v"]), Reply::ok());
+        let bytes: u64 =
+            nodes.files(1, "log", "").iter().flat_map(|file| file.metadata()).map(|it| it.len()).sum();
+        assert!(bytes < 4 << 20, "{bytes} bytes");
+        nodes.kill(1);
+        nodes.restart(1);
+    }
+}
+
+#[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_first_start_writes_little_and_loading_less_than_twice_the_data() {
     let mut nodes = Nodes::new("writes", 1).on_disk("writes").with_long_timeouts().started();

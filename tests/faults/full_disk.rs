@@ -184,14 +184,13 @@ fn data_that_a_small_disk_cannot_hold_is_refused_until_some_is_deleted() {
     nodes = nodes.with(&["--maxmemory-policy", "allkeys-lru"]).started();
     let mut client = nodes.client(1);
     assert_eq!(client.run(&["SET", "0", "v"]), Reply::ok());
-    for command in [&["SETRANGE", "large", "30000000", "v"][..], &["SET", "large", &"v".repeat(10 << 20)]] {
-        assert!(client.run(command).is_error(TOO_LARGE), "{}", command[0]);
-    }
+    assert!(client.run(&["SETRANGE", "large", "30000000", "v"]).is_error(TOO_LARGE));
     let keys = load_until_refused(&mut client);
-    assert!((130..180).contains(&keys), "{keys} values fit");
+    assert!((210..270).contains(&keys), "{keys} values fit");
     wait_until("the node warns", || nodes.log(1).contains("and the disks can hold"));
     // The snapshots are as large as they can be, and the log grows faster than they are written.
     (keys - 20..keys).for_each(|key| drop(client.run(&["DEL", &key.to_string()])));
+    assert!(client.run(&["SET", "large", &"v".repeat(10 << 20)]).is_error(TOO_LARGE));
     overwrite(&nodes, keys - 20, 80);
     assert_eq!(nodes.info(1, "evicted_keys"), "0");
     assert_eq!(client.run(&["FLUSHALL"]), Reply::ok());
@@ -206,6 +205,46 @@ fn data_that_a_small_disk_cannot_hold_is_refused_until_some_is_deleted() {
         let expected = Reply::Integer(i64::try_from(keys).unwrap());
         wait_until("reads continue", || nodes.client(1).run(&["DBSIZE"]) == expected);
     }
+    drop(nodes);
+}
+
+#[test]
+fn a_restart_on_a_shared_disk_changes_no_limit() {
+    let Some((mut nodes, _mounts)) = on_disks("shared-disk", &[200]) else { return };
+    nodes.start_all();
+    let mut client = nodes.client(1);
+    (0..300).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    wait_until("it has taken a snapshot", || nodes.log(1).contains("took a snapshot"));
+    fs::write(nodes.data(1).join("ballast"), vec![1; 110 << 20]).unwrap();
+    let capacity = |nodes: &Nodes| nodes.info(1, "disk_capacity").parse::<u64>().unwrap();
+    let before = capacity(&nodes);
+    // Without the file, the node knows the size of its disk, but not how compact its snapshot is.
+    for (is_upgrade, expected) in [(false, before), (true, 75 << 20)] {
+        nodes.kill(1);
+        if is_upgrade {
+            fs::remove_file(nodes.data(1).join("log/room")).unwrap();
+        }
+        nodes.restart(1);
+        assert_eq!(write(&mut nodes.client(1), 300..310), []);
+        assert!(capacity(&nodes).abs_diff(expected) < expected / 50, "{before}, then {}", capacity(&nodes));
+    }
+    drop(nodes);
+}
+
+#[test]
+fn a_queue_that_has_filled_the_rest_of_a_shared_disk_can_be_drained_and_filled_again() {
+    let Some((mut nodes, _mounts)) = on_disks("drained", &[96]) else { return };
+    fs::create_dir(nodes.data(1).join("lost+found")).unwrap();
+    fs::write(nodes.data(1).join("lost+found/ballast"), vec![1; 56 << 20]).unwrap();
+    nodes = nodes.with_election_timeout(20_000).started();
+    let value = "v".repeat(VALUE_BYTES);
+    for _ in 0..2 {
+        let mut client = nodes.client(1);
+        let count = (0..).take_while(|_| !client.run(&["LPUSH", "q", &value]).is_error("")).count();
+        assert!((130..170).contains(&count), "{count} values fit");
+        assert!((0..count).all(|_| client.run(&["RPOP", "q"]) == Reply::bulk(&value)));
+    }
+    assert!(!nodes.log(1).contains("full"), "{}", nodes.log(1));
     drop(nodes);
 }
 
@@ -235,9 +274,8 @@ fn a_cache_keeps_its_keys_when_another_program_or_a_restore_leaves_little_space(
     let ballast = nodes.data(1).join("ballast");
     fs::write(&ballast, vec![1; 90 << 20]).unwrap();
     nodes.restart(1);
-    assert_only_growth_stops(&nodes, 1, 200);
-    fs::remove_file(ballast).unwrap();
-    wait_until("the data can grow again", || write(&mut nodes.client(1), 0..1).is_empty());
+    assert_eq!(write(&mut nodes.client(1), 200..201), []);
+    assert_eq!(nodes.client(1).run(&["DBSIZE"]), Reply::Integer(201));
 
     succeed(&nodes, &["restore", "copy", "--data", "d2", "--id", "2"]);
     nodes.start_with_options(2, &[]);
@@ -251,12 +289,12 @@ fn a_cache_on_a_small_disk_evicts_only_for_maxmemory() {
     let Some((mut nodes, _mounts)) = on_disks("small-cache", &[64]) else { return };
     nodes = nodes.with_election_timeout(20_000).with(&CACHE).started();
     let mut client = nodes.client(1);
-    let errors: Vec<_> = (0..200).flat_map(|key| write(&mut client, key..key + 1)).collect();
+    let errors: Vec<_> = (0..300).flat_map(|key| write(&mut client, key..key + 1)).collect();
     let number = |field| nodes.info(1, field).parse::<u64>().unwrap();
     assert_eq!(number("evicted_keys"), 0);
     assert!(!errors.is_empty() && errors.iter().all(|it| it.is_error(TOO_LARGE)), "{errors:?}");
     assert_eq!(client.run(&["CONFIG", "SET", "maxmemory", "12mb"]), Reply::ok());
-    (200..500).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    (300..600).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
     wait_until("the data fits", || number("used_memory") <= number("maxmemory"));
     succeed(&nodes, &["status", "--connect", "unix:c1"]);
     drop(nodes);
@@ -269,15 +307,15 @@ fn an_upgrade_waits_instead_of_refusing_what_a_small_disk_holds() {
     nodes.set_release(1, 6);
     nodes.start_all();
     let mut client = nodes.client(1);
-    (0..180).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    (0..260).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
     nodes.kill(1);
     nodes.set_release(1, 8);
     nodes.restart(1);
     wait_until("the node warns", || nodes.log(1).contains("the new cluster version waits"));
     let mut client = nodes.client(1);
-    assert_eq!(write(&mut client, 180..181), []);
+    assert_eq!(write(&mut client, 260..261), []);
     assert_eq!(nodes.info(1, "cluster_version"), "6");
-    (100..181).for_each(|key| assert_eq!(client.run(&["DEL", &key.to_string()]), Reply::Integer(1)));
+    (100..261).for_each(|key| assert_eq!(client.run(&["DEL", &key.to_string()]), Reply::Integer(1)));
     wait_until("the version is active", || nodes.info(1, "cluster_version") == "8");
     drop(nodes);
 }
@@ -291,7 +329,7 @@ fn a_leader_with_a_large_disk_refuses_what_its_followers_cannot_hold() {
     let probe = ["SETRANGE", "list", "30000000", "v"];
     assert_eq!(nodes.client(1).run(&["RPUSH", "list", "v"]), Reply::Integer(1));
     wait_until("the leader knows the disks", || nodes.client(1).run(&probe).is_error(TOO_LARGE));
-    assert!(load_until_refused(&mut nodes.client(2)) < 180);
+    assert!(load_until_refused(&mut nodes.client(2)) < 270);
     assert_eq!(nodes.client(3).run(&["DEL", "0"]), Reply::Integer(1));
     drop(nodes);
 }

@@ -75,7 +75,7 @@ fn check_log_is_unused(data: &Path, identity: wal::Identity) -> Result<(), Failu
     let path = data.join(LOG_DIRECTORY);
     if path.exists() {
         let disk = Directory::open(&path).map_err(|error| lock_failure(&error))?;
-        wal::create(disk, identity, space::log_sizes(data)).map_err(|error| wal_failure(&error))?;
+        wal::create(disk, identity, space::initial_log_sizes()).map_err(|error| wal_failure(&error))?;
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ mod layout;
 pub mod new_cluster;
 pub mod recover;
 pub mod restoring;
+pub(crate) mod room;
 pub(crate) mod space;
 
 use std::collections::BTreeSet;
@@ -270,7 +271,7 @@ fn format_after(
     sync_directories_above(data).map_err(cannot_create)?;
     let disk = Directory::open(&data.join(LOG_DIRECTORY)).map_err(|error| lock_failure(&error))?;
     let mut log =
-        wal::create(disk, node.identity, space::log_sizes(data)).map_err(|error| wal_failure(&error))?;
+        wal::create(disk, node.identity, space::initial_log_sizes()).map_err(|error| wal_failure(&error))?;
     begin_first_log(&mut log, last).map_err(|error| Failure::io(error.to_string()))?;
     // The identity marks the directory as formatted, so it is written last.
     files
@@ -323,7 +324,8 @@ pub(super) fn open_storage(
         created.map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
         Directory::open(&path).map_err(|error| lock_failure(&error))
     };
-    let (log, snapshots, options) = (open(LOG_DIRECTORY)?, open(SNAPSHOT_DIRECTORY)?, space::log_sizes(data));
+    let (log, snapshots, options) =
+        (open(LOG_DIRECTORY)?, open(SNAPSHOT_DIRECTORY)?, space::initial_log_sizes());
     if cfg!(debug_assertions) && std::env::var_os("TEST_FAULTS").is_some() {
         quorate_node::test_faults::enable(identity.node);
     }
@@ -360,11 +362,16 @@ pub(super) fn open_storage(
     Ok(storage)
 }
 
-/// Reserves the disk space that the next start needs, if that is possible.
-pub(super) fn reserve_space(mut storage: Storage<Directory>) -> Result<Storage<Directory>, Failure> {
+/// Reserves the disk space that the next start needs, if that is possible, and lets the segments grow.
+pub(super) fn reserve_space(
+    data: &Path,
+    mut storage: Storage<Directory>,
+) -> Result<Storage<Directory>, Failure> {
     if !storage.writer.hold_space_for_recovery().map_err(|error| wal_failure(&error))? {
         info!("cannot reserve disk space for the next start, which may fail if the disk is full");
     }
+    let grown = storage.writer.grow_segments(space::segment_bytes_max(data));
+    grown.map_err(|failure| wal_failure(&failure.into()))?;
     Ok(storage)
 }
 

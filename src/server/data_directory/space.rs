@@ -32,7 +32,20 @@ pub(crate) fn measure(data: &Path, plenty: u64) -> DiskSpace {
     DiskSpace { free, used: sizes.sum() }
 }
 
-/// The sizes for the log in a data directory.
-pub(super) fn log_sizes(data: &Path) -> LogSizes {
-    LogSizes::for_room(measure(data, u64::MAX).room())
+/// The room if there were no other files, in bytes; 0 if that is unknown.
+pub(super) fn file_system_bytes(data: &Path) -> u64 {
+    statvfs(data).map_or(0, |found| {
+        let reserved = found.f_bfree.saturating_sub(found.f_bavail);
+        found.f_blocks.saturating_sub(reserved).saturating_mul(found.f_frsize)
+    })
+}
+
+/// The sizes with which a log is created and opened: those for the smallest disk.
+pub(super) fn initial_log_sizes() -> LogSizes {
+    LogSizes::for_room(1)
+}
+
+/// The size to which the segments in a data directory grow, in bytes.
+pub(super) fn segment_bytes_max(data: &Path) -> u64 {
+    LogSizes::for_room(measure(data, u64::MAX).room()).segment_bytes
 }

@@ -24,7 +24,7 @@
 //! The log consists of files of a fixed size. The next one is prepared in advance under a temporary name:
 //! either an old segment is recycled, or the space for a new file is allocated. So a full disk is noticed
 //! before a batch is written (R16). The file gets its final name when its header and first record are
-//! durable, so a file with a segment's name is always valid.
+//! durable, so a file with a segment's name is always valid. Later segments can be larger (`growth`).
 //!
 //! The first write to an allocated block costs a commit of metadata. So the writer keeps some zeros ahead of
 //! small records, but not of large ones.
@@ -72,6 +72,7 @@
 mod check;
 mod error;
 mod extent;
+mod growth;
 mod protection;
 mod reader;
 mod rebuild;

@@ -458,7 +458,9 @@ fn copy_newest_segment<D: Disk>(
     let prepared = if has_prepared { disk.open(PREPARED_NAME) } else { disk.create(PREPARED_NAME) };
     let file = prepared.during("open", PREPARED_NAME).map_err(|failure| full_or_failed(failure, offset))?;
     let length = disk.length(&file).during("read the length of", PREPARED_NAME)?;
-    let length = length.max(options.segment_bytes).max(offset);
+    // A segment that is larger than `segment_bytes` keeps its space for votes.
+    let with_reserve = (offset + options.reserve_bytes).min(newest.len() as u64);
+    let length = length.max(options.segment_bytes).max(with_reserve);
     let valid = iter::once(&newest[..end.offset]);
     let written = write_pieces(disk, &file, 0, valid).during("write", PREPARED_NAME);
     written.map_err(|failure| full_or_failed(failure, length))?;

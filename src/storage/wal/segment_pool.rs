@@ -115,6 +115,11 @@ impl<F> SegmentPool<F> {
         Ok(if prepared.length < length { NextSegment::Preparing } else { NextSegment::Ready })
     }
 
+    /// Creates the file in preparation again if it is new. That frees what a failed allocation has taken.
+    pub(super) fn restart_if_empty(&mut self) {
+        self.preparing.take_if(|prepared| prepared.length == 0);
+    }
+
     /// The length of the file in preparation, in bytes.
     pub(super) fn prepared_bytes(&self) -> u64 {
         self.preparing.as_ref().map_or(0, |prepared| prepared.length)

@@ -17,6 +17,7 @@ use quorate_raft::{
 
 use super::error::{OpenError, ReadError, WriteError};
 use super::extent::Extent;
+use super::growth::Growth;
 use super::protection::Protection;
 use super::reader::{PendingRead, Reader, Segments};
 use super::record::{
@@ -47,12 +48,14 @@ pub struct Writer<D: Disk> {
     pub(super) disk: D,
     pub(super) identity: Identity,
     pub(super) options: LogSizes,
+    /// `None` if the size of segments in `options` is fixed.
+    pub(super) growth: Option<Growth>,
     /// Older segments that are still needed, oldest first.
     pub(super) sealed: VecDeque<SealedSegment>,
     pub(super) active: ActiveSegment<D::File>,
     reader: Reader<D::File>,
     /// Files for the next segments.
-    segment_pool: SegmentPool<D::File>,
+    pub(super) segment_pool: SegmentPool<D::File>,
     pub(super) state: LogState,
     /// `None` unless the log was opened with [`open_for_repair`](super::open_for_repair).
     pub(super) protection: Option<Protection<D::File>>,
@@ -197,6 +200,7 @@ impl<D: Disk> Writer<D> {
             disk,
             identity,
             options,
+            growth: None,
             sealed,
             active,
             reader,
@@ -357,7 +361,7 @@ impl<D: Disk> Writer<D> {
     /// enough to reject writes from clients (R16).
     pub fn prepare(&mut self) -> Result<NextSegment, WriteError> {
         self.check_failed()?;
-        let step = self.segment_pool.prepare(&mut self.disk, self.options.segment_bytes);
+        let step = self.with_fitting_size(|log, size| log.segment_pool.prepare(&mut log.disk, size));
         self.remember_failure(step)
     }
 
@@ -495,8 +499,8 @@ impl<D: Disk> Writer<D> {
     fn rotate(&mut self, parts_bytes: usize) -> Result<RecordLocation, WriteError> {
         let first_record_end = SEGMENT_HEADER_BYTES + record_bytes(PREAMBLE_BYTES + parts_bytes);
         let length_min = first_record_end as u64 + self.options.reserve_bytes;
-        let length = length_min.max(self.options.segment_bytes);
-        let prepared = self.segment_pool.take(&mut self.disk, length)?;
+        let prepared =
+            self.with_fitting_size(|log, size| log.segment_pool.take(&mut log.disk, size.max(length_min)))?;
         let header = Header {
             identity: self.identity,
             number: self.active.segment.number.next(),
@@ -508,6 +512,7 @@ impl<D: Disk> Writer<D> {
         let location = RecordLocation { segment: header.number, offset: SEGMENT_HEADER_BYTES as u64, link };
         let ActiveSegment { segment, offset: end, length, .. } = mem::replace(&mut self.active, next);
         self.sealed.push_back(SealedSegment { segment, end, length });
+        self.choose_segment_size()?;
         Ok(location)
     }
 

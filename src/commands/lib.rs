@@ -110,6 +110,7 @@ pub use context::{
 };
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;
+pub use execute::idle_waits::{unblocked_by, with_fixed_ids, would_wait};
 pub use execute::{
     KeyListing, Slots, apply, apply_some, change_nothing, common_slot, fingerprint, is_remembered, large,
     leading_reads, may_only_read, must_wait, next_claim, prefetch, read, read_within, redirection,

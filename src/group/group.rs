@@ -279,11 +279,8 @@ impl Group {
     /// request or the reply to one.
     pub fn receive(&mut self, now: Now, from: NodeId, message: PeerMessage, peers: &mut Peers) {
         match message {
-            PeerMessage::Request(number, request) => {
-                self.receive_request(now, (from, number, None), request, peers);
-            }
-            PeerMessage::Write(number, term, request) => {
-                self.receive_request(now, (from, number, Some(term)), request, peers);
+            PeerMessage::Request(..) | PeerMessage::Write(..) | PeerMessage::IdleWait(..) => {
+                self.receive_request(now, from, message, peers);
             }
             PeerMessage::Withdraw(first, last, term) => {
                 if let Some(index) = self.replica.withdraw(now, from, first..=last, term) {
@@ -381,6 +378,7 @@ impl Group {
         self.peers_with_caches.remove(&peer);
         self.executed_by_leader.take_if(|(node, _)| *node == peer);
         self.replica.on(now, Event::ConnectionChanged(peer));
+        self.return_deferred(peer);
         self.pending.connection_lost(now.monotonic, peer);
     }
 
@@ -425,7 +423,10 @@ impl Group {
         if reads_own_node || changes_node && batch.is_write() {
             self.pending.update(number, |pending| pending.reads_own_node = true);
         }
-        self.submit(now, number, batch, peers);
+        match batch.blocks_until {
+            Some(_) => self.submit_blocking(now, (client, number), batch, peers),
+            None => self.submit(now, number, batch, peers),
+        }
         number
     }
 
@@ -493,6 +494,9 @@ impl Group {
             }
             return;
         }
+        if let Some(response) = self.end_deferred(&batch.request.batch) {
+            return self.pending.respond(now.monotonic, number, response);
+        }
         if self.rejects_write(&batch.request) {
             // If the request has an id, an earlier attempt may still be in the log. So the outcome is
             // unknown.
@@ -502,7 +506,7 @@ impl Group {
         let reply_to = ReplyTo::Local(number);
         match batch.admin {
             Some(admin) => self.administrate(now, reply_to, admin.request, admin.user.as_ref()),
-            None => self.replica.on(now, Event::Request(reply_to, batch.request)),
+            None => self.pass_to_replica(now, reply_to, batch.request, self.pending.is_idle_wait(number)),
         }
     }
 
@@ -750,6 +754,8 @@ impl Group {
         });
         self.check_sealed(now.monotonic);
         self.check_timeouts(now.monotonic, peers);
+        self.check_deferred(now);
+        self.finish_idle_checks(now, peers);
         self.limit_replication(now.monotonic, peers);
     }
 

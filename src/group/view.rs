@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use quorate_base::budget::Budget;
-use quorate_base::pool::Pool;
 use quorate_base::identity::ClusterId;
+use quorate_base::pool::Pool;
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{Member, NodeProcess, Rejection};
 use quorate_raft::{NodeId, Status, Term};

@@ -476,7 +476,9 @@ impl World {
 /// Injects a bug: replies to blocked clients as if their timeouts had passed.
 fn wake_blocked(node: &mut Node, is_affected: impl Fn(&Pending) -> bool) {
     let pending = &mut node.group.pending;
-    for number in pending.find(|request| request.is_blocked() && is_affected(request)) {
+    for number in
+        pending.find(|request| (request.is_blocked() || request.is_idle_wait()) && is_affected(request))
+    {
         let client =
             pending.update(number, |request| std::mem::replace(&mut request.client, Requester::Nobody));
         pending.outcomes.extend(client.map(|client| (client, Outcome::Done(vec![Value::NilArray]))));

@@ -48,6 +48,8 @@ pub(super) struct Client {
     node: usize,
     /// Increases with each attempt, so that timeouts of earlier attempts are ignored.
     attempt: u64,
+    /// Whether a blocking command has just timed out. A worker then usually sends the next one.
+    has_timed_out: bool,
 }
 
 /// Whether the connection of a client is authenticated.
@@ -216,6 +218,7 @@ impl World {
         let is_administrator = self.is_administrator(at);
         let (read, expired) = self.read_of_expired_key().filter(|_| !is_administrator).unzip();
         let permissions = is_administrator.then(|| self.random_permissions());
+        let has_timed_out = std::mem::take(&mut self.clients[at].has_timed_out);
         let (batch, kind) = if let Some(mix) = &self.command_mix {
             let (replies, store) = self.oracle.generated();
             let GeneratedRequest { commands, batch } = match permissions {
@@ -228,6 +231,8 @@ impl World {
             (batch, RequestKind::Once)
         } else if let Some(read) = read {
             (read, RequestKind::Read)
+        } else if has_timed_out && self.prng.chance(700) {
+            self.random_blocking_request(number)
         } else if let Some(write) = self.random_field_request() {
             (write, RequestKind::Once)
         } else {
@@ -343,6 +348,28 @@ impl World {
         }
     }
 
+    fn random_blocking_request(&mut self, number: u64) -> (Batch, RequestKind) {
+        let ClientSettings { keys, has_streams, has_collections, .. } = self.settings.clients;
+        let random = match has_streams && (!has_collections || self.prng.chance(500)) {
+            true => streams::random_blocking_request,
+            false => collections::random_blocking_request,
+        };
+        (random(&mut self.prng, number, keys), RequestKind::Blocking)
+    }
+
+    /// Counts and checks the reply nil to a blocking command or a transaction.
+    fn check_nil(&mut self, at: usize, request: &ClientRequest) -> Checked {
+        self.oracle.reject_request(request.number)?;
+        if request.kind == RequestKind::Blocking {
+            self.clients[at].has_timed_out = true;
+            self.sometimes.blocked_timeouts += 1;
+            self.sometimes.idle_waits += u64::from(self.oracle.check_timeout(request.number)?);
+        } else {
+            self.sometimes.transactions_aborted += 1;
+        }
+        Ok(())
+    }
+
     /// A random request for a collection or a stream. `None` if the run uses neither, or if the random choice
     /// is another kind of request.
     fn random_collection_request(&mut self, number: u64) -> Option<(Batch, RequestKind)> {
@@ -353,12 +380,7 @@ impl World {
             return Some((request, kind));
         }
         if self.settings.clients.has_blocking && self.prng.chance(250) {
-            let ClientSettings { keys, has_streams, has_collections, .. } = self.settings.clients;
-            let random = match has_streams && (!has_collections || self.prng.chance(500)) {
-                true => streams::random_blocking_request,
-                false => collections::random_blocking_request,
-            };
-            return Some((random(&mut self.prng, number, keys), RequestKind::Blocking));
+            return Some(self.random_blocking_request(number));
         }
         if self.settings.clients.has_streams && self.prng.chance(500) {
             self.sometimes.streams += 1;
@@ -587,10 +609,7 @@ impl World {
             }
             // The timeout has passed, or the watched key has changed.
             (_, RequestKind::Blocking | RequestKind::Transaction) if reply == Value::Nil => {
-                let is_blocking = request.kind == RequestKind::Blocking;
-                self.sometimes.blocked_timeouts += u64::from(is_blocking);
-                self.sometimes.transactions_aborted += u64::from(!is_blocking);
-                self.oracle.reject_request(request.number)?;
+                self.check_nil(at, &request)?;
                 self.record_outcome(at, &request, RequestOutcome::Nothing);
             }
             // The request was executed, or denied. The oracle knows whether the user had the permission.

@@ -120,6 +120,7 @@ counters! {
     unnecessary_writes = "writes answered without a log entry, because they changed nothing",
     elements_taken = "blocking commands that returned an element",
     blocked_timeouts = "blocking commands that ended with a timeout",
+    idle_waits = "blocking commands that timed out without a log entry",
     streams = "requests about streams",
     scripts = "requests about scripts",
     random_scripts = "requests with random scripts or libraries",

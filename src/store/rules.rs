@@ -254,6 +254,8 @@ rules! {
         SubscriberCounts,
         /// A node tells all others which of its blocked clients have left.
         CancellationReports,
+        /// The leader defers the log entry of a blocking command that follows a timeout.
+        IdleWaits,
         /// Nodes report their measured memory, and a log entry can use all of it that is free.
         MemoryPool,
     }

@@ -42,6 +42,29 @@ fn clients_of_all_nodes_are_served_in_the_order_of_their_arrival() {
 }
 
 #[test]
+fn an_idle_worker_keeps_waiting_when_the_leader_fails() {
+    let mut nodes = Nodes::new("blocking-idle", 3).with_long_timeouts().started();
+    let (leader, followers) = nodes.roles();
+    let [_lost, mut worker] = [leader, followers[0]].map(|id| {
+        let mut worker = nodes.client(id);
+        wait_until("a timeout needs no log entry", || {
+            let before = nodes.info(leader, "commit");
+            !worker.run(&["BLPOP", "q", "0.01"]).is_error("") && nodes.info(leader, "commit") == before
+        });
+        worker.send(&command(&["BLPOP", "q", "600"])).expect("the node listens");
+        wait_until("the worker waits", || blocked(&nodes, id) == 1);
+        worker
+    });
+    nodes.kill(leader);
+    nodes.leader();
+    wait_until("the new leader accepts writes", || {
+        !nodes.client(followers[1]).run(&["SET", "k", "v"]).is_error("")
+    });
+    assert_eq!(nodes.client(followers[1]).run(&["RPUSH", "q", "a"]), Reply::Integer(1));
+    assert_eq!(worker.read_reply().expect("an element"), element("q", "a"));
+}
+
+#[test]
 fn a_change_of_the_leader_is_invisible_to_clients_that_wait() {
     let mut nodes = Nodes::new("blocking-leader", 3).with_long_timeouts().started();
     let (leader, followers) = nodes.roles();

@@ -23,6 +23,7 @@
 mod blocked_clients;
 mod cached_scripts;
 mod checks;
+pub(crate) mod idle_waits;
 mod key_listing;
 pub mod large;
 pub(crate) mod limits;

@@ -120,4 +120,6 @@ pub enum PeerMessage {
     /// The clients of these blocking commands of the sender have left. Sent to the nodes that could become
     /// the next leader. Needs cluster version 8.
     Cancelled(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<u64>),
+    /// Like `Write`, for a blocking command whose log entry the leader may defer. Needs cluster version 8.
+    IdleWait(RequestNumber, Term, Request),
 }

@@ -54,12 +54,28 @@ impl PendingRequests {
         // No replica has the command, so it is dropped. The port closes a blocked client that has left.
         if end == End::Shutdown && self.take_batch(number).is_some() {
             self.end(number, Outcome::Blocked);
+        } else if self.is_idle_wait(number) && self.take_batch(number).is_some() {
+            self.end_wait(number, end);
         }
+    }
+
+    /// Ends a command that has waited, and can no longer get an element.
+    pub(super) fn end_wait(&mut self, number: RequestNumber, end: End) {
+        let Some(Pending { client, .. }) = self.remove(number) else { return };
+        let reply = match end {
+            End::Timeout => {
+                self.idle.record_timeout(client);
+                Value::NilArray
+            }
+            End::Error => Value::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into()),
+            End::Shutdown => return,
+        };
+        self.outcomes.push((client, Outcome::Done(vec![reply])));
     }
 
     /// Ends the waits of all commands.
     pub fn unblock_all(&mut self, end: End) {
-        self.indexes.blocked.clone().into_iter().for_each(|number| self.unblock(number, end));
+        (&self.indexes.blocked | &self.indexes.idle).into_iter().for_each(|number| self.unblock(number, end));
     }
 
     /// The client of a request has disconnected.
@@ -92,6 +108,7 @@ impl PendingRequests {
     /// the commands are removed from the queue as if the clients had disconnected.
     pub fn give_up_blocked(&mut self) {
         self.indexes.blocked.clone().into_iter().for_each(|number| self.fail(number, UNCERTAIN));
+        self.give_up_idle_waits(self.indexes.idle.clone());
     }
 
     /// The queue has only these commands of this node, and it is unknown how the others have ended.
@@ -99,6 +116,7 @@ impl PendingRequests {
         for number in &self.indexes.blocked - queued {
             self.end(number, Outcome::Failed(UNCERTAIN.into()));
         }
+        self.give_up_idle_waits(&self.indexes.idle - queued);
     }
 
     /// Records the leader. The previous one may not have removed the commands whose clients have
@@ -123,14 +141,16 @@ impl PendingRequests {
             BlockingEvent::Executed => unreachable!("the replica turns it into `Served`"),
             // Also if the command did not have to wait, and the reply of the leader has not arrived yet.
             BlockingEvent::Served(value) => self.end(number, Outcome::Done(vec![value])),
-            BlockingEvent::Removed(command) => {
-                if self.indexes.blocked.contains(&number)
-                    && let Some(pending) = self.remove(number)
-                {
-                    self.outcomes
-                        .extend(outcome_of_removal(&pending, &command).map(|it| (pending.client, it)));
+            BlockingEvent::Removed(command) => match self.requests().get(&number) {
+                Some(&Pending { state: RequestState::Unblocking(end), .. }) => self.end_wait(number, end),
+                // The leader had lost the connection to this node, so the command is sent again.
+                Some(&Pending { state: RequestState::Blocked, blocks_until, .. }) => {
+                    let commands = quorate_commands::Batch::try_from(command.to_vec()).unwrap_or_default();
+                    let batch = ClientBatch { blocks_until, ..ClientBatch::new(commands) };
+                    self.end(number, Outcome::Partial(Vec::new(), Box::new(batch)));
                 }
-            }
+                _ => {}
+            },
         }
     }
 
@@ -141,7 +161,7 @@ impl PendingRequests {
             self.add(now, number, Requester::Nobody, &ClientBatch::default());
         }
         let client = self.update(number, |pending| {
-            (pending.state, pending.deadline) = (RequestState::Blocked, None);
+            (pending.state, pending.deadline, pending.is_idle) = (RequestState::Blocked, None, false);
             pending.timer = pending.blocks_until.or(AT_ONCE).filter(|until| *until < Instant(u64::MAX));
             if let Some(end) = pending.early_end {
                 // The first removal may have been lost.
@@ -168,7 +188,7 @@ impl Group {
             let batch = ClientBatch::new(quorate_commands::unblocking(self.id().0, numbers));
             self.request(now, Requester::Nobody, batch, peers);
         }
-        if self.replica.store().blocked().is_empty() || !self.leads() {
+        if self.replica.store().blocked().is_empty() && self.pending.deferred.is_empty() || !self.leads() {
             return;
         }
         let membership = self.replica.membership();
@@ -177,6 +197,8 @@ impl Group {
             *node != self.id() && (membership.get(*node).is_none() || is_cut_off)
         };
         let lost = self.replica.store().blocked().nodes().map(NodeId).find(is_lost);
+        let with_deferred: Vec<NodeId> = self.pending.deferred.nodes().filter(is_lost).collect();
+        with_deferred.into_iter().for_each(|node| self.return_deferred(node));
         if let Some(node) = lost {
             self.replica.unblock_node(now, node);
         }
@@ -214,20 +236,4 @@ impl Group {
             }
         }
     }
-}
-
-/// The outcome of a command that was removed from the queue. If this node did not ask for that, the leader
-/// had lost the connection to this node. Then the command is sent again.
-fn outcome_of_removal(pending: &Pending, command: &[u8]) -> Option<Outcome> {
-    let RequestState::Unblocking(end) = pending.state else {
-        let commands = quorate_commands::Batch::try_from(command.to_vec()).unwrap_or_default();
-        let batch = ClientBatch { blocks_until: pending.blocks_until, ..ClientBatch::new(commands) };
-        return Some(Outcome::Partial(Vec::new(), Box::new(batch)));
-    };
-    let reply = match end {
-        End::Timeout => Value::NilArray,
-        End::Error => Value::Error("UNBLOCKED client unblocked via CLIENT UNBLOCK".into()),
-        End::Shutdown => return None,
-    };
-    Some(Outcome::Done(vec![reply]))
 }

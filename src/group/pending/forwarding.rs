@@ -3,8 +3,8 @@
 
 use quorate_base::limits::{FORWARDED_BYTES_MAX, FORWARDED_COMMANDS_MAX};
 use quorate_base::time::{Instant, Now};
-use quorate_raft::{NodeId, Term};
-use quorate_replica::{Event, Job, OwnEntry, Reply, ReplyTo, Request, RequestNumber, Response};
+use quorate_raft::NodeId;
+use quorate_replica::{Job, OwnEntry, Reply, ReplyTo, RequestNumber, Response};
 use quorate_store::Rule;
 
 use super::attempts::{Attempt, Tracking};
@@ -41,6 +41,9 @@ impl Group {
             None if batch.is_empty() && supported.is_some_and(|it| it.has(Rule::FollowerReads)) => {
                 PeerMessage::ReadIndex(number, self.replica.term_for_question())
             }
+            None if tracking == Tracking::Log && self.pending.is_idle_wait(request) => {
+                PeerMessage::IdleWait(number, term, std::mem::take(&mut batch.request))
+            }
             None if tracking == Tracking::Log => {
                 PeerMessage::Write(number, term, std::mem::take(&mut batch.request))
             }
@@ -49,23 +52,34 @@ impl Group {
         if !peers.send(leader, &message) {
             return self.pending.fail(request, BUSY);
         }
-        if let PeerMessage::Write(.., sent) | PeerMessage::Request(_, sent) = message {
+        if let PeerMessage::Write(.., sent)
+        | PeerMessage::IdleWait(.., sent)
+        | PeerMessage::Request(_, sent) = message
+        {
             batch.request = sent;
         }
         self.pending.record_forwarded(now, number, Attempt { request, batch, leader, term, tracking });
     }
 
-    /// Handles a request that another node has forwarded. With a `term`, that node looks for it in the log.
+    /// Handles a request that another node has forwarded. With a term, that node looks for it in the log.
     pub(crate) fn receive_request(
         &mut self,
         now: Now,
-        (from, number, term): (NodeId, RequestNumber, Option<Term>),
-        request: Request,
+        from: NodeId,
+        message: PeerMessage,
         peers: &mut Peers,
     ) {
+        let (number, term, request, is_idle) = match message {
+            PeerMessage::Request(number, request) => (number, None, request, false),
+            PeerMessage::Write(number, term, request) => (number, Some(term), request, false),
+            PeerMessage::IdleWait(number, term, request) => (number, Some(term), request, true),
+            _ => unreachable!("the message contains a request"),
+        };
         let reply_to = term.map_or(ReplyTo::Peer(from, number), |term| ReplyTo::Tracked(from, number, term));
         if request.batch.size() > FORWARDED_BYTES_MAX || request.batch.len() > FORWARDED_COMMANDS_MAX {
             peers.reject_sender(from, "invalid message: it forwards a request that is too large");
+        } else if let Some(response) = self.end_deferred(&request.batch) {
+            self.output.replies.push(Reply { reply_to, response });
         } else if !request.batch.is_read_only() && self.silence.may_be_old(now.monotonic, from) {
             // The client may have left long ago. If not, its node sends the request again.
             self.output.replies.push(Reply { reply_to, response: Response::NotLeader(request) });
@@ -81,7 +95,7 @@ impl Group {
             };
             peers.send(from, &message);
         } else {
-            self.replica.on(now, Event::Request(reply_to, request));
+            self.pass_to_replica(now, reply_to, request, is_idle);
         }
     }
 

@@ -8,8 +8,10 @@
 mod attempts;
 mod blocking;
 mod clock;
+mod deferred;
 mod follower_reads;
 mod forwarding;
+mod idle;
 mod outcome;
 mod question_pacing;
 mod responses;

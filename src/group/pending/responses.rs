@@ -8,7 +8,7 @@
 use quorate_base::time::{Instant, Span};
 use quorate_raft::{Index, NodeId, Position};
 use quorate_replica::{RequestNumber, Response};
-use quorate_store::ClusterVersion;
+use quorate_store::{ClusterVersion, Value};
 
 use super::attempts::{Attempt, Tracking};
 use super::outcome::{BUSY, OVERWRITTEN, Outcome, READ_LOST, UNCERTAIN};
@@ -165,13 +165,19 @@ impl PendingRequests {
             self.update(number, |pending| pending.state = RequestState::Held(index, Box::new(outcome)));
             return;
         }
+        if let Some(end) = pending.early_end.filter(|_| pending.is_idle)
+            && matches!(&outcome, Outcome::Done(values) if values[..] == [Value::NilArray])
+        {
+            // The leader has dropped the deferred command.
+            return self.end_wait(number, end);
+        }
         let is_held = pending.reads_own_node && pending.attempt().is_some();
         self.read_at.extend(executed.filter(|_| !pending.is_write).map(|index| (pending.client, index)));
         match executed {
             Some(index) if is_held => {
                 self.update(number, |pending| {
                     pending.state = RequestState::Held(index, Box::new(outcome));
-                    (pending.deadline, pending.timer) = (None, Some(now + HOLD_MAX));
+                    (pending.is_idle, pending.deadline, pending.timer) = (false, None, Some(now + HOLD_MAX));
                 });
             }
             _ => self.end(number, outcome),
@@ -186,7 +192,10 @@ impl PendingRequests {
     }
 
     pub(super) fn end_held(&mut self, number: RequestNumber) {
-        if let Some(Pending { client, state: RequestState::Held(_, outcome), .. }) = self.remove(number) {
+        if let Some(Pending { client, state: RequestState::Held(_, outcome), catch_up, .. }) =
+            self.remove(number)
+        {
+            self.idle.caught_up = self.idle.caught_up.max(catch_up.map(|_| number));
             self.outcomes.push((client, *outcome));
         }
     }

@@ -30,6 +30,8 @@ pub struct Pending {
     pub blocks_until: Option<Instant>,
     /// How the wait ends, if it was cancelled before the command has entered the queue of blocked clients.
     pub(super) early_end: Option<End>,
+    /// Whether it is an idle wait: its client is blocked, although the command is not in the queue (`idle`).
+    pub(super) is_idle: bool,
     /// Set if it has no commands, and only waits until this node has executed all confirmed writes.
     pub catch_up: Option<CatchUp>,
     /// Whether the client may next read from the state of this node what the request has changed.
@@ -49,7 +51,7 @@ pub enum RequestState {
     Queued(Box<ClientBatch>),
     /// The decision whether its slot moves to another shard.
     Sealed(Box<ClientBatch>),
-    /// The read index, after which this follower executes it.
+    /// The read index, after which this follower executes it, or it can become an idle wait.
     AwaitsReadIndex(Box<ClientBatch>),
     /// The replica of this node.
     Local,
@@ -89,6 +91,11 @@ impl Pending {
     /// Whether it is in the replicated queue of blocked clients.
     pub fn is_blocked(&self) -> bool {
         matches!(self.state, RequestState::Blocked | RequestState::Unblocking(_))
+    }
+
+    /// Whether its client is blocked, although the leader may have deferred the command.
+    pub fn is_idle_wait(&self) -> bool {
+        self.is_idle
     }
 
     /// For a command such as BLPOP: whether its client has left, or is about to be disconnected.

@@ -10,6 +10,8 @@ use quorate_replica::RequestNumber;
 
 use super::attempts::Forwarded;
 use super::clock::{RequestClock, additional_timeout};
+use super::deferred::DeferredWaits;
+use super::idle::IdleCandidates;
 use super::outcome::{BUSY, Outcome};
 use super::sealed::Seal;
 use super::state::{End, Pending, RequestState};
@@ -27,6 +29,8 @@ pub struct PendingRequests {
     /// The number of the latest request.
     last_number: RequestNumber,
     pub(crate) forwarded: Forwarded,
+    pub(super) idle: IdleCandidates,
+    pub(super) deferred: DeferredWaits,
     /// The clients of the requests that were returned to the queue since they were last taken, and how long
     /// after they were sent.
     pub returned: Vec<(Requester, Span)>,
@@ -64,6 +68,8 @@ pub(super) struct Indexes {
     queued_bytes: usize,
     pub(super) sealed: BTreeSet<RequestNumber>,
     pub(super) blocked: BTreeSet<RequestNumber>,
+    /// The idle waits that have a client.
+    pub(super) idle: BTreeSet<RequestNumber>,
     /// The commands that are in `blocked`, or may get there.
     may_block: BTreeSet<RequestNumber>,
     /// The members of `blocked` without a client.
@@ -117,6 +123,9 @@ impl Indexes {
         }
         if pending.blocks_until.is_some() {
             listing.apply(&mut self.may_block, number);
+            if pending.is_idle && pending.client != Requester::Nobody {
+                listing.apply(&mut self.idle, number);
+            }
         }
         if let Some(timer) = pending.timer {
             listing.apply(&mut self.timers, (timer, number));
@@ -138,6 +147,8 @@ impl PendingRequests {
             indexes: Indexes::default(),
             last_number,
             forwarded: Forwarded::new(last_number),
+            idle: IdleCandidates::default(),
+            deferred: DeferredWaits::default(),
             returned: Vec::new(),
             not_leader: None,
             leader: None,
@@ -166,12 +177,12 @@ impl PendingRequests {
 
     /// The number of requests that do not wait for an element.
     pub fn active_count(&self) -> usize {
-        self.requests.len() - self.indexes.blocked.len()
+        self.requests.len() - self.indexes.blocked.len() - self.indexes.idle.len()
     }
 
     /// The number of clients that wait for an element.
     pub fn blocked_count(&self) -> usize {
-        self.indexes.blocked.len() - self.indexes.abandoned.len()
+        self.indexes.blocked.len() - self.indexes.abandoned.len() + self.indexes.idle.len()
     }
 
     /// Whether a command waits for an element, or is on its way to the queue.
@@ -209,6 +220,7 @@ impl PendingRequests {
             is_write: batch.is_write() && !is_blocking_read,
             blocks_until: batch.blocks_until,
             early_end: None,
+            is_idle: false,
             catch_up: batch.catch_up,
             reads_own_node: false,
             unshared_change: None,
@@ -264,6 +276,9 @@ impl PendingRequests {
         if self.requests.get(&number).is_some_and(|pending| pending.early_end == Some(End::Shutdown)) {
             // A later attempt could take an element that was added after its client had left.
             return self.end(number, Outcome::Blocked);
+        }
+        if let Some(end) = self.end_of_idle_wait(number) {
+            return self.end_wait(number, end);
         }
         self.update(number, |pending| {
             // A request that the replica has returned no longer has its own limit.

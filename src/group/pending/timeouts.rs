@@ -119,12 +119,13 @@ impl PendingRequests {
         let (mut due, time, timeout) = (Due::default(), self.time(now), self.timeout);
         while let Some(&(_, number)) = self.indexes.timers.first().filter(|(at, _)| *at <= now) {
             let pending = &self.requests()[&number];
-            if pending.is_blocked() {
-                due.removals.push(number.0);
+            if pending.is_blocked() || pending.is_idle {
                 self.unblock(number, End::Timeout);
                 self.update(number, |pending| {
+                    due.removals.push(number.0);
                     pending.timer = Some(now + timeout);
-                    if pending.deadline.is_none() && pending.client != Requester::Nobody {
+                    if pending.deadline.is_none() && (pending.client != Requester::Nobody || pending.is_idle)
+                    {
                         (pending.since, pending.deadline) = (time, Some(time + timeout));
                     }
                 });

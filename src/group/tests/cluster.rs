@@ -25,12 +25,20 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Connects the nodes, and elects the first one.
-    pub(super) fn new(mut network: Network) -> Cluster {
+    pub(super) fn new(network: Network) -> Cluster {
+        Cluster::with_stores(network, Store::default)
+    }
+
+    pub(super) fn with_latest_version(network: Network) -> Cluster {
+        Cluster::with_stores(network, Store::latest)
+    }
+
+    fn with_stores(mut network: Network, store: fn() -> Store) -> Cluster {
         network.connect();
         let groups = [(IDS[LEADER], 10), (IDS[FOLLOWER], 1_000)].map(|(id, timeout)| {
             let mut config = Config::new(id, IDS.into());
             config.initial_election_timeout = Span::milliseconds(timeout);
-            let replica = Replica::new(config, Recovered::default(), Store::default(), Instant(0), 1);
+            let replica = Replica::new(config, Recovered::default(), store(), Instant(0), 1);
             Group::new(id, replica, SnapshotSchedule::new(1 << 30, 0, 0), Span::milliseconds(5_000), 1)
         });
         let mut cluster = Cluster { groups, network, has_caches: false, is_follower_behind: false };
@@ -57,7 +65,7 @@ impl Cluster {
         [LEADER, FOLLOWER].repeat(6).into_iter().for_each(|node| self.turn(node));
     }
 
-    fn turn(&mut self, node: usize) {
+    pub(super) fn turn(&mut self, node: usize) {
         let (now, other, mut storage) = (self.now(), 1 - node, StorageRequests::default());
         let messages = self.network.transmit(other);
         let (group, peers) = (&mut self.groups[node], &mut self.network.nodes[node]);

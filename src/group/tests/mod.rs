@@ -2,6 +2,7 @@
 
 mod cluster;
 mod connections;
+mod idle_waits;
 mod network;
 mod requests;
 mod shared_changes;

@@ -87,7 +87,7 @@ impl ReferenceModel {
             return fail("C12", format!("request {request} in entry {index} has the reply {value:?}"));
         }
         let denial = is_denial(value).then(|| Effect { changes: Vec::new(), reply: as_sent(value) });
-        let effect = denial.or_else(|| self.take(&inner, false));
+        let effect = denial.or_else(|| self.take(self.state, &inner, false));
         match (effect, events.next()) {
             (Some(effect), Some((_, BlockingEvent::Executed))) => {
                 self.serve(index, request, effect, value)?;
@@ -99,6 +99,7 @@ impl ReferenceModel {
                     *words.last_mut().expect("it has a name") = last.as_bytes();
                     command = Batch::one(&words);
                 }
+                self.record_waiting(request);
                 self.waiting.push(Waiting { id, number: request, command, has_lost_key: false });
             }
             (effect, event) => {
@@ -111,8 +112,8 @@ impl ReferenceModel {
     }
 
     /// The effect of a blocking command; `None` if it has to wait. `has_waited`: it has waited before.
-    fn take(&self, invocation: &Invocation<'_>, has_waited: bool) -> Option<Effect> {
-        let value = |key: &[u8]| self.value(key, self.state);
+    pub(super) fn take(&self, state: u64, invocation: &Invocation<'_>, has_waited: bool) -> Option<Effect> {
+        let value = |key: &[u8]| self.value(key, state);
         match streams::is_known(invocation) {
             true => streams::take(
                 invocation,
@@ -139,7 +140,7 @@ impl ReferenceModel {
             }
             let mut ready = self.waiting.iter().enumerate().filter_map(|(position, waiting)| {
                 let command = waiting.command.commands().next()?;
-                let effect = self.take(&command, true)?;
+                let effect = self.take(self.state, &command, true)?;
                 let is_told = events.as_slice().first().is_some_and(|(id, event)| {
                     *id == waiting.id && matches!(event, BlockingEvent::Served(Value::Error(_)))
                 });

@@ -1004,6 +1004,11 @@ impl Oracle {
     pub(super) fn reject_request(&mut self, number: u64) -> Checked {
         self.model.reject_request(number)
     }
+
+    /// C15: checks that a blocking command could time out. Returns whether it did so without a log entry.
+    pub(super) fn check_timeout(&self, number: u64) -> Result<bool, Violation> {
+        self.model.check_timeout(number)
+    }
 }
 
 /// S11: compares the status with that after the previous turn.

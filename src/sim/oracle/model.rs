@@ -51,6 +51,8 @@ struct RequestRecord {
     effect: Option<(u64, Option<Value>)>,
     /// Whether the client was told that the request is never executed.
     is_rejected: bool,
+    /// Whether it has entered the queue of blocked clients.
+    has_waited: bool,
 }
 
 impl RequestRecord {
@@ -152,8 +154,16 @@ impl ReferenceModel {
         newest_seen: u64,
     ) {
         let (watched, effect, is_rejected) = (None, None, false);
-        let request =
-            RequestRecord { batch, has_token, needs_permission, newest_seen, watched, effect, is_rejected };
+        let request = RequestRecord {
+            batch,
+            has_token,
+            needs_permission,
+            newest_seen,
+            watched,
+            effect,
+            is_rejected,
+            has_waited: false,
+        };
         self.requests.insert(number, request);
     }
 
@@ -490,6 +500,24 @@ impl ReferenceModel {
             ),
             None => Ok(()),
         }
+    }
+
+    /// Records that a request has entered the queue of blocked clients.
+    pub(super) fn record_waiting(&mut self, number: u64) {
+        self.requests.entry(number).and_modify(|request| request.has_waited = true);
+    }
+
+    /// C15: a command that times out without a log entry must have found nothing in a state since it was
+    /// created. Returns whether it has no entry.
+    pub(super) fn check_timeout(&self, number: u64) -> Result<bool, Violation> {
+        let request = &self.requests[&number];
+        let command = request.batch.commands().next().expect("every request has a command");
+        let finds_nothing =
+            |state| self.is_allowed(request, state) && self.take(state, &command, false).is_none();
+        if !request.has_waited && !(request.newest_seen..=self.state).any(finds_nothing) {
+            return fail("C15", format!("request {number} has timed out, although it never had to wait"));
+        }
+        Ok(!request.has_waited)
     }
 
     /// The value that a key had in a state.

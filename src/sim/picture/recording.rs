@@ -96,6 +96,7 @@ fn describe_frame(body: &[u8]) -> (String, String) {
                 other,
                 PeerMessage::Request(..)
                     | PeerMessage::Write(..)
+                    | PeerMessage::IdleWait(..)
                     | PeerMessage::ReadIndex(..)
                     | PeerMessage::Response(..)
             );

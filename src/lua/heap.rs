@@ -12,9 +12,11 @@
 
 use std::sync::{Arc, Weak};
 
+use super::chunks::Chunks;
 use super::code::Prototype;
 use super::coroutine::Coroutine;
 use super::machine::LibraryFunction;
+use super::memory::{FRAME_BYTES, FreeMemory};
 use super::slots::{OBJECT_BYTES, Slots};
 use super::strings::Strings;
 use super::table::Table;
@@ -44,6 +46,7 @@ pub struct Heap {
     pub(super) coroutines: Slots<Coroutine>,
     /// The size of all objects that are not permanent, in bytes, including garbage.
     bytes: usize,
+    pub(super) free: FreeMemory,
     /// Garbage is collected when `bytes` reaches this size.
     collect_at: usize,
     /// By how much the interval between collections is below [`MORE_BYTES_MAX`], for a low limit.
@@ -61,6 +64,21 @@ pub struct Heap {
     /// In that mode: the value of `bytes` at the last check for garbage.
     checked_bytes: usize,
 }
+
+/// A marked object whose references have yet to be followed. It has half the size of a value.
+#[derive(Clone, Copy)]
+enum Marked {
+    Table(u32),
+    Function(u32),
+    Coroutine(u32),
+    Cell(u32),
+}
+
+/// The memory of a position for a table or a coroutine, in bytes.
+const LARGE_SLOT_BYTES: usize = 72;
+
+/// The memory of a position for any other object, in bytes.
+const SLOT_BYTES: usize = 36;
 
 /// A table with the fields that it had when it was saved.
 #[derive(Debug)]
@@ -111,6 +129,12 @@ impl Heap {
     /// Sets when garbage is collected next.
     fn plan_collection(&mut self) {
         self.collect_at = self.bytes + self.bytes.max(FIRST_COLLECTION_BYTES).min(self.more_bytes_max());
+        self.hasten_collection();
+    }
+
+    /// Plans the next collection earlier if little memory is free.
+    pub(super) fn hasten_collection(&mut self) {
+        self.collect_at = self.collect_at.min(self.bytes.saturating_add(self.free.interval(self.bytes)));
     }
 
     /// Counts code that the script has compiled, for as long as functions use it.
@@ -178,12 +202,20 @@ impl Heap {
     /// `nil` or NaN.
     pub fn set(&mut self, table: TableId, key: Value, value: Value) {
         let table = self.tables.get_mut(table.0);
-        let before = table.bytes();
-        if table.set(&self.strings, key, value) {
-            // A table can shrink when it is laid out again.
-            self.bytes = (self.bytes + table.bytes()).saturating_sub(before);
-            self.work += table.bytes() / 64;
+        if table.try_set(&self.strings, key, value) {
+            return;
         }
+        let before = table.bytes();
+        let has_grown = !self.free.is_exceeded && table.grow(&self.strings, key, self.free.left(self.bytes));
+        if !has_grown {
+            // The value is not needed, because the script fails at the next check, and is undone.
+            (self.free.is_exceeded, self.collect_at) = (true, 0);
+            return;
+        }
+        table.set(&self.strings, key, value);
+        // A table can shrink when it is laid out again.
+        self.bytes = (self.bytes + table.bytes()).saturating_sub(before);
+        self.work += table.bytes() / 64;
     }
 
     /// Prepares a table for this number of values.
@@ -280,7 +312,7 @@ impl Heap {
         }
         self.strings.clear();
         let wanted = 2 - self.spare_arrays.len();
-        for table in self.tables.temporary_mut().iter_mut().take(wanted) {
+        for table in self.tables.temporary_mut().take(wanted) {
             self.spare_arrays.extend(table.take_short_array());
         }
         self.tables.clear();
@@ -288,6 +320,7 @@ impl Heap {
         self.cells.clear();
         self.coroutines.clear();
         self.compiled = Vec::new();
+        self.free = FreeMemory::default();
         self.bytes = 0;
         self.plan_collection();
         // What the last script has left must not count for the next one.
@@ -345,17 +378,33 @@ impl Heap {
             + self.coroutines.sweep(|it| COROUTINE_BYTES + STACK_VALUE_BYTES * it.stack.len());
         self.compiled.retain(|(prototype, _)| prototype.strong_count() > 0);
         self.bytes += self.compiled.iter().map(|(_, bytes)| bytes).sum::<usize>();
+        self.free.frames = self.coroutines.items.iter().map(|it| FRAME_BYTES * it.frames.len()).sum();
+        self.free.vacant = LARGE_SLOT_BYTES * (self.tables.vacant() + self.coroutines.vacant())
+            + SLOT_BYTES * (self.strings.vacant() + self.functions.vacant() + self.cells.vacant());
         self.plan_collection();
         Some(visited)
     }
 
     /// Marks everything that can be reached from these values. Returns how many objects were visited.
-    fn mark_all(&mut self, mut pending: Vec<Value>) -> usize {
-        let mut visited = 0;
-        while let Some(value) = pending.pop() {
-            visited += 1;
-            self.mark(value, &mut pending);
+    fn mark_all(&mut self, mut values: Vec<Value>) -> usize {
+        let (mut visited, mut pending) = (0, Chunks::default());
+        // They can be long, so they are read in place while other tables are marked.
+        let tables = std::mem::take(&mut self.tables.items);
+        loop {
+            visited += self.mark(values.drain(..), &mut pending);
+            match pending.pop() {
+                Some(Marked::Table(at)) => {
+                    let table = &tables[at as usize];
+                    values.extend(table.metatable.map(Value::Table));
+                    visited += self.mark(table.values(), &mut pending);
+                }
+                Some(Marked::Function(at)) => self.functions.get(at).add_references(&mut values),
+                Some(Marked::Coroutine(at)) => values.extend(self.coroutines.get(at).values()),
+                Some(Marked::Cell(at)) => values.push(*self.cells.get(at)),
+                None => break,
+            }
         }
+        self.tables.items = tables;
         visited
     }
 
@@ -392,32 +441,37 @@ impl Heap {
         self.tables.items = tables;
     }
 
-    /// Marks an object, and adds what it refers to.
-    fn mark(&mut self, value: Value, pending: &mut Vec<Value>) {
-        match value {
-            Value::String(id) => self.strings.mark(id),
-            Value::Table(id) if self.tables.mark(id.0) => {
-                let table = self.tables.get(id.0);
-                pending.extend(table.metatable.map(Value::Table));
-                pending.extend(table.values());
+    /// Marks objects, and adds the new ones that can refer to others. Returns the number of values.
+    fn mark(&mut self, values: impl Iterator<Item = Value>, pending: &mut Chunks<Marked>) -> usize {
+        let mut count = 0;
+        for value in values {
+            count += 1;
+            match value {
+                Value::String(id) => self.strings.mark(id),
+                Value::Table(id) if self.tables.mark(id.0) => pending.push(Marked::Table(id.0)),
+                Value::Function(id) if self.functions.mark(id.0) => pending.push(Marked::Function(id.0)),
+                Value::Coroutine(id) if self.coroutines.mark(id.0) => pending.push(Marked::Coroutine(id.0)),
+                Value::Shared(id) if self.cells.mark(id.0) => pending.push(Marked::Cell(id.0)),
+                _ => {}
             }
-            Value::Function(id) if self.functions.mark(id.0) => match self.functions.get(id.0) {
-                Function::Script(prototype, variables) => {
-                    prototype.add_constants(pending);
-                    pending.extend(variables.iter().copied().map(Value::Shared));
-                }
-                Function::Library(_, upvalues) => {
-                    // Numbers must not count as visited objects.
-                    let is_number = |value: &Value| matches!(value, Value::Number(_));
-                    pending.extend(upvalues.iter().copied().filter(|value| !is_number(value)));
-                }
-                Function::Removed | Function::Host(_) => {}
-            },
-            Value::Coroutine(id) if self.coroutines.mark(id.0) => {
-                pending.extend(self.coroutines.get(id.0).values());
+        }
+        count
+    }
+}
+
+impl Function {
+    /// Adds the values that it refers to.
+    fn add_references(&self, values: &mut Vec<Value>) {
+        match self {
+            Function::Script(prototype, variables) => {
+                prototype.add_constants(values);
+                values.extend(variables.iter().copied().map(Value::Shared));
             }
-            Value::Shared(id) if self.cells.mark(id.0) => pending.push(*self.cells.get(id.0)),
-            _ => {}
+            Function::Library(_, upvalues) => {
+                // Numbers must not count as visited objects.
+                values.extend(upvalues.iter().copied().filter(|value| !matches!(value, Value::Number(_))));
+            }
+            Function::Removed | Function::Host(_) => {}
         }
     }
 }

@@ -16,9 +16,9 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `value`, `number`, `slots`, `strings`, `table`, `names` | values and their memory |
+//! | `value`, `number`, `chunks`, `slots`, `strings`, `table`, `names` | values and their memory |
 //! | `code`, `compiler` | the instructions; from the text of a script to instructions |
-//! | `heap`, `machine`, `execute`, `operators`, `coroutine`, `error`, `json_settings` | execution |
+//! | `heap`, `machine`, `memory`, `execute`, `operators`, `coroutine`, `error`, `json_settings` | execution |
 //! | [`library`] | the functions that scripts can call |
 //!
 //! # Known limitations
@@ -26,6 +26,7 @@
 //! * `collectgarbage` collects nothing, and weak tables keep their fields: garbage is collected when a script
 //!   needs much memory.
 
+mod chunks;
 mod code;
 mod compiler;
 mod coroutine;
@@ -35,6 +36,7 @@ mod heap;
 mod json_settings;
 pub mod library;
 mod machine;
+mod memory;
 mod names;
 mod number;
 mod operators;

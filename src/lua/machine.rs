@@ -8,6 +8,7 @@ use super::coroutine::{Frame, Status};
 use super::error::{Error, LimitError, Thrown};
 use super::heap::{Function, Heap, STACK_VALUE_BYTES};
 use super::json_settings::JsonSettings;
+use super::memory::FRAME_BYTES;
 use super::names::Name;
 use super::value::{CoroutineId, FunctionId, TableId, Value};
 
@@ -297,6 +298,7 @@ impl Machine {
         self.stack.clear();
         self.stack.shrink_to(KEPT_VALUES_MAX);
         self.frames.clear();
+        self.frames.shrink_to(KEPT_VALUES_MAX);
         self.coroutines.clear();
         self.json_settings.clone_from(&self.initial_json_settings);
         self.heap.set_limit(limits.memory_bytes);
@@ -359,6 +361,7 @@ impl Machine {
         arguments: &[Value],
     ) -> Result<Value, Failure> {
         match self.call(host, function, arguments) {
+            _ if self.is_out_of_memory() => Err(Failure::Limit(LimitError::Memory)),
             Ok(results) => Ok(self.argument(results, 0)),
             Err(Error::Thrown(thrown)) => Err(Failure::Thrown(thrown)),
             Err(Error::Limit(limit)) => Err(Failure::Limit(limit)),
@@ -398,6 +401,7 @@ impl Machine {
 
     /// Adds a string to the heap, if the script may use that much more memory.
     pub(super) fn new_string(&mut self, bytes: &[u8]) -> Result<Value, Error> {
+        self.check_buffer(bytes.len())?;
         self.check_room(bytes.len())?;
         Ok(self.heap.string(bytes))
     }
@@ -441,21 +445,22 @@ impl Machine {
         if self.heap.bytes().saturating_add(bytes) > self.memory_bytes_max {
             return Err(Error::Limit(LimitError::Memory));
         }
+        self.check_free(bytes)?;
         self.charge(bytes / BYTES_PER_STEP)
     }
 
     /// Checks the memory where no garbage can be collected, and so allows for that garbage.
-    pub(super) fn check_growth(&self) -> Result<(), Error> {
+    pub(super) fn check_growth(&mut self) -> Result<(), Error> {
         if self.rules.counted_buffers && self.heap.bytes_in_use_min() > self.memory_bytes_max {
             return Err(Error::Limit(LimitError::Memory));
         }
-        Ok(())
+        self.check_free(0)
     }
 
     /// How many bytes a library function may use for a buffer.
     pub(super) fn buffer_bytes_max(&self) -> usize {
         if self.rules.counted_buffers {
-            self.memory_bytes_max.saturating_sub(self.heap.bytes_in_use_min())
+            self.memory_bytes_max.saturating_sub(self.heap.bytes_in_use_min()).min(self.free_bytes())
         } else {
             usize::MAX
         }
@@ -467,7 +472,9 @@ impl Machine {
         if self.rules.counted_buffers {
             self.memory_bytes_max = bytes_max.saturating_sub(bytes);
         }
+        self.heap.free.buffers += bytes;
         let result = call(self);
+        self.heap.free.buffers -= bytes;
         self.memory_bytes_max = bytes_max;
         result
     }
@@ -490,6 +497,7 @@ impl Machine {
         if self.heap.bytes() > self.memory_bytes_max {
             return Err(Error::Limit(LimitError::Memory));
         }
+        self.check_free(0)?;
         self.charge(VISIT_STEPS * visited)
     }
 
@@ -621,6 +629,9 @@ impl Machine {
         if self.stack.len() > self.memory_bytes_max / STACK_VALUE_BYTES && self.rules.counted_buffers {
             return Err(Error::Limit(LimitError::Memory));
         }
+        if self.stack.len() > KEPT_VALUES_MAX {
+            self.check_free(0)?;
+        }
         self.charge(count / VALUES_PER_STEP)?;
         let parameters = usize::from(prototype.parameters);
         let mut base = first;
@@ -732,6 +743,8 @@ impl Machine {
         std::mem::swap(&mut coroutine.stack, &mut self.stack);
         std::mem::swap(&mut coroutine.frames, &mut self.frames);
         coroutine.shrink();
+        let frames = self.heap.free.frames + FRAME_BYTES * coroutine.frames.len();
+        self.heap.free.frames = frames.saturating_sub(FRAME_BYTES * self.frames.len());
         let after = coroutine.stack.len();
         self.heap.count_stack(before, after);
     }

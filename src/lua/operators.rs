@@ -322,6 +322,7 @@ impl Machine {
         });
         let length = length.fold(0, usize::saturating_add);
         self.check_room(length)?;
+        self.check_buffer(length)?;
         let steps =
             |value: &Value| if let Value::Number(number) = value { conversion_steps(*number) } else { 0 };
         self.charge(self.stack[values.clone()].iter().map(steps).sum())?;
@@ -344,7 +345,9 @@ impl Machine {
             joined = match [left, joined].map(|value| self.to_bytes(value)) {
                 [Some(left), Some(right)] => {
                     self.check_room(left.len() + right.len())?;
-                    self.heap.string(&[left, right].concat())
+                    self.check_buffer(left.len() + right.len())?;
+                    let joined = [left, right].concat();
+                    self.heap.string(&joined)
                 }
                 [left_bytes, _] => {
                     let Some(handler) = self.binary_handler(Name::Concatenate, left, joined) else {

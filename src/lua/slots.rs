@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use super::chunks::Chunks;
+
 /// The size that is counted for a string without its bytes, and for other small objects.
 pub(super) const OBJECT_BYTES: usize = 48;
 
 /// A list of objects with stable positions.
 #[derive(Debug)]
 pub(super) struct Slots<T> {
-    pub(super) items: Vec<T>,
+    pub(super) items: Chunks<T>,
     pub(super) is_marked: Vec<bool>,
     free: Vec<u32>,
     /// The number of permanent objects, which are the first ones.
@@ -23,7 +25,7 @@ pub(super) struct Slots<T> {
 impl<T> Default for Slots<T> {
     fn default() -> Slots<T> {
         Slots {
-            items: Vec::new(),
+            items: Chunks::default(),
             is_marked: Vec::new(),
             free: Vec::new(),
             permanent: 0,
@@ -65,8 +67,13 @@ impl<T: Clone + Default> Slots<T> {
     }
 
     /// The objects that are not permanent.
-    pub(super) fn temporary_mut(&mut self) -> &mut [T] {
-        &mut self.items[self.permanent..]
+    pub(super) fn temporary_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.items.iter_mut().skip(self.permanent)
+    }
+
+    /// The number of positions whose objects were removed as garbage.
+    pub(super) fn vacant(&self) -> usize {
+        self.free.len()
     }
 
     /// Whether [`Slots::clear`] removes this object.
@@ -92,11 +99,7 @@ impl<T: Clone + Default> Slots<T> {
             self.items[at as usize] = original;
         }
         self.items.truncate(self.permanent);
-        self.free.clear();
-        self.is_marked = Vec::new();
-        if self.items.capacity() > 4096 + 2 * self.permanent {
-            self.items.shrink_to_fit();
-        }
+        (self.free, self.is_marked) = (Vec::new(), Vec::new());
     }
 
     /// Marks an object. Returns whether its references must be followed.

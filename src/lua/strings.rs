@@ -133,10 +133,17 @@ impl Strings {
 
     /// Removes all strings that are not permanent.
     pub(super) fn clear(&mut self) {
-        self.temporary.clear();
+        if self.temporary.capacity() > 0 {
+            self.temporary = HashMap::new();
+        }
         self.slots.clear();
         self.visited_nodes.set(0);
         self.interned_bytes = 0;
+    }
+
+    /// See [`Slots::vacant`].
+    pub(super) fn vacant(&self) -> usize {
+        self.slots.vacant()
     }
 
     /// Prepares for [`Strings::mark`].
@@ -208,7 +215,7 @@ impl Strings {
 
 /// The hash value of a string as in Redis, on which the order of tables depends.
 #[inline(never)]
-fn hash_of(bytes: &[u8]) -> u32 {
+pub(super) fn hash_of(bytes: &[u8]) -> u32 {
     let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
     bytes
         .iter()

@@ -20,6 +20,12 @@ use super::value::{TableId, Value};
 /// A search that visits more nodes than this counts as work of the script.
 const NODES_WITHOUT_COUNT: usize = 8;
 
+/// The size that is counted for a value in the array.
+const VALUE_BYTES: usize = 16;
+
+/// The size that is counted for a node.
+const NODE_BYTES: usize = 40;
+
 /// A table.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Table {
@@ -73,7 +79,7 @@ impl Table {
 
     /// The approximate size in memory, in bytes, which is the same on all platforms.
     pub(super) fn bytes(&self) -> usize {
-        64 + 16 * self.array.len() + 40 * self.nodes.len()
+        64 + VALUE_BYTES * self.array.len() + NODE_BYTES * self.nodes.len()
     }
 
     /// The value of a key.
@@ -84,17 +90,25 @@ impl Table {
         self.find(strings, key).map_or(Value::Nil, |at| self.nodes[at].value)
     }
 
-    /// Changes the value of a key. Returns whether the table has grown.
-    pub(super) fn set(&mut self, strings: &Strings, key: Value, value: Value) -> bool {
+    /// Changes the value of a key, unless the table must grow for it. Returns whether it has done so.
+    pub(super) fn try_set(&mut self, strings: &Strings, key: Value, value: Value) -> bool {
         if let Some(index) = self.array_index(key) {
             self.array[index] = value;
-            return false;
-        }
-        if let Some(at) = self.find(strings, key) {
+        } else if let Some(at) = self.find(strings, key) {
             self.nodes[at].value = value;
+        } else if let Some(at) = self.node_for(strings, key) {
+            (self.nodes[at].key, self.nodes[at].value) = (key, value);
+        } else {
             return false;
         }
-        self.insert(strings, key, value)
+        true
+    }
+
+    /// Changes the value of a key.
+    pub(super) fn set(&mut self, strings: &Strings, key: Value, value: Value) {
+        while !self.try_set(strings, key, value) {
+            self.grow(strings, key, usize::MAX);
+        }
     }
 
     /// All values of the array, and the keys and values of the other fields that were not removed. The
@@ -253,17 +267,6 @@ impl Table {
         at as usize
     }
 
-    /// Adds a key that is not in the table. Returns whether the table has grown.
-    fn insert(&mut self, strings: &Strings, key: Value, value: Value) -> bool {
-        let Some(at) = self.node_for(strings, key) else {
-            self.grow(strings, key);
-            self.set(strings, key, value);
-            return true;
-        };
-        (self.nodes[at].key, self.nodes[at].value) = (key, value);
-        false
-    }
-
     /// Finds a node for a new key, and links it. `None` if no node is free.
     fn node_for(&mut self, strings: &Strings, key: Value) -> Option<usize> {
         if self.nodes.is_empty() {
@@ -301,8 +304,9 @@ impl Table {
         None
     }
 
-    /// Chooses new sizes of both parts, for the present fields and the new key.
-    fn grow(&mut self, strings: &Strings, new: Value) {
+    /// Chooses new sizes of both parts, for the present fields and the new key. Returns `false` and changes
+    /// nothing if the new parts would need more than `bytes_max`.
+    pub(super) fn grow(&mut self, strings: &Strings, new: Value, bytes_max: usize) -> bool {
         // How many integer keys are in (2^(i-1), 2^i].
         let (mut slices, mut total) = ([0_usize; 33], 1);
         let mut count = |key: Value| {
@@ -323,13 +327,19 @@ impl Table {
         }
         count(new);
         let (size, in_array) = array_size(&slices);
-        self.resize(strings, size, total - in_array);
+        let (values, nodes) = (if size == self.array.len() { 0 } else { size }, total - in_array);
+        let fits = VALUE_BYTES * values + NODE_BYTES * nodes.next_power_of_two() <= bytes_max;
+        if fits {
+            self.resize(strings, size, nodes);
+        }
+        fits
     }
 
     /// Changes the sizes of both parts, and inserts the fields again that were in a part that has changed.
     fn resize(&mut self, strings: &Strings, array: usize, nodes: usize) {
         let old_nodes = std::mem::take(&mut self.nodes);
         let removed = if array < self.array.len() { self.array.split_off(array) } else { Vec::new() };
+        self.array.reserve_exact(array - self.array.len());
         self.array.resize(array, Value::Nil);
         self.array.shrink_to_fit();
         self.set_node_count(nodes);

@@ -12,6 +12,7 @@ use crate::heap::Function;
 use crate::json_settings::JsonSettings;
 use crate::machine::{Arguments, Host, LibraryFunction, Machine};
 use crate::number::{conversion_steps, format_general, parse_number_prefix};
+use crate::strings::hash_of;
 use crate::table::{to_index, to_number};
 use crate::value::{TableId, Value};
 
@@ -401,6 +402,15 @@ fn escape(byte: u8) -> String {
     format!("\\{letter}")
 }
 
+/// In a text of at least this length, equal short strings share their memory.
+const SHARING_BYTES_MIN: usize = 16 << 10;
+
+/// The length of the longest string that is shared.
+const SHARED_BYTES_MAX: usize = 40;
+
+/// The number of strings that the decoder remembers.
+const RECENT_STRINGS: usize = 1_021;
+
 /// `cjson.decode(text)`
 fn decode(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Result<usize, Error> {
     if arguments.len() != 1 {
@@ -411,7 +421,9 @@ fn decode(machine: &mut Machine, _: &mut dyn Host, arguments: Arguments) -> Resu
         return Err(Error::new("JSON parser does not support UTF-16 or UTF-32"));
     }
     let settings = *settings(machine, arguments);
-    let mut decoder = Decoder { settings, text: &text, at: 0, open: Vec::new(), stack: 1 };
+    let shares_strings = machine.heap.free.is_limited() && text.len() >= SHARING_BYTES_MIN;
+    let recent = vec![Value::Nil; if shares_strings { RECENT_STRINGS } else { 0 }];
+    let mut decoder = Decoder { settings, text: &text, at: 0, open: Vec::new(), stack: 1, recent };
     let result = decoder.document(machine)?;
     machine.return_one(result)
 }
@@ -424,6 +436,9 @@ struct Decoder<'a> {
     open: Vec<Unfinished>,
     /// The number of values that Redis has in the stack of this function.
     stack: usize,
+    /// Recent short strings, by their hashes. Empty if no strings are shared. No garbage is collected while
+    /// a text is decoded.
+    recent: Vec<Value>,
 }
 
 /// An array or object that was not read completely.
@@ -501,7 +516,7 @@ impl Decoder<'_> {
         machine.charge(VALUE_STEPS)?;
         machine.check_growth()?;
         Ok(Some(match &token.0 {
-            Token::String(text) => machine.new_string(text)?,
+            Token::String(text) => self.string(machine, text)?,
             Token::Number(number) => Value::Number(*number),
             Token::Boolean(value) => Value::Boolean(*value),
             Token::Null => Value::Null,
@@ -532,6 +547,18 @@ impl Decoder<'_> {
         }))
     }
 
+    /// The string for a key or a value. Most documents repeat their keys many times.
+    fn string(&mut self, machine: &mut Machine, text: &[u8]) -> Result<Value, Error> {
+        if self.recent.is_empty() || text.len() > SHARED_BYTES_MAX {
+            return machine.new_string(text);
+        }
+        let recent = &mut self.recent[hash_of(text) as usize % RECENT_STRINGS];
+        if !matches!(*recent, Value::String(id) if machine.heap.bytes_of(id) == text) {
+            *recent = machine.new_string(text)?;
+        }
+        Ok(*recent)
+    }
+
     /// Creates the table for an array or object, unless it is nested too deeply. `slots` is the room that
     /// Redis needs in its Lua stack for this level, which limits the depth, too.
     fn descend(&mut self, machine: &mut Machine, slots: usize) -> Result<TableId, Error> {
@@ -555,7 +582,7 @@ impl Decoder<'_> {
         token: &mut (Token, usize),
     ) -> Result<(), Error> {
         let Token::String(text) = &token.0 else { return Err(unexpected("object key string", token)) };
-        let key = machine.new_string(text)?;
+        let key = self.string(machine, text)?;
         let colon = self.token(machine)?;
         if !matches!(colon.0, Token::Colon) {
             return Err(unexpected("colon", &colon));

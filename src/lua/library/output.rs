@@ -3,6 +3,9 @@
 use crate::error::Error;
 use crate::machine::Machine;
 
+/// A longer text grows by a quarter at a time, so that little of its memory is unused.
+const DOUBLED_BYTES_MAX: usize = 512 << 10;
+
 /// Bytes whose size is limited by the memory limit of the script while they are created.
 #[derive(Debug, Default)]
 pub(super) struct Output {
@@ -18,6 +21,10 @@ impl Output {
         if size > self.check_at {
             machine.check_room(size)?;
             self.check_at = 2 * size;
+        }
+        machine.check_buffer(size)?;
+        if size > self.bytes.capacity().max(DOUBLED_BYTES_MAX) {
+            self.bytes.reserve_exact(bytes.len() + size / 4);
         }
         self.bytes.extend_from_slice(bytes);
         Ok(())

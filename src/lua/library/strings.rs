@@ -59,6 +59,7 @@ impl Machine {
         if size > self.memory_bytes_max {
             return Err(Error::Limit(LimitError::Memory));
         }
+        self.check_buffer(result.len() + bytes.len())?;
         self.charge(bytes.len() / BYTES_PER_STEP)?;
         result.extend_from_slice(bytes);
         Ok(())

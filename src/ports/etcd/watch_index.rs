@@ -132,8 +132,12 @@ impl State {
             return;
         }
         if next < etcd.history().compacted() {
-            // Some changes are unknown, so every watch may have missed one.
-            std::mem::take(&mut self.waiting).into_keys().for_each(|(.., id)| self.wake(id, next));
+            // These watches end, because they may have missed a change.
+            let ended = self.waiting.extract_if(.., |(_, start, _), end| {
+                etcd.history().may_have_lost(&KeyRange { start: start.clone(), end: end.clone() }, next)
+            });
+            let ended: Vec<WatchId> = ended.map(|((.., id), _)| id).collect();
+            ended.into_iter().for_each(|id| self.wake(id, next));
         }
         for change in etcd.history().since(next) {
             if self.waiting.is_empty() {
@@ -189,8 +193,26 @@ fn position(range: &KeyRange, id: WatchId) -> Position {
 #[cfg(test)]
 mod tests {
     use quorate_base::prng::Prng;
+    use quorate_store::{Database, Expiry, Key, Keyspace, Store};
 
     use super::*;
+
+    #[test]
+    fn a_lost_change_only_wakes_the_watches_of_its_range() {
+        let (mut store, subscriber) = (Store::latest(), WatchIndex::default().subscribe());
+        let mut woken_by = |change: fn(&mut Keyspace)| {
+            store.databases_mut().change(Database::ETCD, change);
+            store.replace_room(quorate_store::Room::from_pool(&store, 0, 0, 0));
+            store.trim_etcd_history();
+            subscriber.take_woken(store.databases().get(Database::ETCD).etcd().unwrap())
+        };
+        woken_by(Keyspace::enable_etcd);
+        for (id, key) in [(1, b"a"), (2, b"b")] {
+            subscriber.wait(id, &KeyRange { start: key[..].into(), end: RangeEnd::Single });
+        }
+        assert_eq!(woken_by(|it| it.put(Key::new(b"a"), vec![0; 5 << 20].into(), Expiry::Never)), [(1, 2)]);
+        assert_eq!(woken_by(|it| it.put(Key::new(b"b"), vec![0].into(), Expiry::Never)), [(2, 3)]);
+    }
 
     #[test]
     fn exactly_the_watches_whose_range_contains_a_key_are_found() {

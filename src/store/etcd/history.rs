@@ -13,7 +13,7 @@ use quorate_base::limits::{ETCD_HISTORY_BYTES_MAX, ETCD_HISTORY_CHANGES_MAX, ETC
 use super::change::Change;
 use super::change_index::ChangeIndex;
 use super::{KeyRange, RangeEnd};
-use crate::bytes::Bytes;
+use crate::bytes::{Bytes, INLINE_BYTES_MAX};
 use crate::types::ClusterTime;
 
 /// The latest changes, in the order of their revisions.
@@ -33,7 +33,20 @@ pub struct History {
     /// The oldest revision whose changes are known, and at which keys can still be read. 0 if no change was
     /// deleted yet.
     compacted: u64,
+    /// The revisions that were deleted last. They differ between nodes, and are not in snapshots.
+    deleted: VecDeque<DeletedRevision>,
 }
+
+/// Which keys a deleted revision may have changed: the beginnings of the lowest and the highest one.
+#[derive(Clone, Debug)]
+struct DeletedRevision {
+    revision: u64,
+    lowest: Bytes,
+    highest: Bytes,
+}
+
+/// The maximum length of [`History::deleted`].
+const DELETED_REVISIONS_MAX: usize = 256;
 
 /// Changes are recent for this time, in milliseconds.
 const RECENT_MILLISECONDS: u64 = 15 * 60 * 1_000;
@@ -59,6 +72,20 @@ impl History {
         let all = if range.end == RangeEnd::Single { self.index.of_key(&range.start) } else { &self.changes };
         let first = all.partition_point(|change| change.revision < revision);
         all.range(first..).map(|change| &**change).filter(|change| range.contains(&change.key))
+    }
+
+    /// Whether a change of a key in a range may be missing from a revision on.
+    pub fn may_have_lost(&self, range: &KeyRange, revision: u64) -> bool {
+        let start = beginning(&range.start);
+        let overlaps = |deleted: &DeletedRevision| match &range.end {
+            _ if *start > *deleted.highest => false,
+            RangeEnd::Single => *start >= *deleted.lowest,
+            RangeEnd::Before(end) => *end > deleted.lowest,
+            RangeEnd::Unbounded => true,
+        };
+        let is_known = self.deleted.front().is_some_and(|first| first.revision <= revision);
+        let mut deleted = self.deleted.iter().rev().take_while(|it| it.revision >= revision);
+        revision < self.compacted && (!is_known || deleted.any(overlaps))
     }
 
     /// The keys in a range that have changes, in order, each with its first change after a revision.
@@ -116,6 +143,21 @@ impl History {
             self.bytes -= change.size();
             self.old_bytes -= change.old_bytes();
             self.digest = self.digest.wrapping_sub(change.digest());
+            self.note_deleted(change.revision, beginning(&change.key));
+        }
+    }
+
+    fn note_deleted(&mut self, revision: u64, key: &[u8]) {
+        match self.deleted.back_mut().filter(|last| last.revision == revision) {
+            Some(last) if *key < *last.lowest => last.lowest = key.into(),
+            Some(last) if *key > *last.highest => last.highest = key.into(),
+            Some(_) => {}
+            None => {
+                if self.deleted.len() == DELETED_REVISIONS_MAX {
+                    self.deleted.pop_front();
+                }
+                self.deleted.push_back(DeletedRevision { revision, lowest: key.into(), highest: key.into() });
+            }
         }
     }
 
@@ -177,6 +219,11 @@ impl History {
     }
 }
 
+/// The part of a key that needs no allocation.
+fn beginning(key: &[u8]) -> &[u8] {
+    &key[..key.len().min(INLINE_BYTES_MAX)]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -190,6 +237,31 @@ mod tests {
         }
         history.enforce_limits();
         history.changes.len()
+    }
+
+    #[test]
+    fn no_deleted_change_of_a_range_is_overlooked() {
+        let mut prng = quorate_base::prng::Prng::new(1);
+        let mut key = || -> Bytes {
+            let [length, first, last] = [[1, 37, 38], [1, 2, 3], [1, 2, 3]].map(|all| prng.pick(&all));
+            [vec![first; usize::from(length)], vec![last]].concat().into()
+        };
+        let (mut history, mut all, mut spared) = (History::default(), Vec::new(), 0);
+        for revision in 1..400_u64 {
+            for key in [key(), key()] {
+                all.push((revision, key.clone()));
+                history.push(Change { revision, key, new: None, old: None });
+            }
+            history.trim(0);
+            for end in [RangeEnd::Single, RangeEnd::Before(key()), RangeEnd::Unbounded] {
+                let (range, from) = (KeyRange { start: key(), end }, revision - revision % 3);
+                let has_lost = all.iter().any(|(at, key)| *at >= from && range.contains(key));
+                assert!(history.may_have_lost(&range, from) || !has_lost, "{range:?} from {from}");
+                spared += usize::from(!history.may_have_lost(&range, from));
+            }
+        }
+        let other = KeyRange { start: vec![9].into(), end: RangeEnd::Single };
+        assert!(spared > 100 && history.may_have_lost(&other, 100) && !history.may_have_lost(&other, 200));
     }
 
     #[test]

@@ -196,6 +196,92 @@ impl MemoryUse {
     }
 }
 
+/// The shares in a log entry of cluster version 7, and the limits that follow from them, in bytes. They
+/// decide results, so they never change. The upper and lower bounds of each limit apply in addition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Shares {
+    /// That of [`Consumer::Execution`].
+    pub execution: u64,
+    /// That of [`Consumer::Sessions`].
+    pub sessions: u64,
+}
+
+impl Shares {
+    /// What counts for each element that SORT orders.
+    pub const SORTED_ELEMENT_BYTES: usize = 80;
+
+    /// What counts for each member while sorted sets are combined, without the member itself.
+    pub const SCORED_MEMBER_BYTES: usize = 96;
+
+    /// What counts for each member of a union of sets, without the member itself.
+    pub const UNION_MEMBER_BYTES: usize = 48;
+
+    /// In one of its estimated steps, a command creates at most about this many bytes.
+    pub const BYTES_PER_STEP: usize = 16;
+
+    /// Temporary memory must leave half of the spare memory, or this many bytes if that is less.
+    const BESIDE_TEMPORARY_BYTES: u64 = 512 << 20;
+
+    /// For the values of a script.
+    pub const fn script(self) -> u64 {
+        self.execution / 2
+    }
+
+    /// For the replies to a log entry, and for the results of a job.
+    #[inline]
+    pub const fn replies(self) -> u64 {
+        self.execution / 2
+    }
+
+    /// For a reply without a permit.
+    pub const fn unpermitted(self) -> u64 {
+        self.execution / 16
+    }
+
+    /// For the undo and the messages of a script, beyond the limit for all keys.
+    pub const fn undo(self) -> u64 {
+        self.execution / 4
+    }
+
+    /// For sorting or combining values.
+    pub fn temporary(self) -> u64 {
+        // The share for the execution is a quarter of the spare memory.
+        let spare = 4 * self.execution;
+        spare - Shares::BESIDE_TEMPORARY_BYTES.min(spare / 2)
+    }
+
+    /// For the elements of a RESTORE payload, which are collected before the value is built. The keys may
+    /// grow by `growth`, and `reply` is the limit for replies.
+    pub fn payload(growth: u64, reply: u64) -> u64 {
+        growth.max(reply) / 2
+    }
+
+    /// For the tokens of `ONCE`.
+    pub const fn tokens(self) -> u64 {
+        self.sessions / 2
+    }
+
+    /// For the queue of blocked clients.
+    pub const fn blocked(self) -> u64 {
+        self.sessions / 4
+    }
+
+    /// For the channels and patterns of one node's subscribers.
+    pub const fn subscribers(self) -> u64 {
+        self.sessions / 2
+    }
+
+    /// For the texts of the stored scripts, and again for those of the functions.
+    pub const fn texts(self) -> u64 {
+        self.sessions / 8
+    }
+
+    /// For the libraries that are ready for calls.
+    pub const fn loaded(self) -> u64 {
+        self.sessions / 2
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,6 +14,7 @@ use quorate_store::{ClusterTime, Rule, Store, Value};
 use quorate_wire::resp::number::{matches, matches_with_work};
 
 use crate::arguments::to_pattern;
+use crate::execute::script_reply_bytes_max;
 use crate::keyspace::searches;
 use crate::{Arguments, Batch, CommandError, Invocation, Mark, Outcome, Run};
 
@@ -63,8 +64,8 @@ pub fn may_count(batch: &Batch) -> bool {
 
 /// `_subscribers report`
 pub(crate) fn report(store: &mut Store, args: &Arguments<'_>) -> Outcome {
-    let report = codec::decode(args[0]).map_err(|_| CommandError::syntax())?;
-    let bytes_max = store.room().subscribers_bytes_max();
+    let report: Report = codec::decode(args[0]).map_err(|_| CommandError::syntax())?;
+    let bytes_max = store.subscribers_bytes_max(report.node);
     let is_accepted = store.subscribers_mut().apply(&report, bytes_max);
     let node = store.subscribers().of_node(report.node).filter(|_| is_accepted);
     Ok(node.map_or(Value::Nil, |node| Value::bytes(&codec::encode(&(store.clock(), node.counted_before())))))
@@ -178,5 +179,5 @@ fn has_token(invocation: &Invocation<'_>) -> bool {
 }
 
 fn check_reply(store: &Store, bytes: usize) -> Result<(), CommandError> {
-    if bytes <= store.room().reply_bytes_max() { Ok(()) } else { Err(CommandError::reply_too_long()) }
+    if bytes <= script_reply_bytes_max(store) { Ok(()) } else { Err(CommandError::reply_too_long()) }
 }

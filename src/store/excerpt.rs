@@ -42,6 +42,8 @@ pub struct Precomputed {
     pub reply_bytes_max: usize,
     /// The reply, which can be an error.
     pub reply: Value,
+    /// The most memory that the command has requested until it has ended or was stopped, in bytes.
+    pub needed_bytes: usize,
     inputs: Inputs,
     writes: Vec<Write>,
 }
@@ -79,7 +81,7 @@ impl Excerpt {
     ) -> Precomputed {
         let reply = run(&mut self.keys);
         let writes = self.keys.writes.take().expect("an excerpt records its writes");
-        Precomputed { command, reply_bytes_max, reply, inputs: self.inputs, writes }
+        Precomputed { command, reply_bytes_max, reply, needed_bytes: 0, inputs: self.inputs, writes }
     }
 }
 

@@ -119,6 +119,20 @@ impl Scripts {
         }
     }
 
+    /// Removes old scripts that are not shared, until a text of this length fits into `bytes_max` with the
+    /// others. Returns `false` and removes none if that is impossible.
+    pub fn make_room(&mut self, length: usize, bytes_max: usize) -> bool {
+        let mut excess = (self.script_bytes + length + SCRIPT_OVERHEAD).saturating_sub(bytes_max);
+        let (mut unshared, mut removed) = (self.removal.range(..(true, 0)), Vec::new());
+        while excess > 0 {
+            let Some((_, hash)) = unshared.next() else { return false };
+            excess = excess.saturating_sub(self.scripts[hash].text.len() + SCRIPT_OVERHEAD);
+            removed.push(*hash);
+        }
+        removed.iter().for_each(|hash| self.remove(hash));
+        true
+    }
+
     /// The number of scripts that are not shared. Stops counting as soon as it exceeds
     /// `UNSHARED_SCRIPTS_MAX`.
     fn unshared(&self) -> usize {

@@ -88,7 +88,7 @@ pub struct NodeSubscribers {
     /// By [`Kind`]. No number is 0.
     listed: [BTreeMap<Arc<[u8]>, u32>; 3],
     /// The counted memory of `listed`, in bytes.
-    bytes: usize,
+    pub(crate) bytes: usize,
     /// The sum of the hashes of the elements of `listed`.
     digest: u64,
 }

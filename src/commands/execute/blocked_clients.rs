@@ -71,7 +71,7 @@ fn take_or_wait(
     }
     let (keys, command) = (request.keys()?, batch.as_bytes().into());
     let client = BlockedClient { id, database: database.number(), keys, command };
-    let bytes_max = store.room().blocked_bytes_max();
+    let bytes_max = store.blocked_bytes_max();
     store
         .blocked_mut()
         .add_within(client, bytes_max)
@@ -83,7 +83,7 @@ fn take_or_wait(
 /// thousands of groups, so each gets a single stream entry once the keys have filled the room.
 fn limit_deliveries(store: &Store, invocation: &mut Invocation<'_>) {
     if invocation.command.delivers() && store.version().has(Rule::PartialDeliveries) {
-        let is_filled = store.databases().counted_bytes() as u64 > store.room().keys_max();
+        let is_filled = store.growth_bytes() == 0;
         invocation.reply_bytes_max = if is_filled { 0 } else { room::reply_bytes_max(store) };
     }
 }

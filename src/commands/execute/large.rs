@@ -14,7 +14,9 @@
 //!
 //! * Commands of scripts, commands that wait (BLMPOP), XREADGROUP, and SORT with patterns are always executed
 //!   by the thread of the node. So is KEYS in a log entry, and a command whose keys an earlier one of its
-//!   transaction has changed. On a small machine, so are RESTORE, SORT and the reads in a log entry.
+//!   transaction has changed. With small shares, so are RESTORE, SORT and the reads in a log entry.
+//! * A job and the entries that are executed meanwhile can count on the same free memory, until the node has
+//!   measured it again.
 
 use quorate_base::limits::{
     JOB_COMMANDS_MAX, JOB_RESULT_BYTES_MAX, LARGE_COMMAND_STEPS, REPLY_BYTES_MAX, STEPS_PER_TURN,
@@ -23,12 +25,18 @@ use quorate_base::lower_limits;
 use quorate_store::{Database, Excerpt, Key, Precomputed, Store, Value};
 
 use super::{check, is_too_long, reply, room, temporary};
+use crate::allowance::{self, Allowance};
 use crate::batch::{Batch, Commands};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::{payloads, work};
+use crate::memory_limit::does_not_fit;
 use crate::reply_room;
 use crate::spec::{Flags, Outcome, Run};
+
+/// The job for an entry may exceed the free memory by that divided by this. Otherwise the thread of the node
+/// would repeat a stopped command whenever the room of the entry is slightly larger.
+const TOLERANCE_DIVISOR: usize = 32;
 
 /// Whether work with this number of steps is done by another thread.
 pub fn is_large(steps: usize) -> bool {
@@ -116,6 +124,8 @@ pub struct Job {
     commands: Vec<(Batch, usize, Excerpt)>,
     /// When the results have this size, in bytes, the other commands are left out.
     bytes_max: usize,
+    /// The memory for the commands and their results, in bytes. `None` if there is no limit.
+    free_bytes: Option<usize>,
     /// Whether the commands are not part of a log entry.
     is_read: bool,
 }
@@ -124,7 +134,9 @@ impl Job {
     /// The job for a command that only reads. [`steps`] must have found it large in this state of the store,
     /// which includes the check of its permissions.
     pub fn of_read(store: &Store, invocation: &Invocation<'_>) -> Job {
-        let mut job = Job { is_read: true, ..Job::default() };
+        // The other reads only build their reply, for which the node of the client has reserved memory.
+        let free_bytes = invocation.command.properties.temporary.and(store.free_bytes());
+        let mut job = Job { is_read: true, free_bytes, ..Job::default() };
         job.add(store, invocation, invocation.reply_bytes_max);
         job
     }
@@ -132,6 +144,7 @@ impl Job {
     /// The job for the commands of a log entry. `None` if it would be empty.
     pub fn of_entry<'a>(store: &Store, commands: impl Iterator<Item = Invocation<'a>>) -> Option<Job> {
         let mut job = Job { bytes_max: store.room().job_bytes_max(JOB_RESULT_BYTES_MAX), ..Job::default() };
+        job.free_bytes = store.free_bytes().map(|free| free.saturating_add(free / TOLERANCE_DIVISOR));
         // The room of the entry is not known yet, or not exactly that of this node.
         let memory_for_reply = Some(store.room().reply_bytes_max()).filter(|bytes| *bytes < REPLY_BYTES_MAX);
         // In a transaction, the limit for a reply depends on the earlier ones. The result is still valid if
@@ -141,7 +154,7 @@ impl Job {
             let needs_entry = invocation.command.flags.has(Flags::NEEDS_ENTRY);
             // A transaction can be large although each of its commands is below the limit.
             let is_worthwhile = is_large(own_steps(store, invocation).saturating_mul(8));
-            let fits = || room::allowance_of(store, invocation).is_none() && room::fits(store, invocation);
+            let fits = || !has_small_share(store, invocation) && room::fits(store, invocation);
             if is_worthwhile && !needs_entry && job.commands.len() < JOB_COMMANDS_MAX && fits() {
                 job.add(
                     store,
@@ -174,8 +187,9 @@ impl Job {
             }
             let invocation = command.commands().next().expect("it was added");
             let invocation = Invocation { reply_bytes_max, ..invocation };
-            let result = excerpt.execute(command.as_bytes().to_vec(), reply_bytes_max, &|space| {
-                reply(match invocation.command.run {
+            let free = self.free_bytes.map_or(usize::MAX, |free| free.saturating_sub(bytes));
+            let mut result = excerpt.execute(command.as_bytes().to_vec(), reply_bytes_max, &|space| {
+                reply(allowance::within(Some(Allowance::Memory(free)), || match invocation.command.run {
                     _ if invocation.command.flags.has(Flags::DECODES_PAYLOAD) => {
                         payloads::store_decoded(space, &invocation.arguments())
                     }
@@ -185,13 +199,19 @@ impl Job {
                     Run::Read(run) => run(space, &invocation.arguments()),
                     Run::Write(run) => run(space, &invocation.arguments()),
                     _ => unreachable!("a large command uses one database"),
-                })
+                }))
             });
+            result.needed_bytes = allowance::peak();
             bytes += result.bytes();
             results.push(result);
         }
         results
     }
+}
+
+/// Whether a share limits the size of a command's result. A job does not know that limit.
+fn has_small_share(store: &Store, invocation: &Invocation<'_>) -> bool {
+    matches!(room::allowance_of(store, invocation), Some(Allowance::Size(_)))
 }
 
 /// A command as a batch, without its user and database. A job keeps it, and `take_result` compares its bytes
@@ -225,8 +245,7 @@ pub fn finish_read(store: &Store, result: Precomputed) -> Value {
 
 /// If a job has executed this command with the same keys, repeats its writes and returns its outcome.
 pub(super) fn take_result(store: &mut Store, invocation: &Invocation<'_>) -> Option<Outcome> {
-    let has_allowance = || room::allowance_of(store, invocation).is_some();
-    if store.precomputed().is_empty() || invocation.is_in_script || has_allowance() {
+    if store.precomputed().is_empty() || invocation.is_in_script || has_small_share(store, invocation) {
         return None;
     }
     let (command, space) = (encode(invocation), store.databases().get(invocation.database));
@@ -240,13 +259,24 @@ pub(super) fn take_result(store: &mut Store, invocation: &Invocation<'_>) -> Opt
             && !result.has_hidden_fields(space)
     })?;
     let result = store.precomputed_mut().swap_remove(position);
+    let needed = result.needed_bytes;
+    let is_refused =
+        matches!(room::allowance_of(store, invocation), Some(Allowance::Memory(free)) if needed > free);
+    if !is_refused && result.reply == does_not_fit().into() {
+        // The job had less memory than the entry.
+        return None;
+    }
     if invocation.command.flags.has(Flags::DECODES_PAYLOAD) {
         let decoded = result.into_stored().map_err(|reply| match reply {
             Value::Error(text) => CommandError(text),
             _ => unreachable!("without an error, the job has stored a value"),
         });
+        let decoded = if is_refused { Err(does_not_fit()) } else { decoded };
         let restore = |space: &mut _| payloads::restore_with(space, &invocation.arguments(), |_| decoded);
         return Some(store.databases_mut().change(invocation.database, restore));
+    }
+    if is_refused {
+        return Some(Err(does_not_fit()));
     }
     let reply = match invocation.command.is_write() {
         true => store.databases_mut().change(invocation.database, |space| result.replay(space)),

@@ -53,11 +53,11 @@ use quorate_base::limits::{
 };
 use quorate_store::{Database, Key, RequestId, Rule, Store, Value};
 use quorate_wire::resp::errors::ErrorKind;
+pub(crate) use room::script_reply_bytes_max;
 pub(crate) use routing::uses_sealed_slot;
 pub use routing::{Slots, common_slot, must_wait, redirection, slots_of};
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
-use super::allowance;
 use super::batch::{Commands, Update};
 use super::error::CommandError;
 use super::invocation::Invocation;
@@ -233,10 +233,8 @@ pub fn read(store: &Store, invocation: &Invocation<'_>) -> Value {
         return reply;
     }
     let outcome = check(store, invocation).and_then(|()| match invocation.command.run {
-        Run::Read(_) if !temporary::fits(store, invocation) => Err(crate::memory_limit::does_not_fit()),
-        Run::Read(run) if invocation.is_in_script => {
-            let bytes = room::allowance_of(store, invocation);
-            allowance::within(bytes, || lookups::read(store, invocation, run, false))
+        Run::Read(run) if invocation.is_in_script || invocation.command.properties.temporary.is_some() => {
+            room::read(store, invocation, || lookups::read(store, invocation, run, !invocation.is_in_script))
         }
         Run::Read(run) => lookups::read(store, invocation, run, true),
         Run::ReadGuarded(run) => {

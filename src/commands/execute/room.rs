@@ -3,11 +3,12 @@
 //! A short command can need much memory. It is refused if that is known in advance. Otherwise it is executed
 //! and measured, and undone if it does not fit. So are scripts and transactions, as a whole.
 
+use quorate_base::budget::Shares;
 use quorate_base::limits::{REPLY_BYTES_MAX, RESTORED_BYTES_MAX};
 use quorate_store::{Database, Rule, Store};
 
 use super::temporary;
-use crate::allowance;
+use crate::allowance::{self, Allowance, REPLY_COPIES};
 use crate::error::{CommandError, DISCARDED};
 use crate::growth::padded_length;
 use crate::invocation::Invocation;
@@ -15,8 +16,14 @@ use crate::keyspace::work;
 use crate::memory_limit::does_not_fit;
 use crate::spec::{Command, Flags, Outcome, Run};
 
-/// In one of its estimated steps, a command creates at most about this many bytes.
-const BYTES_PER_STEP: usize = 16;
+/// A script or a transaction that has used all free memory can still get a reply of this size, in bytes.
+const REPLY_BYTES_MIN: usize = 128 << 10;
+
+/// The memory of a change in the history of the etcd API besides its key and its value, in bytes.
+const CHANGE_BYTES: usize = 768;
+
+/// A write whose arguments have at most this size is only measured after its execution, in bytes.
+const UNCHECKED_BYTES_MAX: usize = 16 << 10;
 
 /// The memory of a message for subscribers besides its channel and its content, in bytes.
 const MESSAGE_BYTES: usize = 96;
@@ -39,6 +46,26 @@ pub(super) fn execute(store: &mut Store, invocation: &Invocation<'_>, execute: E
     };
     store.trim_etcd_history();
     outcome
+}
+
+/// Calls `run` for a read outside of the log, unless it does not fit.
+pub(super) fn read(store: &Store, invocation: &Invocation<'_>, run: impl FnOnce() -> Outcome) -> Outcome {
+    if !temporary::fits(store, invocation) {
+        return Err(does_not_fit());
+    }
+    let has_allowance = invocation.is_in_script || store.room().free_bytes().is_some();
+    allowance::within(allowance_of(store, invocation).filter(|_| has_allowance), run)
+}
+
+/// The memory that is left for the present command, in bytes. `None` if the room has shares.
+#[inline]
+pub(super) fn free_bytes(store: &Store) -> Option<usize> {
+    store.free_bytes().map(|free| free.saturating_sub(allowance::held()))
+}
+
+/// Whether the changes so far and `more` bytes fit beside the values and replies around the command.
+fn has_room_for(store: &Store, more: usize) -> bool {
+    free_bytes(store).map_or_else(|| store.has_room_for(more), |free| more < free)
 }
 
 /// Executes a command or a transaction, and undoes it if it does not fit.
@@ -66,11 +93,11 @@ fn execute_and_measure(store: &mut Store, invocation: &Invocation<'_>, execute: 
     let has_grown_too_much = |store: &Store| invocation.may_grow() && store.has_grown_too_much();
     if !is_exceeded(store) && !has_grown_too_much(store) && fits(store, invocation) {
         let outcome = allowance::within(allowance_of(store, invocation), || execute(store, invocation));
-        store.count_command(message_bytes(store, invocation));
+        store.count_command(message_bytes(store, invocation) + history_bytes(store, invocation));
         let is_refused = outcome.as_ref().is_err_and(|error| *error == does_not_fit());
         if !is_refused
             && !has_grown_too_much(store)
-            && (!invocation.command.is_write() || store.has_room_for(0))
+            && (!invocation.command.is_write() || has_room_for(store, 0))
         {
             return outcome;
         }
@@ -89,6 +116,19 @@ fn message_bytes(store: &Store, invocation: &Invocation<'_>) -> usize {
         }
         _ => 0,
     }
+}
+
+/// About what the history of the etcd API will need for a command when its attempt has ended, in bytes.
+fn history_bytes(store: &Store, invocation: &Invocation<'_>) -> usize {
+    let is_recorded = invocation.database == Database::ETCD
+        && invocation.command.flags.has(Flags::DENYOOM)
+        && store.room().free_bytes().is_some()
+        && store.databases().is_extended(Database::ETCD);
+    if is_recorded { CHANGE_BYTES + argument_bytes(invocation) } else { 0 }
+}
+
+fn argument_bytes(invocation: &Invocation<'_>) -> usize {
+    invocation.words.iter().map(|word| word.len()).sum()
 }
 
 /// Whether it is only known afterwards if a command or a transaction fits, and it can be undone.
@@ -116,6 +156,14 @@ pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
         return false;
     }
     let (command, space) = (invocation.command, store.databases().get(invocation.database));
+    let is_free = |bytes: usize| free_bytes(store).is_none_or(|free| bytes <= free);
+    if invocation.is_in_script && command.is_write() {
+        // A script can pass the same long string many times.
+        let bytes = argument_bytes(invocation);
+        if bytes > UNCHECKED_BYTES_MAX && !is_free(bytes) {
+            return false;
+        }
+    }
     let sizes = || {
         let mut keys = work::keys(command, &invocation.words);
         if store.version().has(Rule::DistinctSourceKeys) {
@@ -125,9 +173,8 @@ pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
         keys.into_iter().map(|key| space.peek(&key).map_or(0, |entry| entry.counted_bytes(&key)))
     };
     if let Some(length) = padded_length(invocation).filter(|length| *length <= space.value_bytes_max()) {
-        let keys = store.databases().counted_bytes() as u64;
         // Usually the size of the key does not matter.
-        let fits = |padding: usize| padding == 0 || keys + padding as u64 <= store.room().keys_max();
+        let fits = |padding: usize| padding as u64 <= store.growth_bytes() && is_free(padding);
         return fits(length) || fits(length.saturating_sub(sizes().sum()));
     }
     if !command.flags.has(Flags::COPIES_VALUES) {
@@ -135,33 +182,52 @@ pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
     }
     if command.properties.work.is_none() {
         // The result is as large as the largest value.
-        return store.has_room_for(sizes().max().unwrap_or(0));
+        return has_room_for(store, sizes().max().unwrap_or(0));
+    }
+    if store.room().free_bytes().is_some() {
+        // Its allowance or its temporary memory includes the result.
+        return true;
     }
     let steps = || work::steps(space, command, &invocation.arguments());
     store.has_room_for(sizes().fold(0, usize::saturating_add))
-        || store.has_room_for(steps().saturating_mul(BYTES_PER_STEP))
+        || store.has_room_for(steps().saturating_mul(Shares::BYTES_PER_STEP))
 }
 
-/// The limit for the reply to a command or a transaction in a log entry, in bytes. Unlike a script, it has no
-/// other values, so it can use the whole share for the execution.
+/// The limit for the reply to a command or a transaction in a log entry, in bytes.
 pub(super) fn reply_bytes_max(store: &Store) -> usize {
+    if let Some(free) = store.room().free_bytes() {
+        return reply_bytes_within(free);
+    }
+    // Unlike a script, it has no other values, so it can use the whole share for the execution.
     let half = store.room().reply_bytes_max();
     if store.version().has(Rule::WholeTransactions) { REPLY_BYTES_MAX.min(2 * half) } else { half }
 }
 
-/// The [`allowance`] of a command in a log entry or a script, in bytes; `None` if it has the usual limits.
-pub(super) fn allowance_of(store: &Store, invocation: &Invocation<'_>) -> Option<usize> {
+/// The limit for the reply to a script or to one of its commands, in bytes.
+pub(crate) fn script_reply_bytes_max(store: &Store) -> usize {
+    free_bytes(store).map_or_else(|| store.room().reply_bytes_max(), reply_bytes_within)
+}
+
+/// The size of the largest reply that fits into `free` bytes.
+pub(super) fn reply_bytes_within(free: usize) -> usize {
+    (free / REPLY_COPIES).clamp(REPLY_BYTES_MIN, REPLY_BYTES_MAX)
+}
+
+/// The [`allowance`] of a command in a log entry or a script; `None` if it has the usual limits.
+pub(super) fn allowance_of(store: &Store, invocation: &Invocation<'_>) -> Option<Allowance> {
     let (room, command) = (store.room(), invocation.command);
+    if room.free_bytes().is_some() {
+        let counts_memory = matches!(command.run, Run::Read(_)) || command.builds_value();
+        return if counts_memory { free_bytes(store).map(Allowance::Memory) } else { None };
+    }
     if command.flags.has(Flags::DECODES_PAYLOAD) {
-        // The elements are collected before the value is built.
-        let free = room.keys_max().saturating_sub(store.databases().counted_bytes() as u64) / 2;
-        let bytes = usize::try_from(free).ok()?.max(room.reply_bytes_max() / 2);
-        return Some(bytes).filter(|bytes| *bytes < RESTORED_BYTES_MAX);
+        let bytes = Shares::payload(store.growth_bytes(), room.reply_bytes_max() as u64);
+        return usize::try_from(bytes).ok().filter(|bytes| *bytes < RESTORED_BYTES_MAX).map(Allowance::Size);
     }
     let builds_reply = matches!(command.run, Run::Read(_)) || command.flags.has(Flags::KEY_PATTERNS);
     let bytes = Some(room.reply_bytes_max()).filter(|bytes| builds_reply && *bytes < REPLY_BYTES_MAX)?;
     let left = invocation.reply_bytes_max.min(reply_bytes_max(store));
-    Some(if store.version().has(Rule::WholeTransactions) { left } else { bytes })
+    Some(Allowance::Size(if store.version().has(Rule::WholeTransactions) { left } else { bytes }))
 }
 
 impl Command {

@@ -4,28 +4,22 @@
 //! before it begins if its estimate is too high for the [`Room`](quorate_store::Room). So the estimates
 //! decide results, and a change needs a new rule.
 //!
-//! # Known limitations
-//!
-//! * The estimates assume the largest result: the sets of a union have no common members, and an intersection
-//!   or a difference removes none.
+//! In a room with shares, the estimates assume the largest result. Otherwise SORT and the combinations of
+//! sets need none, because they count their memory for their [`allowance`](crate::allowance).
 
 use std::collections::BTreeSet;
 
+use quorate_base::budget::Shares;
 use quorate_store::{Key, Keyspace, Store};
 
+use super::room;
 use crate::invocation::Invocation;
 use crate::keyspace::work;
 use crate::properties::Temporary;
-use crate::spec::Flags;
+use crate::spec::{Categories, Flags, Keys};
 
-/// The bytes for each element that SORT orders.
-const SORTED_ELEMENT_BYTES: usize = 80;
-
-/// The bytes for each member while sorted sets are combined, without the member itself.
-const SCORED_MEMBER_BYTES: usize = 96;
-
-/// The same for a union of sets.
-const UNION_MEMBER_BYTES: usize = 48;
+/// The bytes for each member while a sorted set is built, beside its counted size.
+const BUILT_MEMBER_BYTES: usize = 32;
 
 /// A search for positions or a stored range needs about one byte for this number of its estimated steps.
 const STEPS_PER_BYTE: usize = 2;
@@ -35,12 +29,39 @@ const STEPS_PER_BYTE: usize = 2;
 pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
     invocation.command.properties.temporary.is_none_or(|kind| {
         let space = store.databases().get(invocation.database);
-        estimate(space, invocation, kind) <= store.room().temporary_bytes_max()
+        match room::free_bytes(store) {
+            Some(free) => known_bytes(space, invocation, kind) <= free,
+            None => worst_case(space, invocation, kind) <= store.room().temporary_bytes_max(),
+        }
     })
 }
 
-/// The temporary memory of a command, in bytes.
-fn estimate(space: &Keyspace, invocation: &Invocation<'_>, kind: Temporary) -> usize {
+/// The memory that a command needs and does not count itself, in bytes.
+fn known_bytes(space: &Keyspace, invocation: &Invocation<'_>, kind: Temporary) -> usize {
+    match (kind, invocation.command.keys) {
+        (Temporary::Found, _) if invocation.command.flags.has(Flags::COPIES_VALUES) => {
+            worst_case(space, invocation, kind).saturating_add(stored_bytes(space, invocation).unwrap_or(0))
+        }
+        // The second is DUMP.
+        (Temporary::Found, _) | (Temporary::First, Keys::One(_)) => worst_case(space, invocation, kind),
+        _ => 0,
+    }
+}
+
+/// The memory to store the members that a command finds in its second key, in bytes.
+fn stored_bytes(space: &Keyspace, invocation: &Invocation<'_>) -> Option<usize> {
+    let command = invocation.command;
+    let key = work::keys(command, &invocation.words).into_iter().nth(1)?;
+    let source = space.peek(&key).filter(|entry| entry.is_collection())?;
+    let is_search = command.explicit_categories.has(Categories::GEO);
+    let each = if is_search { work::BUILD } else { work::of_elements(space, &key, 1, work::BUILD) };
+    let found = (work::steps(space, command, &invocation.arguments()) / each).min(source.elements());
+    let member_bytes = source.counted_bytes(&key).checked_div(source.elements())?;
+    Some(found.saturating_mul(BUILT_MEMBER_BYTES + member_bytes))
+}
+
+/// The temporary memory of a command with its largest possible result, in bytes.
+fn worst_case(space: &Keyspace, invocation: &Invocation<'_>, kind: Temporary) -> usize {
     let command = invocation.command;
     // The keys that it reads. The destination comes first, except for SORT.
     let sources = || {
@@ -66,15 +87,17 @@ fn estimate(space: &Keyspace, invocation: &Invocation<'_>, kind: Temporary) -> u
     let steps = || work::steps(space, command, &invocation.arguments());
     match kind {
         Temporary::Order => {
-            sources().next().map_or(0, |key| size(&key).0.saturating_mul(SORTED_ELEMENT_BYTES))
+            sources().next().map_or(0, |key| size(&key).0.saturating_mul(Shares::SORTED_ELEMENT_BYTES))
         }
         Temporary::First => first(0),
         Temporary::Smallest => smallest(0),
-        Temporary::Union => all(UNION_MEMBER_BYTES),
-        Temporary::StoredUnion => all(UNION_MEMBER_BYTES).min(steps().saturating_mul(UNION_MEMBER_BYTES)),
-        Temporary::ScoredUnion => all(SCORED_MEMBER_BYTES),
-        Temporary::ScoredIntersection => smallest(SCORED_MEMBER_BYTES),
-        Temporary::ScoredDifference => first(SCORED_MEMBER_BYTES),
+        Temporary::Union => all(Shares::UNION_MEMBER_BYTES),
+        Temporary::StoredUnion => {
+            all(Shares::UNION_MEMBER_BYTES).min(steps().saturating_mul(Shares::UNION_MEMBER_BYTES))
+        }
+        Temporary::ScoredUnion => all(Shares::SCORED_MEMBER_BYTES),
+        Temporary::ScoredIntersection => smallest(Shares::SCORED_MEMBER_BYTES),
+        Temporary::ScoredDifference => first(Shares::SCORED_MEMBER_BYTES),
         Temporary::Found => steps() / STEPS_PER_BYTE,
     }
 }

@@ -8,6 +8,7 @@ use super::checks::{check, is_open};
 use super::limits::{SHORT_REPLY_BYTES, aborts_transaction, may_reach_limit};
 use super::margin::Trial;
 use super::{REPLY_HEAD_BYTES, execute_all, notifications, reply, room};
+use crate::allowance::{Held, REPLY_COPIES};
 use crate::batch::{Batch, Commands};
 use crate::error::{CommandError, DISCARDED};
 use crate::invocation::Invocation;
@@ -76,7 +77,7 @@ fn execute_all_or_none(
     let memory = room::reply_bytes_max(store) + count * SHORT_REPLY_BYTES;
     let reserved = (count - attempted) * SHORT_REPLY_BYTES;
     let room = store.version().reply_bytes_max().min(memory).saturating_sub(reserved);
-    let mut replies = Replies { values: Vec::with_capacity(count), room };
+    let mut replies = Replies { values: Vec::with_capacity(count), room, long_bytes: 0 };
     if attempted > 0 {
         let old_items = commands.take(attempted).any(|it| changes_items(&it)).then(|| OldItems::of(store));
         // An undo changes the revisions of keys, so WATCH would abort the repetition.
@@ -112,19 +113,25 @@ struct Replies {
     values: Vec<Value>,
     /// How many more bytes they may have, beside those that are reserved for [`Replies::add_short`].
     room: usize,
+    /// By how many bytes they exceed short replies.
+    long_bytes: usize,
 }
 
 impl Replies {
     /// Executes a command, and adds its reply. After an error, the transaction must be undone.
     fn attempt(&mut self, store: &mut Store, mut invocation: Invocation<'_>) -> Result<(), CommandError> {
-        invocation.reply_bytes_max = self.room.saturating_sub(REPLY_HEAD_BYTES);
+        let _replies = Held::new(REPLY_COPIES * self.long_bytes);
+        let memory = room::free_bytes(store).map_or(usize::MAX, room::reply_bytes_within);
+        invocation.reply_bytes_max = self.room.saturating_sub(REPLY_HEAD_BYTES).min(memory);
         let reply = match super::execute(store, &invocation) {
             Err(error) if aborts_transaction(&error) => return Err(error),
             outcome => reply(outcome),
         };
         // The flag `allow-oom` ends with its script.
         store.change_room_usage(|usage| usage.ignores_maxmemory = false);
-        self.room = self.room.checked_sub(reply.size()).ok_or_else(CommandError::reply_too_long)?;
+        let bytes = reply.size();
+        self.room = self.room.checked_sub(bytes).ok_or_else(CommandError::reply_too_long)?;
+        self.long_bytes += bytes.saturating_sub(SHORT_REPLY_BYTES);
         self.values.push(reply);
         Ok(())
     }

@@ -2,11 +2,29 @@
 //!
 //! All large sets have the same order. So they are read side by side, which takes far less time than
 //! searching each member of one set in the others.
+//!
+//! The operations end early if they exceed their [`allowance`], so a write must check that.
 
 use std::cmp::Reverse;
-use std::iter::Peekable;
+use std::collections::BinaryHeap;
+use std::collections::binary_heap::PeekMut;
+use std::iter::{self, Peekable};
 
-use quorate_store::{ClusterVersion, MapRef, Name, Set};
+use quorate_store::{ClusterVersion, LISTED_MAX, MapRef, Name, Set};
+
+use crate::allowance;
+
+/// The memory of a member in a new set, beside its bytes.
+const MEMBER_BYTES: usize = 10;
+
+/// The memory to read a set in order, in bytes.
+const READER_BYTES: usize = 512;
+
+/// A short set has another order, so its members are sorted first. That needs this many bytes for each.
+const SORTED_MEMBER_BYTES: usize = 72;
+
+/// A change of a set copies about this many bytes that it has shared with another one.
+const CHANGE_BYTES: usize = 2 << 10;
 
 /// Searching a member takes about as long as reading this number of members in their order.
 const MEMBERS_PER_SEARCH: usize = 32;
@@ -19,7 +37,26 @@ type Member<'a> = (u32, Name<'a>);
 
 /// The members of a set in the order of their hashes.
 fn members(set: MapRef<'_>) -> impl Iterator<Item = Member<'_>> {
-    set.iter_from(0).map(|(hash, member, _)| (hash, member))
+    let sorted = if set.len() <= LISTED_MAX { set.len() } else { 0 };
+    let all = allowance::take(READER_BYTES + SORTED_MEMBER_BYTES * sorted).ok().map(|()| set.iter_from(0));
+    let mut all = all.map(|all| all.map(|(hash, member, _)| (hash, member)));
+    iter::from_fn(move || all.as_mut()?.next())
+}
+
+/// The memory of a member in a new set, with its part of the tree, in bytes.
+fn member_bytes(member: &[u8]) -> usize {
+    MEMBER_BYTES + member.len() + member.len() / 4
+}
+
+/// The set with these members, which are in the order of their hashes.
+pub(super) fn to_set<'a>(members: impl Iterator<Item = Name<'a>>) -> Set {
+    Set::of_ordered(members.take_while(|member| allowance::take(member_bytes(member)).is_ok()))
+}
+
+/// A copy of a set for a few changes. It shares its memory with the original.
+fn copy_for(set: MapRef<'_>, changes: usize) -> Option<Set> {
+    allowance::take(changes.saturating_mul(CHANGE_BYTES).min(set.bytes())).ok()?;
+    Some(Set::from(set.to_map()))
 }
 
 /// Finds members in a set, one after the other in their order.
@@ -74,25 +111,41 @@ pub(super) fn intersection(sets: Vec<Option<MapRef<'_>>>) -> impl Iterator<Item 
 pub(super) fn union(mut sets: Vec<MapRef<'_>>, version: ClusterVersion) -> Set {
     sets.sort_by_key(|set| Reverse(set.len()));
     let Some((largest, others)) = sets.split_first() else { return Set::default() };
-    if is_worth_searching(others.iter().map(|set| set.len()).sum(), largest.len()) {
-        // This copy is cheap: it shares its memory with the original.
-        let mut result = Set::from(largest.to_map());
+    let changes = others.iter().map(|set| set.len()).sum();
+    if is_worth_searching(changes, largest.len()) {
+        let Some(mut result) = copy_for(*largest, changes) else { return Set::default() };
         for (member, _) in others.iter().flat_map(|set| set.iter()) {
-            result.insert(&member, version);
+            // Insertions leave the nodes of a tree partly empty.
+            let is_new = result.insert(&member, version);
+            if is_new && allowance::take(member_bytes(&member) * 3 / 2).is_err() {
+                break;
+            }
         }
         return result;
     }
-    let mut all: Vec<Member<'_>> = sets.iter().flat_map(|set| members(*set)).collect();
-    // This sort is fast because each set is already in order.
-    all.sort();
-    all.dedup();
-    Set::of_ordered(all.into_iter().map(|(_, member)| member))
+    let mut readers: Vec<_> = sets.iter().map(|set| members(*set)).collect();
+    // The next member of each set, with the position of its reader.
+    let mut heads: BinaryHeap<_> =
+        readers.iter_mut().enumerate().filter_map(|(at, rest)| Some(Reverse((rest.next()?, at)))).collect();
+    let merged = iter::from_fn(|| {
+        let mut head = heads.peek_mut()?;
+        let Reverse((member, at)) = *head;
+        if let Some(next) = readers[at].next() {
+            *head = Reverse((next, at));
+        } else {
+            PeekMut::pop(head);
+        }
+        Some(member)
+    });
+    let mut last = None;
+    to_set(merged.filter(|member| last.replace(*member) != Some(*member)).map(|(_, member)| member))
 }
 
 /// The members of the first set that none of the others has.
 pub(super) fn difference<'a>(first: MapRef<'a>, others: impl Iterator<Item = MapRef<'a>> + Clone) -> Set {
-    if is_worth_searching(others.clone().map(MapRef::len).sum(), first.len()) {
-        let mut result = Set::from(first.to_map());
+    let changes = others.clone().map(MapRef::len).sum();
+    if is_worth_searching(changes, first.len()) {
+        let Some(mut result) = copy_for(first, changes) else { return Set::default() };
         for (member, _) in others.flat_map(MapRef::iter) {
             result.remove(&member);
         }
@@ -100,7 +153,7 @@ pub(super) fn difference<'a>(first: MapRef<'a>, others: impl Iterator<Item = Map
     }
     let mut others: Vec<Search<'_>> = others.map(|set| Search::new(set, first.len())).collect();
     let is_kept = |member: &Member<'a>| !others.iter_mut().any(|other| other.contains(*member));
-    Set::of_ordered(members(first).filter(is_kept).map(|(_, member)| member))
+    to_set(members(first).filter(is_kept).map(|(_, member)| member))
 }
 
 #[cfg(test)]

@@ -15,8 +15,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::collections::{
     Scan, numbered_keys, random_positions, reply, reply_within, to_count, to_random_options,
 };
-use super::set_operations::{difference, intersection, union};
+use super::set_operations::{difference, intersection, to_set, union};
 use super::{events, work};
+use crate::allowance;
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::properties::{ScriptWork, Temporary, WhenFull};
@@ -316,14 +317,15 @@ fn combine(how: Combination, store: &Keyspace, keys: &[Key]) -> Result<Set, Comm
         return Ok(set);
     }
     let version = store.version();
-    Ok(match how {
-        Combination::Intersection => Set::of_ordered(intersection(sets)),
+    let set = match how {
+        Combination::Intersection => to_set(intersection(sets)),
         Combination::Union => union(sets.into_iter().flatten().collect(), version),
         Combination::Difference => {
             let (first, others) = sets.split_first().expect("there is at least one key");
             first.map_or_else(Set::default, |first| difference(first, others.iter().copied().flatten()))
         }
-    })
+    };
+    allowance::check().map(|()| set)
 }
 
 /// Combines sets in the order in which Redis does. `None` if the result could be too long to have that order.

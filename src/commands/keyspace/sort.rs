@@ -4,6 +4,7 @@
 //! and `GET` returns their values instead of the elements.
 
 use std::cmp::Ordering;
+use std::iter;
 
 use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_base::portable::to_usize;
@@ -15,6 +16,7 @@ use super::collections::reply_within;
 use super::live_fields::LiveFields;
 use super::sets::members;
 use super::{events, work};
+use crate::allowance;
 use crate::arguments::{Arguments, to_integer, to_key, to_option};
 use crate::error::CommandError;
 use crate::properties::{ScriptWork, Temporary};
@@ -42,6 +44,12 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         work: steps,
         script_work: ScriptWork::Passes(4);
 };
+
+/// The memory for an element with its weight, in bytes.
+const ELEMENT_BYTES: usize = 48;
+
+/// With `LIMIT`, at least this many further elements are collected before the surplus is dropped.
+const SURPLUS_MIN: usize = 256;
 
 /// The options of SORT.
 #[derive(Default)]
@@ -115,7 +123,7 @@ fn steps(store: &Keyspace, args: &Arguments<'_>) -> work::Estimate {
 /// The value by which an element is sorted.
 enum Weight<'a> {
     Number(f64),
-    /// `None`: the key does not exist.
+    /// `None`: the key does not exist, or only the elements themselves are compared.
     Text(Option<&'a [u8]>),
 }
 
@@ -130,24 +138,26 @@ impl Weight<'_> {
     }
 }
 
-/// The elements of the list, set or sorted set, in their present order.
-fn elements<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<Vec<Name<'a>>, CommandError> {
-    let Some(entry) = store.get(&args.key(0)?) else { return Ok(Vec::new()) };
+type Weighted<'a> = (Weight<'a>, Name<'a>);
+
+type Elements<'a> = Box<dyn Iterator<Item = Name<'a>> + 'a>;
+
+/// The length of the list, set or sorted set, and its elements in their present order.
+fn elements<'a>(store: &'a Keyspace, args: &Arguments<'_>) -> Result<(usize, Elements<'a>), CommandError> {
+    let Some(entry) = store.get(&args.key(0)?) else { return Ok((0, Box::new(iter::empty()))) };
     Ok(if let Some(list) = entry.list() {
-        list.range(0..list.len()).collect()
+        (list.len(), Box::new(list.range(0..list.len())))
     } else if let Some(set) = entry.collection::<Set>() {
-        members(set, store.version()).collect()
+        (set.len(), Box::new(members(set, store.version())))
     } else {
-        entry.collection::<SortedSet>().ok_or(WrongType)?.iter().map(|(member, _)| member.into()).collect()
+        let set = entry.collection::<SortedSet>().ok_or(WrongType)?;
+        (set.len(), Box::new(set.iter().map(|(member, _)| member.into())))
     })
 }
 
 /// The value of the key that a pattern names for an element. In the pattern, `*` stands for the element, and
-/// `->` precedes the field of a hash: `user:*->name`. The pattern `#` returns the element itself.
-fn look_up<'a>(store: &'a Keyspace, pattern: &[u8], element: &'a [u8]) -> Option<&'a [u8]> {
-    if pattern == b"#" {
-        return Some(element);
-    }
+/// `->` precedes the field of a hash: `user:*->name`.
+fn look_up<'a>(store: &'a Keyspace, pattern: &[u8], element: &[u8]) -> Option<&'a [u8]> {
     let star = pattern.iter().position(|byte| *byte == b'*')?;
     let (before_star, after_star) = (&pattern[..star], &pattern[star + 1..]);
     // An arrow at the end of the pattern belongs to the key, because no field follows.
@@ -173,48 +183,94 @@ fn to_number(text: &[u8]) -> Result<f64, CommandError> {
     number.ok_or_else(|| CommandError::new("One or more scores can't be converted into double"))
 }
 
-/// The elements, or the values that GET selects, in the order that the options demand.
-fn sorted(
-    store: &Keyspace,
+/// An empty list with memory for this number of elements.
+fn reserve<'a>(count: usize) -> Result<Vec<Weighted<'a>>, CommandError> {
+    allowance::take(count.saturating_mul(ELEMENT_BYTES)).map(|()| Vec::with_capacity(count))
+}
+
+/// The first `count` of `length` elements, in order. The memory depends only on `count`.
+fn first_in_order<'a>(
+    elements: impl Iterator<Item = Result<Weighted<'a>, CommandError>>,
+    length: usize,
+    count: usize,
+    is_descending: bool,
+) -> Result<Vec<Weighted<'a>>, CommandError> {
+    let compare = |(a_weight, a): &Weighted<'_>, (b_weight, b): &Weighted<'_>| {
+        let order = a_weight.cmp(b_weight).then_with(|| a[..].cmp(&b[..]));
+        if is_descending { order.reverse() } else { order }
+    };
+    let capacity = length.min(count + SURPLUS_MIN.max(count / 2));
+    let mut first = reserve(capacity)?;
+    for element in elements {
+        if first.len() == capacity {
+            first.select_nth_unstable_by(count, compare);
+            first.truncate(count);
+        }
+        first.push(element?);
+    }
+    first.sort_unstable_by(compare);
+    first.truncate(count);
+    Ok(first)
+}
+
+/// The elements that `LIMIT` selects, in the order that the options demand.
+fn chosen<'a>(
+    store: &'a Keyspace,
     args: &Arguments<'_>,
     options: &SortOptions<'_>,
-) -> Result<Vec<Value>, CommandError> {
-    let names = elements(store, args)?;
-    let mut elements: Vec<&[u8]> = names.iter().map(|name| &**name).collect();
+) -> Result<Vec<Weighted<'a>>, CommandError> {
+    let (length, elements) = elements(store, args)?;
+    let start = options.offset.min(length);
+    let end = start.saturating_add(options.count.unwrap_or(length)).min(length);
     let is_unordered = store.get(&args.key(0)?).is_some_and(|entry| entry.collection::<Set>().is_some());
     // `BY nosort`, or another pattern without `*`, keeps the present order. But the elements of a set have no
     // order for clients, so they are sorted as text before they are stored, and for scripts.
     let keeps_order = options.by.is_some_and(|pattern| !pattern.contains(&b'*'));
     let is_in_script = args.is_in_script && store.version().has(Rule::Redis8Scripts);
     let must_sort = keeps_order && is_unordered && (options.destination.is_some() || is_in_script);
-    if !keeps_order || must_sort {
-        let by = options.by.filter(|_| !must_sort);
-        // The value by which an element is sorted.
-        let weight = |element| {
-            let value = by.map_or(Some(element), |pattern| look_up(store, pattern, element));
-            if options.is_alphabetical || must_sort {
-                return Ok(Weight::Text(value));
-            }
-            // As in Redis, a key that does not exist counts as 0.
-            value.map_or(Ok(0.0), to_number).map(Weight::Number)
-        };
-        let weights = elements.into_iter().map(|element| Ok((weight(element)?, element)));
-        let mut weighted = weights.collect::<Result<Vec<_>, CommandError>>()?;
-        weighted
-            .sort_unstable_by(|(a_weight, a), (b_weight, b)| a_weight.cmp(b_weight).then_with(|| a.cmp(b)));
-        elements = weighted.into_iter().map(|(_, element)| element).collect();
+    if keeps_order && !must_sort {
+        let skipped = if options.is_descending { length - end } else { start };
+        let mut chosen = reserve(end - start)?;
+        chosen.extend(elements.skip(skipped).take(end - start).map(|element| (Weight::Text(None), element)));
+        if options.is_descending {
+            chosen.reverse();
+        }
+        return Ok(chosen);
     }
-    if options.is_descending {
-        elements.reverse();
-    }
+    let by = options.by.filter(|_| !must_sort);
+    let weight = |element: &[u8]| {
+        let value = by.map(|pattern| look_up(store, pattern, element));
+        if options.is_alphabetical || must_sort {
+            return Ok(Weight::Text(value.flatten()));
+        }
+        // As in Redis, a key that does not exist counts as 0.
+        value.unwrap_or(Some(element)).map_or(Ok(0.0), to_number).map(Weight::Number)
+    };
+    let weighted = elements.map(|element| Ok((weight(&element)?, element)));
+    let mut chosen = first_in_order(weighted, length, end, options.is_descending)?;
+    chosen.drain(..start);
+    Ok(chosen)
+}
+
+/// The elements, or the values that GET selects, in the order that the options demand.
+fn sorted(
+    store: &Keyspace,
+    args: &Arguments<'_>,
+    options: &SortOptions<'_>,
+) -> Result<Vec<Value>, CommandError> {
     // With STORE, the reply is only a number, so it does not matter how much room there is for replies.
     let bytes_max = if options.destination.is_none() { args.reply_bytes_max } else { REPLY_BYTES_MAX };
-    let chosen = elements.into_iter().skip(options.offset).take(options.count.unwrap_or(usize::MAX));
+    let chosen = chosen(store, args, options)?;
+    let chosen = chosen.iter().map(|(_, element)| &**element);
     if options.get.is_empty() {
         return reply_within(bytes_max, chosen.map(Value::bytes));
     }
-    let values = |element| options.get.iter().map(move |pattern| look_up(store, pattern, element));
-    reply_within(bytes_max, chosen.flat_map(values).map(|value| value.map_or(Value::Nil, Value::bytes)))
+    let value = |pattern: &[u8], element: &[u8]| match pattern {
+        b"#" => Value::bytes(element),
+        _ => look_up(store, pattern, element).map_or(Value::Nil, Value::bytes),
+    };
+    let values = |element| options.get.iter().map(move |pattern| value(pattern, element));
+    reply_within(bytes_max, chosen.flat_map(values))
 }
 
 /// `SORT key [option ...]`

@@ -570,7 +570,7 @@ fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `ZUNION numkeys key ... [option ...]`, and its variants for intersections and differences
 fn combined(store: &Keyspace, args: &Arguments<'_>, how: Combination) -> Outcome {
-    let Combined { set, with_scores } = combine(how, store, args, Output::Reply)?;
+    let Combined { set, with_scores, .. } = combine(how, store, args, Output::Reply)?;
     to_reply(set.view().iter(), with_scores)
 }
 
@@ -584,5 +584,5 @@ fn store_combined(store: &mut Keyspace, args: &Arguments<'_>, how: Combination) 
 
 /// `ZINTERCARD numkeys key ... [LIMIT limit]`
 fn intersection_count(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    Ok(Value::count(combine(Combination::Intersection, store, args, Output::Count)?.set.view().len()))
+    Ok(Value::count(combine(Combination::Intersection, store, args, Output::Count)?.count))
 }

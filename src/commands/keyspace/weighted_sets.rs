@@ -8,8 +8,21 @@ use quorate_store::{Key, Keyspace, MapRef, Name, Rule, Score, Set, SortedSet, So
 
 use super::sets::{to_limit, without_repetitions};
 use super::sorted_sets::to_new_score;
+use crate::allowance;
 use crate::arguments::{Arguments, to_keys, to_option};
 use crate::error::CommandError;
+
+/// The memory for a member while it is combined and sorted, in bytes.
+const TEMPORARY_BYTES: usize = 80;
+
+/// The memory of a member in the result, beside its bytes.
+const MEMBER_BYTES: usize = 40;
+
+/// The result stores up to this many bytes of a member twice.
+const REPEATED_BYTES_MAX: usize = 64;
+
+/// The memory for the position and the score of a member of a repeated key, in bytes.
+const POSITION_BYTES: usize = 16;
 
 /// How several sorted sets are combined to one: ZINTER, ZUNION or ZDIFF.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -107,7 +120,9 @@ impl Input<'_> {
 
 /// The result of combining sorted sets, and whether the reply contains the scores (`WITHSCORES`).
 pub(super) struct Combined {
+    /// Empty for [`Output::Count`].
     pub(super) set: SortedSet,
+    pub(super) count: usize,
     pub(super) with_scores: bool,
 }
 
@@ -179,16 +194,17 @@ pub(super) fn combine(
             _ => return Err(CommandError::syntax()),
         }
     }
-    Ok(Combined { set: combine_inputs(how, inputs, aggregate, limit), with_scores })
+    let (set, count) = combine_inputs(how, inputs, aggregate, is_count.then_some(limit))?;
+    Ok(Combined { set, count, with_scores })
 }
 
-/// Combines sets. `limit` is the maximum number of members of an intersection.
+/// Returns the combination of sets and its length. With `limit`, only counts an intersection up to that.
 fn combine_inputs(
     how: Combination,
     mut inputs: Vec<Input<'_>>,
     aggregate: Aggregate,
-    limit: usize,
-) -> SortedSet {
+    limit: Option<usize>,
+) -> Result<(SortedSet, usize), CommandError> {
     if how != Combination::Difference {
         // The order in which scores are added can change the last digit of the sum. Redis adds them in this
         // order.
@@ -196,8 +212,8 @@ fn combine_inputs(
     }
     let (first, others) = inputs.split_first().expect("there is at least one key");
     let members = first.members.iter().map(|(member, score)| (member, first.weighted(score, aggregate)));
-    match how {
-        Combination::Union => union(&inputs, aggregate),
+    let members = match how {
+        Combination::Union => union(&inputs, aggregate)?,
         Combination::Intersection => {
             // Search each member only once in a key that is repeated. Then apply all weights in their order.
             let mut searched = BTreeSet::new();
@@ -212,23 +228,37 @@ fn combine_inputs(
                 }
                 Some((member, combined))
             });
-            to_sorted_set(in_all.take(limit))
+            if let Some(limit) = limit {
+                return Ok((SortedSet::default(), in_all.take(limit).count()));
+            }
+            collect(in_all)?
         }
         Combination::Difference => {
             let is_in_others =
                 |member: &[u8]| others.iter().any(|input| input.members.score(member).is_some());
-            to_sorted_set(members.filter(|(member, _)| !is_in_others(member)))
+            collect(members.filter(|(member, _)| !is_in_others(member)))?
         }
-    }
+    };
+    let set = SortedSet::of_members(members.iter().map(|(member, score)| (&**member, *score)));
+    allowance::release(TEMPORARY_BYTES * members.len());
+    Ok((set, members.len()))
 }
 
-fn to_sorted_set<'a>(members: impl Iterator<Item = (Name<'a>, Score)>) -> SortedSet {
-    let members: Vec<_> = members.collect();
-    SortedSet::of_members(members.iter().map(|(member, score)| (&**member, *score)))
+/// Counts the memory for one more member of the result.
+fn count_member(member: &[u8]) -> Result<(), CommandError> {
+    let in_tree = member.len() + member.len() / 4;
+    allowance::take(TEMPORARY_BYTES + MEMBER_BYTES + in_tree + member.len().min(REPEATED_BYTES_MAX))
+}
+
+/// The members of a result with their scores.
+type Scored<'a> = Vec<(Name<'a>, Score)>;
+
+fn collect<'a>(members: impl Iterator<Item = (Name<'a>, Score)>) -> Result<Scored<'a>, CommandError> {
+    members.map(|(member, score)| count_member(&member).map(|()| (member, score))).collect()
 }
 
 /// The members of all sets.
-fn union(inputs: &[Input<'_>], aggregate: Aggregate) -> SortedSet {
+fn union<'a>(inputs: &[Input<'a>], aggregate: Aggregate) -> Result<Scored<'a>, CommandError> {
     // Combine the scores before they are inserted: changing a sorted set takes far longer than an addition.
     let mut combined: Vec<Option<Score>> = Vec::new();
     // The position of each member in `combined`.
@@ -237,13 +267,20 @@ fn union(inputs: &[Input<'_>], aggregate: Aggregate) -> SortedSet {
     let (mut repeated, mut visited) = (BTreeMap::new(), BTreeSet::new());
     for repetitions in inputs.chunk_by(|one, other| one.key == other.key) {
         let Input { key, members, .. } = repetitions[0];
-        let members: Vec<(usize, f64)> = repeated.remove(&key).unwrap_or_else(|| {
+        let members: Vec<(usize, f64)> = if let Some(found) = repeated.remove(&key) {
+            allowance::release(POSITION_BYTES * members.len());
+            found
+        } else {
             let found = members.iter().map(|(member, score)| {
                 let next = positions.len();
-                (*positions.entry(member).or_insert(next), score)
+                let position = *positions.entry(member).or_insert(next);
+                if position == next {
+                    count_member(&member)?;
+                }
+                Ok((position, score))
             });
-            found.collect()
-        });
+            found.collect::<Result<_, CommandError>>()?
+        };
         combined.resize(positions.len(), None);
         for (position, score) in &members {
             let combined = &mut combined[*position];
@@ -252,9 +289,10 @@ fn union(inputs: &[Input<'_>], aggregate: Aggregate) -> SortedSet {
             }
         }
         if !visited.insert(key) {
+            allowance::take(POSITION_BYTES * members.len())?;
             repeated.insert(key, members);
         }
     }
-    let members = positions.into_iter();
-    to_sorted_set(members.filter_map(|(member, position)| Some((member, combined[position]?))))
+    let score = |position: usize| combined[position].expect("a set has this member");
+    Ok(positions.into_iter().map(|(member, position)| (member, score(position))).collect())
 }

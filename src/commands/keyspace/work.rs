@@ -29,7 +29,7 @@ pub(super) const SORT: usize = 30;
 
 /// The steps to insert or remove a member of a sorted set, to calculate a distance, or to return an entry of
 /// a stream.
-pub(super) const BUILD: usize = 100;
+pub(crate) const BUILD: usize = 100;
 
 /// One step is enough to copy this many bytes.
 const BYTES_PER_STEP: usize = 16;
@@ -80,7 +80,7 @@ pub(crate) fn steps(space: &Keyspace, command: &Command, args: &Arguments<'_>) -
 pub(super) type Estimate = Result<usize, CommandError>;
 
 /// This number of elements of a key, with `each` steps for a short one.
-pub(super) fn of_elements(space: &Keyspace, key: &Key, count: usize, each: usize) -> usize {
+pub(crate) fn of_elements(space: &Keyspace, key: &Key, count: usize, each: usize) -> usize {
     Size::of(space, key).steps(count, each)
 }
 

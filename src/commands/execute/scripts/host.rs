@@ -13,6 +13,7 @@ use super::registry::{Registered, Registry};
 use super::values::{error_table, to_argument, to_script, with_field};
 use super::{hash_of, work};
 use crate::acl::missing::is_missing;
+use crate::allowance::Held;
 use crate::arguments::{Words, to_database, to_option};
 use crate::error::CommandError;
 use crate::execute;
@@ -241,7 +242,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         }
         let mut invocation = Invocation::in_script(self.script, command, self.database, arguments);
         invocation.is_memory_full = !self.may_grow;
-        invocation.reply_bytes_max = self.access.store().room().reply_bytes_max();
+        invocation.reply_bytes_max = execute::room::script_reply_bytes_max(self.access.store());
         if command.is_write() {
             self.attempted_write = true;
             if self.is_readonly {
@@ -297,6 +298,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             lua::Value::String(id) => Some(machine.heap.bytes_of(id)),
             _ => None,
         };
+        let values = Held::new(machine.memory());
         // Usually no argument has to be converted.
         let outcome = if !arguments.is_empty() && (0..arguments.len()).all(|index| string(index).is_some()) {
             let words = (0..arguments.len()).map(|index| string(index).unwrap_or_default());
@@ -317,6 +319,10 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
                 }
             }
         };
+        drop(values);
+        if self.attempted_write {
+            machine.set_free_memory(execute::room::free_bytes(self.access.store()));
+        }
         if execute::room::is_exceeded(self.access.store()) {
             return Err(Error::Limit(LimitError::Memory));
         }

@@ -130,7 +130,7 @@ fn add(store: &mut Store, code: &[u8], replaces: bool) -> Result<String, Command
             return Err(CommandError::new(&format!("Function {} already exists", function.name)));
         }
     }
-    let bytes_max = store.room().functions_bytes_max();
+    let bytes_max = store.functions_bytes_max();
     if bytes_max < FUNCTIONS_BYTES_MAX && !store.scripts().has_room_for(&name, &library, bytes_max) {
         return Err(does_not_fit());
     }
@@ -208,7 +208,7 @@ fn registered_functions(
     let is_isolated = store.version().has(Rule::IsolatedScripts);
     let steps =
         if is_isolated { store.script_steps_left().min(LIBRARY_STEPS_MAX) } else { LIBRARY_STEPS_MAX };
-    machine.begin(machine::limits_in(store, steps), LOADING_SEED);
+    machine::begin(machine, store, steps, LOADING_SEED);
     machine::set_arguments(machine, [quorate_lua::Value::Nil; 2]);
     let outcome = machine.run(&mut host, library);
     let refusal = |text: &str| CommandError::new(&format!("Error registering functions: {text}"));
@@ -229,7 +229,9 @@ fn registered_functions(
     match outcome {
         Ok(_) if functions.is_empty() => Err(CommandError::new("No functions registered")),
         Ok(_) => Ok(functions),
-        Err(Failure::Limit(LimitError::Memory)) if machine::is_short_of_memory(store) => Err(does_not_fit()),
+        Err(Failure::Limit(LimitError::Memory)) if machine::is_short_of_memory(store, machine) => {
+            Err(does_not_fit())
+        }
         Err(Failure::Limit(_)) => Err(too_slow()),
         Err(Failure::Thrown(thrown)) => Err(refusal(&machine::error_text(store, machine, thrown.value))),
     }

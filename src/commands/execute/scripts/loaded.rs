@@ -19,7 +19,7 @@ use crate::invocation::Invocation;
 const MACHINE_BYTES: usize = 64 << 10;
 
 /// The approximate size of compiled code for each byte of its text, in bytes.
-const COMPILED_BYTES: usize = 8;
+pub(super) const COMPILED_BYTES: usize = 8;
 
 /// Calls a function. Loads its library first, if that was not done before.
 pub(super) fn call(

@@ -10,7 +10,9 @@ use quorate_store::scripts::{CompiledScripts, KnownScript, ScriptHash};
 use quorate_store::{ClusterVersion, Database, Rule, Setting, Store, Value};
 
 use super::host::{Access, HostFunction, ScriptHost};
+use super::loaded::COMPILED_BYTES;
 use super::{check_text, reply, values};
+use crate::allowance::Held;
 use crate::error::CommandError;
 use crate::execute::room;
 use crate::invocation::Invocation;
@@ -31,9 +33,10 @@ pub(super) fn limits(steps: usize) -> Limits {
     Limits { steps, memory_bytes: SCRIPT_MEMORY_BYTES_MAX }
 }
 
-/// The same within the room of the present log entry or read.
-pub(super) fn limits_in(store: &Store, steps: usize) -> Limits {
-    Limits { steps, memory_bytes: store.room().script_memory_max() }
+/// Prepares an interpreter for a script within the room of the present log entry or read.
+pub(super) fn begin(machine: &mut Machine, store: &Store, steps: usize, seed: u64) {
+    machine.begin(Limits { steps, memory_bytes: store.room().script_memory_max() }, seed);
+    machine.set_free_memory(room::free_bytes(store));
 }
 
 /// What is executed.
@@ -127,7 +130,8 @@ pub(super) fn set_arguments(machine: &mut Machine, values: [lua::Value; 2]) {
 /// not stored.
 pub(super) fn take(store: &Store) -> Box<CompiledScripts> {
     let taken = store.interpreter().take().filter(|compiled| {
-        compiled.bytes <= store.scripts().bytes() + OUTDATED_BYTES_MAX.min(store.room().scripts_bytes_max())
+        let bytes_max = OUTDATED_BYTES_MAX.min(store.room().loaded_bytes_max() / COMPILED_BYTES);
+        compiled.bytes <= store.scripts().bytes() + bytes_max
             && compiled.machine.rules() == rules_of(store.version())
     });
     taken.unwrap_or_else(|| {
@@ -236,31 +240,40 @@ pub(super) fn run_in(
 ) -> Result<Value, ScriptError> {
     let is_readonly = call.is_readonly || flags.is_some_and(|flags| flags & NO_WRITES != 0);
     let seed = access.store().databases().get(Database::default()).random().next_u64();
-    let limits = limits_in(access.store(), access.store().script_steps_left());
-    machine.begin(limits, seed);
+    let steps = access.store().script_steps_left();
+    begin(machine, access.store(), steps, seed);
     // A read runs on one node only, so it must leave nothing in the interpreter.
     let saved = if let Access::Read(_) = access { machine.heap.save_writable() } else { None };
     let mut host = ScriptHost::new(access, invocation, is_readonly, flags);
-    let result = run(machine, &mut host);
+    let argument_bytes = invocation.words[1..].iter().map(|word| values::ELEMENT_BYTES + word.len()).sum();
+    let result = match machine.check_free(argument_bytes) {
+        Ok(()) => run(machine, &mut host),
+        Err(_) => Err(Failure::Limit(LimitError::Memory)),
+    };
     let (outcome, reply_steps) = match (result, host.limit_error) {
         (_, Some(CommandError(error))) => {
             let text = format!("{error}; the script was stopped, and nothing was done");
             (Err(ScriptError { error: CommandError(text.into()), undoes: true }), 0)
         }
         (Ok(value), None) => {
-            let bytes_max = invocation.reply_bytes_max.min(access.store().room().reply_bytes_max());
+            let _values = Held::new(machine.memory());
+            let bytes_max = invocation.reply_bytes_max.min(room::script_reply_bytes_max(access.store()));
             reply::of_result(machine, access.store().version(), value, bytes_max)
         }
         (Err(failure), None) => (Err(explain(access.store(), machine, failure, &call.source)), 0),
     };
+    if let (Access::Write(store), true) = (&mut *access, machine.is_out_of_memory()) {
+        // The undo then frees the added values at once.
+        store.change_room_usage(|usage| usage.is_exceeded = true);
+    }
     // The reply cannot stop this script, but leaves fewer steps for the later ones of a transaction.
     let later_steps = reply_steps + machine.restoring_steps();
-    access.store().interpreter().count_steps(limits.steps - machine.steps() + later_steps);
+    access.store().interpreter().count_steps(steps - machine.steps() + later_steps);
     if let Some(saved) = saved {
         machine.heap.restore(saved);
     }
-    if machine.heap.bytes() > LEFT_BYTES_MAX {
-        machine.begin(limits, seed);
+    if machine.retained_bytes() > LEFT_BYTES_MAX {
+        machine.begin(limits(0), seed);
     }
     outcome
 }
@@ -298,7 +311,7 @@ pub(super) fn explain(
     };
     let Thrown { value, line } = match failure {
         Failure::Thrown(thrown) => thrown,
-        Failure::Limit(LimitError::Memory) if is_short_of_memory(store) => {
+        Failure::Limit(LimitError::Memory) if is_short_of_memory(store, machine) => {
             let reason = "it needs more memory than is left";
             let text =
                 format!("OOM nothing was done: the script was stopped, because {reason}. script: {shown}.");
@@ -326,8 +339,10 @@ pub(super) fn explain(
 }
 
 /// Whether the room has stopped a script that needs too much memory, and not the limit for all machines.
-pub(super) fn is_short_of_memory(store: &Store) -> bool {
-    room::is_exceeded(store) || store.room().script_memory_max() < SCRIPT_MEMORY_BYTES_MAX
+pub(super) fn is_short_of_memory(store: &Store, machine: &Machine) -> bool {
+    room::is_exceeded(store)
+        || machine.is_out_of_memory()
+        || store.room().script_memory_max() < SCRIPT_MEMORY_BYTES_MAX
 }
 
 /// The text of an error that a script has not caught. It is cut off after `SCRIPT_ERROR_BYTES_MAX`.

@@ -105,6 +105,7 @@ fn keep(store: &mut Store, hash: ScriptHash, text: Option<&[u8]>) -> Result<(), 
         Some(text) if store.scripts().get(&hash).is_none() => {
             // Compile it first: a text with an error is not stored.
             machine::compile(store, hash, text)?;
+            // Without room for the text, the script still runs.
             add(store, hash, text, false);
         }
         None if !store.scripts().is_shared(&hash) => {
@@ -116,13 +117,23 @@ fn keep(store: &mut Store, hash: ScriptHash, text: Option<&[u8]>) -> Result<(), 
     Ok(())
 }
 
-/// Stores a script, after it has removed old ones to make room for it.
-fn add(store: &mut Store, hash: ScriptHash, text: &[u8], is_shared: bool) {
-    let bytes_max = store.room().scripts_bytes_max();
+/// Stores a script, after it has removed old ones to make room for it. Returns `false` if only the removal
+/// of shared scripts would free enough memory.
+fn add(store: &mut Store, hash: ScriptHash, text: &[u8], is_shared: bool) -> bool {
+    let bytes_max = store.scripts_bytes_max();
     if bytes_max < SCRIPTS_BYTES_MAX && store.scripts().get(&hash).is_none() {
-        store.scripts_mut().trim(bytes_max.saturating_sub(text.len()));
+        let has_room = if store.room().free_bytes().is_some() {
+            store.scripts_mut().make_room(text.len(), bytes_max)
+        } else {
+            store.scripts_mut().trim(bytes_max.saturating_sub(text.len()));
+            true
+        };
+        if !has_room {
+            return false;
+        }
     }
     store.scripts_mut().add(hash, text, is_shared);
+    true
 }
 
 /// Checks that there is memory to compile a text, unless it is a stored script. The result must not depend on
@@ -209,8 +220,8 @@ fn load_script(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let hash = hash_of(args[0]);
     check_room(store, &hash, args[0])?;
     machine::compile(store, hash, args[0])?;
-    add(store, hash, args[0], true);
-    Ok(Value::bytes(hexadecimal::encode(&hash).as_bytes()))
+    let is_stored = add(store, hash, args[0], true);
+    if is_stored { Ok(Value::bytes(hexadecimal::encode(&hash).as_bytes())) } else { Err(does_not_fit()) }
 }
 
 /// Executes SCRIPT LOAD, FUNCTION LOAD and FUNCTION RESTORE.

@@ -5,6 +5,12 @@ use quorate_lua::{Error, Machine, Name};
 use quorate_store::Value;
 use quorate_wire::resp::number::format_f64;
 
+/// The memory of a string in an array of a script, beside its bytes.
+pub(super) const ELEMENT_BYTES: usize = 64;
+
+/// The further memory for each half of a pair in RESP3, in bytes: pairs and scores become tables.
+const WRAPPED_BYTES: usize = 128;
+
 /// A text on one line, as errors and simple strings must be. As in Redis, it ends before the first zero byte.
 pub(super) fn to_line(text: &[u8]) -> String {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
@@ -44,8 +50,25 @@ pub(super) fn error_table(machine: &mut Machine, text: &str) -> lua::TableId {
 
 /// The value of a reply. `is_resp3`: the script has chosen this version of the protocol with `redis.setresp`.
 pub(super) fn to_script(machine: &mut Machine, reply: &Value, is_resp3: bool) -> Result<lua::Value, Error> {
-    machine.check_room(reply.size())?;
+    let bytes = reply.size();
+    machine.check_room(bytes)?;
+    machine.check_free(bytes + converted_bytes(reply, is_resp3))?;
     Ok(convert(machine, reply, is_resp3))
+}
+
+/// About the memory that [`convert`] needs, in bytes.
+fn converted_bytes(reply: &Value, is_resp3: bool) -> usize {
+    let Some(elements) = reply.elements() else { return ELEMENT_BYTES + reply.size() - Value::OWN_BYTES };
+    let all: usize = elements.iter().map(|element| converted_bytes(element, is_resp3)).sum();
+    let more = match reply {
+        Value::Array(_) => 0,
+        // The pairs are copied first.
+        Value::PairedMap(_) if !is_resp3 => reply.size(),
+        Value::Pairs(_) if is_resp3 => reply.size() + WRAPPED_BYTES * elements.len(),
+        _ if is_resp3 => ELEMENT_BYTES * elements.len(),
+        _ => 0,
+    };
+    ELEMENT_BYTES + all + more
 }
 
 fn convert(machine: &mut Machine, reply: &Value, is_resp3: bool) -> lua::Value {

@@ -74,6 +74,7 @@ mod faults {
     mod large_commands;
     mod large_replies;
     mod large_values;
+    mod last_defence;
     mod last_release;
     mod like_redis;
     mod limit_positions;

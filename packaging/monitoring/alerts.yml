@@ -122,6 +122,14 @@ groups:
           summary: "The data fills {{ $value | humanizePercentage }} of what the smallest voter can hold."
           action: "Delete keys, add memory, or set maxmemory with an eviction policy."
 
+      - alert: QuorateRefusals
+        expr: increase(quorate_refusals_total[3m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing {{ $labels.kind }}."
+          action: "quorate status names the cause; see docs/memory.md."
+
       - alert: QuorateDiskCapacityLow
         expr: >
           quorate_memory_used_bytes / (quorate_disk_capacity_bytes > 0) > 0.8

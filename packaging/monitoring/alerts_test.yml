@@ -47,6 +47,7 @@ tests:
       - { eval_time: 1h, alertname: QuorateFilesDamaged }
       - { eval_time: 1h, alertname: QuorateBugFound }
       - { eval_time: 1h, alertname: QuorateMemoryLow }
+      - { eval_time: 1h, alertname: QuorateRefusals }
       - { eval_time: 1h, alertname: QuorateDiskCapacityLow }
       - { eval_time: 1h, alertname: QuorateDiskFull }
       - { eval_time: 1h, alertname: QuorateDiskSpaceLow }
@@ -231,6 +232,20 @@ tests:
             exp_annotations:
               summary: "The data fills 90% of what the smallest voter can hold."
               action: "Delete keys, add memory, or set maxmemory with an eviction policy."
+
+  - name: QuorateRefusals
+    interval: 15s
+    input_series:
+      - { series: 'quorate_refusals_total{job="quorate", instance="a", kind="subscriptions"}', values: "0+1x300" }
+      - { series: 'quorate_refusals_total{job="quorate", instance="a", kind="writes"}', values: "0x230 9x70" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateRefusals
+        exp_alerts:
+          - exp_labels: { job: quorate, instance: a, kind: subscriptions, severity: warning }
+            exp_annotations:
+              summary: "a keeps refusing subscriptions."
+              action: "quorate status names the cause; see docs/memory.md."
 
   - name: QuorateDiskCapacityLow
     interval: 15s

@@ -1,10 +1,12 @@
-//! The memory that a node may use, and how it is divided.
+//! How cluster versions up to 7 divide the memory of a node. Later ones use the [pool](crate::pool).
 //!
 //! Keys and values can use up to [`Budget::keys_max`]. What they and the program leave is spare memory, and
 //! every other [`Consumer`] has a fixed share of that. So an empty node accepts larger requests than a full
 //! one, and the sum stays below the total in both cases.
 //!
 //! A share only lowers the [limits](crate::limits), so a large machine has exactly those.
+
+pub use crate::memory_use::{ConsumerUse, MemoryUse};
 
 /// What a busy node needs beside its keys and the consumers, in bytes: for its code, the heaps and stacks of
 /// its threads, and the sockets and page tables in the kernel.
@@ -160,39 +162,14 @@ impl Budget {
     pub fn share(self, consumer: Consumer) -> usize {
         usize::try_from(self.spare() as u64 / 16 * consumer.sixteenths()).unwrap_or(usize::MAX)
     }
-}
 
-/// A budget, and how much of it each consumer uses.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct MemoryUse {
-    /// The budget.
-    pub budget: Budget,
-    used: [usize; Consumer::ALL.len()],
-}
-
-/// What one consumer uses and may use, in bytes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ConsumerUse {
-    /// See [`Consumer::name`].
-    pub name: &'static str,
-    /// What it uses.
-    pub used: usize,
-    /// Its share; 0 if there is no limit.
-    pub share: usize,
-}
-
-impl MemoryUse {
-    /// `used` returns how many bytes a consumer uses.
-    pub fn new(budget: Budget, used: impl FnMut(Consumer) -> usize) -> MemoryUse {
-        MemoryUse { budget, used: Consumer::ALL.map(used) }
-    }
-
-    /// The use and the share of each consumer.
-    pub fn consumers(self) -> impl Iterator<Item = ConsumerUse> {
-        Consumer::ALL.into_iter().zip(self.used).map(move |(consumer, used)| {
-            let share = if self.budget.total == 0 { 0 } else { self.budget.share(consumer) };
-            ConsumerUse { name: consumer.name(), used, share }
-        })
+    /// The size to which one log entry can raise the keys, if there is a limit.
+    pub fn survivable_keys(self, maxmemory: u64) -> Option<u64> {
+        // The keys leave half of the spare memory or this much, because the shares only shrink afterwards.
+        const LEFT_BYTES: u64 = 768 << 20;
+        // A higher `maxmemory` counts as far as the machine can have room for it.
+        let (limit, spare) = (maxmemory.min(self.total / 5 * 4).max(self.keys_max()), self.spare() as u64);
+        (self.total > 0).then(|| (limit + limit / 8).min(self.keys + spare - LEFT_BYTES.min(spare / 2)))
     }
 }
 

@@ -12,6 +12,7 @@ pub mod identity;
 pub mod inline;
 pub mod limits;
 pub mod lower_limits;
+mod memory_use;
 pub mod pool;
 pub mod portable;
 pub mod prng;

@@ -19,6 +19,11 @@ const PORT_BYTES_MIN: usize = 3 << 20;
 /// What every other account can always use, in bytes.
 const ACCOUNT_BYTES_MIN: usize = 1 << 20;
 
+/// A size from a setting or a file, but at most [`UNLIMITED`].
+pub fn to_usize(bytes: u64) -> usize {
+    usize::try_from(bytes).map_or(UNLIMITED, |bytes| bytes.min(UNLIMITED))
+}
+
 /// A part of a node that holds memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Account {
@@ -135,6 +140,12 @@ impl Pool {
     /// The total without the reserve.
     pub fn usable(&self) -> usize {
         self.total.saturating_sub(self.reserve())
+    }
+
+    /// What the keys may use unless `maxmemory` says otherwise. Beside them, the largest value can still be
+    /// read, written to a snapshot and sent to a follower.
+    pub fn planned_keys(&self) -> usize {
+        self.total / 4 * 3 - (self.total / 16 * 3).min(10 << 20)
     }
 
     /// What the lasting accounts leave free, so that requests can drain a full node.

@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 
-use quorate_base::budget::{ConsumerUse, MemoryUse};
+use quorate_base::budget::ConsumerUse;
 use quorate_base::hexadecimal;
 use quorate_base::histogram::Histogram;
 use quorate_base::time::Instant;
@@ -167,14 +167,22 @@ fn memory(node: &NodeInfo, process: ProcessInfo) -> String {
         node.keyspace.configured_limit.bytes,
         node.keyspace.configured_limit.policy.name(),
         node.keyspace.settings.names().collect::<Vec<_>>().join(","),
-        budget(node.memory),
+        budget(node),
     )
 }
 
-/// The memory that the process may use, and the use and share of each consumer.
-fn budget(memory: MemoryUse) -> String {
+/// The memory that the process may use, the use and limit of each consumer, and what is refused.
+fn budget(node: &NodeInfo) -> String {
     let line = |ConsumerUse { name, used, share }| format!("memory_for_{name}:used={used},share={share}\r\n");
-    format!("memory_budget:{}\r\n{}", memory.budget.total(), memory.consumers().map(line).collect::<String>())
+    let (memory, refusals) = (node.memory, &node.statistics.borrow().refusals);
+    format!(
+        "memory_budget:{}\r\n{}memory_task:{}\r\nwrites_refused:{}\r\nlasting_refusals:{}\r\n",
+        memory.budget.total(),
+        memory.consumers().map(line).collect::<String>(),
+        refusals.task.unwrap_or_default(),
+        refusals.cause.as_deref().unwrap_or_default(),
+        refusals.lasting(node.now).join(","),
+    )
 }
 
 /// Bytes as Redis prints them for people: in mebibytes with two decimals.

@@ -18,10 +18,9 @@ impl Group {
         self.replica.replication_bytes() + peers.buffered_bytes()
     }
 
-    /// Adapts the limits to the present budget. To be called at the end of each turn.
+    /// Adapts the limits to the free memory. To be called at the end of each turn.
     pub(crate) fn limit_replication(&mut self, now: Instant, peers: &mut Peers) {
-        self.replica.limit_replication(self.budget());
-        peers.limit_output(self.replica.replication_limits().output_bytes);
+        self.adapt_to_pool(peers);
         let (requests, was_full) = (self.pending.requests(), self.has_forwarded_enough());
         let mut has_finished = false;
         self.forwarded_writes.retain(|number| {

@@ -21,12 +21,11 @@ use super::backup::{
 };
 use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
-use crate::capacity::Capacity;
-use crate::disk_capacity::DiskCapacities;
 use crate::forwarded_writes::ForwardedWrites;
 use crate::late_reports::LateReports;
 use crate::log_repair::LogRepair;
 use crate::request::{Requester, check_administration};
+use crate::resources::Resources;
 use crate::stalled_disks::StalledDisks;
 use crate::workers::{LogReport, LogRequest, SnapshotReport, SnapshotRequest};
 use crate::{
@@ -67,7 +66,7 @@ pub struct Group {
     pub(crate) log_repair: LogRepair,
     /// The requests of these two for the log worker. The caller removes them when it executes them.
     pub log_requests: VecDeque<LogRequest>,
-    pub(crate) capacity: Capacity,
+    pub(crate) resources: Resources,
     pub(crate) forwarded_writes: ForwardedWrites,
     pub(crate) late_reports: LateReports,
     /// The output of the replica's last turn, until it is delivered.
@@ -87,7 +86,6 @@ pub struct Group {
     /// The other nodes whose disks are full.
     full_peers: BTreeSet<NodeId>,
     stalled_disks: StalledDisks,
-    pub(crate) disk_capacities: DiskCapacities,
     /// Whether clients of this node cache values (CLIENT TRACKING), wait for changes at the etcd port, or
     /// wait until this node has executed their writes.
     has_caches: bool,
@@ -141,7 +139,7 @@ impl Group {
             file_checks: FileChecks::default(),
             log_repair: LogRepair::default(),
             log_requests: VecDeque::new(),
-            capacity: Capacity::default(),
+            resources: Resources::default(),
             forwarded_writes: ForwardedWrites::default(),
             late_reports: LateReports::default(),
             output: Output::default(),
@@ -153,7 +151,6 @@ impl Group {
             must_report_disk: false,
             full_peers: BTreeSet::new(),
             stalled_disks: StalledDisks::new(request_timeout),
-            disk_capacities: DiskCapacities::default(),
             has_caches: false,
             peers_with_caches: BTreeSet::new(),
             unresponsive: None,
@@ -312,7 +309,8 @@ impl Group {
             PeerMessage::Cancelled(it) => self.replica.record_cancellations(now.monotonic, from, &it),
             PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
             PeerMessage::DiskFull(false) => drop(self.full_peers.remove(&from)),
-            PeerMessage::DiskCapacity(bytes) => self.disk_capacities.set(from, bytes),
+            PeerMessage::DiskCapacity(bytes) => self.resources.receive_disk(from, bytes),
+            PeerMessage::Memory(report) => self.resources.receive_memory(from, report),
             PeerMessage::HasCaches(true) => drop(self.peers_with_caches.insert(from)),
             PeerMessage::HasCaches(false) => drop(self.peers_with_caches.remove(&from)),
             PeerMessage::UncountedSubscribers(has_any) => self.late_reports.set_uncounted(from, has_any),
@@ -362,7 +360,7 @@ impl Group {
         // If this node leads, the other node gets the present report.
         self.reported_unresponsive = None;
         peers.send(peer, &PeerMessage::DiskFull(self.is_disk_full));
-        self.disk_capacities.connected(peer);
+        self.resources.connected(peer);
         if self.has_caches {
             send_if_supported(peer, Rule::CacheAnnouncements, &PeerMessage::HasCaches(true), peers);
         }
@@ -633,8 +631,7 @@ impl Group {
             self.replica.apply(now, &mut self.output);
         }
         for chunk in self.output.snapshot_chunks.drain(..) {
-            let data = self.replica.store().databases().memory();
-            let has_room = self.capacity.has_room_for_snapshot(data, chunk.id.bytes);
+            let has_room = self.resources.expect_snapshot(chunk.id);
             let store = if has_room { SnapshotRequest::Store } else { SnapshotRequest::StoreOnly };
             storage.snapshots.push(store(chunk));
         }
@@ -821,6 +818,7 @@ impl Group {
     /// Removes the state of nodes that are no longer peers.
     pub fn configure(&mut self, peers: &[NodeId]) {
         peers.clone_into(&mut self.log_repair.peers);
+        self.resources.members_changed();
         self.full_peers.retain(|id| peers.contains(id));
         self.peers_with_caches.retain(|id| peers.contains(id));
     }
@@ -837,6 +835,7 @@ impl Group {
             .chain(self.reads.deadline(now))
             .chain(self.integrity_deadline())
             .chain(self.repair_deadline())
+            .chain(self.resources.deadline())
             .chain(self.file_checks.deadline())
             .min()
     }

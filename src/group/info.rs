@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use quorate_base::budget::{Consumer, MemoryUse};
+use quorate_base::budget::MemoryUse;
 use quorate_base::time::Now;
 use quorate_commands::{
     ClientsInfo, ClockInfo, DenialLog, KeyspaceInfo, Link, NodeInfo, PersistenceInfo, SharedModes,
@@ -98,23 +98,6 @@ impl ClusterView<'_> {
         }
     }
 
-    fn memory_use(&self) -> MemoryUse {
-        let (clients, store) = (&self.shared.clients, self.store());
-        MemoryUse::new(self.budget(), |consumer| match consumer {
-            Consumer::Clients => clients.modes.client_bytes(),
-            Consumer::Replication => self.group.replication_bytes(self.peers),
-            // No other command runs on this thread at the same time.
-            Consumer::Execution => 0,
-            Consumer::EtcdHistory => store.etcd_history_bytes(),
-            Consumer::Sessions => store.sessions_bytes(),
-            Consumer::Tracking => {
-                clients.subscriptions.borrow().memory()
-                    + clients.tracking.borrow().memory()
-                    + store.subscribers().memory()
-            }
-        })
-    }
-
     /// The state of this node, for commands such as INFO.
     pub fn info(&self, now: Now) -> NodeInfo {
         let clients = &self.shared.clients;
@@ -139,7 +122,7 @@ impl ClusterView<'_> {
             is_removed: self.shared.is_removed,
             status: self.group.replica.status(),
             health: self.group.health(),
-            memory: self.memory_use(),
+            memory: MemoryUse::of_pool(self.budget(), self.pool()),
             clients: ClientsInfo {
                 blocked: clients.counts.blocked + self.group.pending.blocked_count(),
                 ..clients.counts

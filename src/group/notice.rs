@@ -307,8 +307,8 @@ impl Notice {
             ),
             Notice::DisputeEnded => "the data of this node is right, and is used again".to_owned(),
             Notice::LimitAboveBudget { limit, capacity } => format!(
-                "maxmemory is {} MiB, but the memory of this node can hold only {} MiB of keys; lower \
-                 maxmemory, or the system may kill this process",
+                "maxmemory is {} MiB, but the memory of this node can hold only {} MiB of keys beside large \
+                 requests; keys may be evicted or writes refused below maxmemory",
                 limit >> 20,
                 capacity >> 20
             ),

@@ -33,6 +33,7 @@ use quorate_storage::wal::{
 };
 use quorate_store::{Restorer, Store, SupportedVersions, UnsupportedVersion};
 
+use crate::MeasureMemory;
 use crate::new_cluster::replace_log;
 pub use crate::new_cluster::{begin_first_log, write_first_snapshot};
 pub use crate::replay::FailedEntry;
@@ -144,7 +145,7 @@ impl<D: Disk> Storage<D> {
     ) -> Result<Storage<D>, StorageError> {
         let (log, writer) = wal::open(log, identity, options).map_err(StorageError::Log)?;
         let (files, _) = OpenFiles::new(OpenedLog::Usable(log, writer), snapshots, identity, false)?;
-        Storage::replay(files, versions, precautions)
+        Storage::replay(files, versions, precautions, None)
     }
 
     /// Like [`Storage::open_with`], but begins or continues the repair of damaged files (R38). Also returns
@@ -155,6 +156,23 @@ impl<D: Disk> Storage<D> {
     ///
     /// A [`StorageError`]. No data was deleted.
     pub fn open_and_repair(
+        disks: (D, D),
+        identity: Identity,
+        options: LogSizes,
+        versions: SupportedVersions,
+        precautions: Precautions,
+        has_peers: bool,
+    ) -> Result<(Storage<D>, Option<String>), StorageError> {
+        Storage::open_within(None, disks, identity, options, versions, precautions, has_peers)
+    }
+
+    /// Like [`Storage::open_and_repair`], and defragments the store if gaps fill the measured memory.
+    ///
+    /// # Errors
+    ///
+    /// A [`StorageError`]. No data was deleted.
+    pub fn open_within(
+        memory: Option<MeasureMemory>,
         (log, snapshots): (D, D),
         identity: Identity,
         options: LogSizes,
@@ -164,7 +182,7 @@ impl<D: Disk> Storage<D> {
     ) -> Result<(Storage<D>, Option<String>), StorageError> {
         let log = wal::open_for_repair(log, identity, options, has_peers).map_err(StorageError::Log)?;
         let (files, damage) = OpenFiles::new(log, snapshots, identity, has_peers)?;
-        Ok((Storage::replay(files, versions, precautions)?, damage))
+        Ok((Storage::replay(files, versions, precautions, memory)?, damage))
     }
 
     /// Applies the committed entries to the snapshot.
@@ -172,6 +190,7 @@ impl<D: Disk> Storage<D> {
         files: OpenFiles<D>,
         versions: SupportedVersions,
         Precautions { mut journal, stop_at }: Precautions,
+        memory: Option<MeasureMemory>,
     ) -> Result<Storage<D>, StorageError> {
         let OpenFiles { log: recovered_log, mut writer, mut snapshots, loaded, damaged } = files;
         // Without a snapshot, the log contains all entries, and they are applied to an empty store.
@@ -180,8 +199,13 @@ impl<D: Disk> Storage<D> {
         let wal::RecoveredLog { commit: applied, last, hard_state, torn_tail, .. } = recovered_log;
         let skips = find_skips(&mut writer).map_err(StorageError::Read)?;
         let skipped = skips.iter().map(|skip| skip.entry).filter(|index| *index > last_in_snapshot.index);
-        let plan =
-            Plan { snapshot: last_in_snapshot, applied, last, left_out: skipped.chain(stop_at).collect() };
+        let plan = Plan {
+            snapshot: last_in_snapshot,
+            applied,
+            last,
+            left_out: skipped.chain(stop_at).collect(),
+            memory,
+        };
         let (replay, failure) =
             replay_committed(state.unwrap_or_default(), plan, &mut writer, &mut journal, || {
                 reload(&mut snapshots, snapshot)
@@ -228,7 +252,7 @@ impl<D: Disk> Storage<D> {
         let (last, mut failures) = (Index(start.index.0 + entries.len() as u64), Vec::new());
         left_out.extend(entries.drain(..).filter_map(|entry| skipped_by(&entry)));
         let journal = &mut self.findings.journal;
-        let mut plan = Plan { snapshot: *start, applied: last, last, left_out };
+        let mut plan = Plan { snapshot: *start, applied: last, last, left_out, memory: None };
         let mut state =
             ReplicatedState { store: std::mem::take(&mut self.store), membership: membership.take() };
         loop {

@@ -3,18 +3,25 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_base::pool::Pool;
+use quorate_base::time::Instant;
 use quorate_commands as commands;
 use quorate_commands::Update;
 use quorate_raft::{Entry, Index, Membership, Payload, Position};
 use quorate_replica::journal::Journal;
-use quorate_replica::{Skip, describe, execute_entry};
+use quorate_replica::{Skip, describe, execute_entry, hold_store};
 use quorate_storage::disk::Disk;
 use quorate_storage::wal::{ReadError, Writer};
+use quorate_store::Defragmentation;
 
 use crate::recovery::ReplicatedState;
+use crate::resources::gauge::{Gauge, MeasureMemory};
 
 /// Maximum size of the log entries that are read at a time, in bytes.
 const REPLAY_BYTES: usize = 256 << 10;
+
+/// About the speed of a replay. It stands in for the clock.
+const BYTES_PER_MICROSECOND: u64 = 100;
 
 /// Number of commands whose keys are prefetched together.
 const PREFETCHED_COMMANDS: usize = 16;
@@ -40,6 +47,8 @@ pub(crate) struct Plan {
     pub(crate) last: Index,
     /// Entries that are not executed.
     pub(crate) left_out: BTreeSet<Index>,
+    /// Measures the memory. The entries leave the same gaps as before the restart.
+    pub(crate) memory: Option<MeasureMemory>,
 }
 
 /// The result of applying entries.
@@ -82,7 +91,11 @@ impl Replay {
         let (commands, entries) = (Vec::new(), Vec::new());
         let mut replay = Replay { state, applied: plan.snapshot, commands, entries, bytes: 0, failure: None };
         let mut next = plan.snapshot.index.next();
+        let (mut gauge, mut pool) = (Gauge::default(), Pool::default());
         while next <= plan.last && replay.failure.is_none() {
+            if let Some(source) = plan.memory.filter(|_| next <= plan.applied) {
+                replay.close_gaps(&mut gauge, &mut pool, source);
+            }
             for entry in writer.read(next, REPLAY_BYTES)?.entries {
                 replay.bytes += entry.size() as u64;
                 if next <= plan.applied {
@@ -95,6 +108,19 @@ impl Replay {
         }
         replay.execute(journal);
         Ok(replay)
+    }
+
+    /// Defragments the store if a running node would.
+    fn close_gaps(&mut self, gauge: &mut Gauge, pool: &mut Pool, source: MeasureMemory) {
+        let (store, now) = (&mut self.state.store, Instant(self.bytes / BYTES_PER_MICROSECOND));
+        hold_store(pool, store);
+        gauge.measure(now, pool, source);
+        gauge.judge(now, pool, || None);
+        if gauge.task().is_some() {
+            let mut progress = Defragmentation::default();
+            while progress.step(store.databases_mut()) {}
+            gauge.end_defragmentation();
+        }
     }
 
     /// Applies the next entry. Short commands are collected, and executed together.

@@ -34,8 +34,8 @@ use quorate_group::peers::{ClientAddresses, PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
     Action, Buffers, ConnectionId, ConnectionKind, DiskRecord, DiskRecordFile, DiskSpace, Group, Job,
-    JobResult, LeaderLoss, Notice, Read, Received, SnapshotSchedule, StorageRequests, auto_membership, peers,
-    recovery, test_faults, workers,
+    JobResult, LeaderLoss, Measurement, Notice, Read, Received, SnapshotSchedule, StorageRequests, Task,
+    auto_membership, peers, recovery, test_faults, workers,
 };
 use quorate_group::{
     ClientBatch, ClientPort, ClockCheck, ClusterView, Integrity, Port, Requester, Shared, Silence,

@@ -63,22 +63,13 @@ impl Replica {
 
     /// Returns the waiting commands that this batch cancels to their nodes.
     pub(crate) fn return_cancelled(&mut self, batch: &Batch) {
-        if self.held.requests.is_empty() && !self.large.has_writes() {
+        if self.resources.queue.is_empty() {
             return;
         }
         let Some(removal) = batch.commands().next().filter(|it| it.command.name == "_unblock") else {
             return;
         };
-        let mut cancelled = Vec::new();
-        while let Some(place) = self.held.requests.iter().position(|(_, it)| cancels(&removal, it)) {
-            cancelled.extend(self.held.requests.remove(place));
-        }
-        self.held.bytes -= cancelled.iter().map(|(_, request)| request.batch.size()).sum::<usize>();
-        // The first one is the large write itself, whose job may be running.
-        while let Some(place) = self.large.writes.iter().skip(1).position(|(_, it)| cancels(&removal, it)) {
-            cancelled.extend(self.large.writes.remove(place + 1));
-        }
-        for (reply_to, request) in cancelled {
+        for (reply_to, request) in self.resources.queue.extract(|it| cancels(&removal, it)) {
             self.reply(reply_to, Response::NotLeader(request));
         }
     }

@@ -132,7 +132,7 @@ fn a_leader_hands_over_if_writes_wait_for_a_snapshot_that_hangs() {
     let write = |replicas: &mut Replicas, number: usize| {
         replicas.send(Batch::one(&["set", &number.to_string(), &value]));
         let responses = replicas.work(20);
-        replicas.all[0].limit_replication(Budget::new(16 << 20));
+        replicas.all[0].limit_replication(Budget::new(8 << 20));
         responses == [done()]
     };
     assert!((0..30).all(|number| write(&mut replicas, number)));

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use quorate_base::contain::contain;
-use quorate_base::limits::{SCRIPT_STEPS_PER_ENTRY, STEPS_PER_TURN};
+use quorate_base::limits::{CATCH_UP_BYTES_PER_TURN, SCRIPT_STEPS_PER_ENTRY, STEPS_PER_TURN};
+use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{Attempt, Batch, Update};
 use quorate_raft::{Committed, Index, Payload, Position, Term};
@@ -12,7 +13,7 @@ use quorate_store::{BlockingEvent, Value};
 use crate::attempts::OwnEntry;
 use crate::events::{ReplyTo, Request, RequestNumber, Response};
 use crate::health::{Decision, execute_entry};
-use crate::{PendingWrite, Replica};
+use crate::{PendingWrite, Pressure, Replica};
 
 /// Size of the log entries whose keys are prefetched together. Short commands have about 50 bytes, and each
 /// key needs about 200 bytes of cache. So the keys are still in the L1 cache when the commands are executed.
@@ -71,6 +72,18 @@ impl Replica {
         self.effects.committed = committed;
     }
 
+    /// Whether committed entries wait for a job, or for a task that frees memory.
+    pub(super) fn is_execution_stalled(&self) -> bool {
+        self.large.is_stalled || self.resources.pressure() == Pressure::PausesExecution
+    }
+
+    /// Stops or continues the execution, after [`Replica::is_execution_stalled`] may have changed.
+    pub(super) fn limit_execution(&mut self) {
+        // Many entries may have been committed meanwhile.
+        let bytes = lower_limits::for_large(CATCH_UP_BYTES_PER_TURN);
+        self.raft.limit_committed(if self.is_execution_stalled() { 0 } else { bytes });
+    }
+
     /// Whether scripts or commands have taken so long in this turn that the rest of its work must wait.
     /// `steps_before`: the number of steps of all scripts when the turn began.
     pub(super) fn is_turn_long(&self, steps_before: u64) -> bool {
@@ -96,7 +109,10 @@ impl Replica {
             if !self.apply_entry(Position { term, index }, bytes, &update, may_be_large) {
                 return false;
             }
-            if self.is_turn_long(steps_before) || self.large.has_many_replies() {
+            if self.is_turn_long(steps_before)
+                || self.large.has_many_replies()
+                || self.keeps_too_many_old_values()
+            {
                 self.raft.return_unapplied(index);
                 return false;
             }
@@ -165,17 +181,13 @@ impl Replica {
         let needs_keys = self.has_caches || self.large.is_listing_keys();
         self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
         let had_job = !self.store.precomputed().is_empty();
-        let memory_before = (self.window.limit() > 0).then(|| self.store.databases().memory());
-        let keys_before = self.snapshot_backlog.as_ref().map(|_| self.store.databases().memory());
+        let memory_before = self.resources.window.is_active().then(|| self.store.databases().memory());
         let (mut values, rest) = execute_entry(&mut self.store, update)?;
-        if let Some((backlog, before)) = self.snapshot_backlog.as_mut().zip(keys_before) {
-            backlog.record_entry(bytes.len(), before, self.store.databases().memory());
-        }
         self.checkpoints.record(index, clock_before, &self.store);
         let (reply_to, whole) = self.recipient(at, update);
         let is_sealed = values.is_empty() && quorate_commands::must_wait(&self.store, update.commands);
         if let Some(before) = memory_before {
-            self.window.record_applied(index, before, self.store.databases().memory());
+            self.resources.window.record_applied(index, before, self.store.databases().memory());
         }
         if needs_keys {
             self.store.interpreter().reads.end_entry(index.0);

@@ -21,8 +21,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 
 use quorate_base::contain::contain;
-use quorate_base::limits::{CATCH_UP_BYTES_PER_TURN, UNAPPLIED_BYTES_MAX};
-use quorate_base::lower_limits;
+use quorate_base::limits::UNAPPLIED_BYTES_MAX;
 use quorate_base::time::{Now, Span};
 use quorate_commands::{Batch, Commands, KeyListing, large};
 use quorate_raft::Index;
@@ -30,6 +29,7 @@ use quorate_store::{Database, Key, Precomputed, Store, Value};
 
 use super::Replica;
 use super::events::{Job, Output, Purpose, Reply, ReplyTo, Request, Response};
+use super::resources::WaitReason;
 
 /// The speed that the estimates of [`large::steps`] assume.
 const STEPS_PER_MICROSECOND: u64 = 100;
@@ -77,8 +77,6 @@ enum ProposalJob {
     /// The next turn appends the write. Results arrive before a turn reads the clock, so after a pause of the
     /// process an entry would get an old timestamp there.
     Done(Vec<Precomputed>),
-    /// The write was answered with an error. The next turn handles those that wait for it.
-    Failed,
 }
 
 /// The large commands in progress.
@@ -88,8 +86,8 @@ pub struct LargeCommands {
     reads: VecDeque<LargeRead>,
     /// Replies to such reads, with their [`LargeRead::index`].
     read_replies: Vec<(Index, Reply)>,
-    /// A large write, followed by the writes that wait for it.
-    pub(super) writes: VecDeque<(ReplyTo, Request)>,
+    /// The large write that is not in the log yet.
+    write: Option<(ReplyTo, Request)>,
     /// The keys of the large write.
     keys: BTreeSet<(Database, Key)>,
     /// The entry that must be applied before its job begins. `None` once the job has begun.
@@ -118,12 +116,23 @@ impl LargeCommands {
 
     /// The number of requests that wait for a job.
     pub(super) fn request_count(&self) -> usize {
-        self.reads.len() + self.writes.len()
+        self.reads.len() + usize::from(self.has_write())
     }
 
-    /// Whether writes wait that are not in the log yet.
-    pub(super) fn has_writes(&self) -> bool {
-        !self.writes.is_empty()
+    /// Whether a large write is not in the log yet.
+    pub(super) fn has_write(&self) -> bool {
+        self.write.is_some()
+    }
+
+    fn take_write(&mut self) -> Option<(ReplyTo, Request)> {
+        self.keys.clear();
+        self.awaited_entry = None;
+        self.write.take()
+    }
+
+    /// Whether another thread executes a command.
+    pub fn has_job(&self) -> bool {
+        self.is_stalled || !self.reads.is_empty() || !matches!(self.proposal_job, ProposalJob::None)
     }
 
     /// Whether KEYS is in progress. Then [`LargeCommands::note_change`] must be called.
@@ -170,10 +179,13 @@ impl LargeCommands {
         }
     }
 
-    /// Whether these commands name a key of the large write. If so, they must wait for that write, because
-    /// they could invalidate the result of its job.
-    fn has_conflict(&self, batch: &Batch) -> bool {
-        let mut has_conflict = false;
+    /// Whether these commands must wait for the large write: they are large themselves, or name one of its
+    /// keys, so that they could invalidate the result of its job.
+    pub(super) fn holds_back(&self, store: &Store, batch: &Batch) -> bool {
+        if !self.has_write() {
+            return false;
+        }
+        let mut has_conflict = contain(|| large::first_part(store, batch).is_large).unwrap_or(true);
         for invocation in batch.commands() {
             large::visit_keys(&invocation, &mut |database, key| {
                 has_conflict |= self.keys.contains(&(database, key));
@@ -198,22 +210,23 @@ impl Replica {
         self.large.reads.push_back(LargeRead { reply_to, batch, index, work });
     }
 
-    /// Proposes the commands of a client, unless they have to wait for a job.
-    pub(super) fn write_or_hold(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
+    /// Proposes the commands of a client, unless the first one needs a job before.
+    pub(super) fn write_or_prepare(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
         let large::FirstPart { count, is_large } =
             match contain(|| large::first_part(&self.store, &request.batch)) {
                 Ok(part) => part,
                 Err(cause) => return self.reply_with_failure(reply_to, &request.batch, cause),
             };
-        if self.large.has_writes() && (is_large || self.large.has_conflict(&request.batch)) {
-            self.large.writes.push_back((reply_to, request));
+        if is_large && self.large.has_write() {
+            // The clock has advanced since the admission, and has changed the estimate.
+            self.wait(now, WaitReason::Job, reply_to, request);
         } else if is_large {
             let keys = &mut self.large.keys;
             for first in request.batch.commands().take(1) {
                 large::visit_keys(&first, &mut |database, key| keys.extend([(database, key)]));
             }
             self.large.awaited_entry = Some(self.raft.status().last.index);
-            self.large.writes.push_back((reply_to, request));
+            self.large.write = Some((reply_to, request));
         } else {
             self.write(now, reply_to, request, count);
         }
@@ -227,26 +240,23 @@ impl Replica {
             && self.large.awaited_entry.is_some_and(is_applied)
     }
 
-    /// Appends the large write when its job is done, and begins the next job when it can. Rejects the writes
-    /// that wait if this replica does not lead any more.
+    /// Appends the large write when its job is done, and begins the next job when it can. Rejects the write
+    /// if this replica does not lead any more.
     pub(super) fn continue_large_write(&mut self, now: Now) {
-        if let ProposalJob::Failed = self.large.proposal_job {
-            self.large.proposal_job = ProposalJob::None;
-            self.release_writes(now);
-        }
         if let ProposalJob::Done(results) = &mut self.large.proposal_job {
             let results = mem::take(results);
             self.large.proposal_job = ProposalJob::None;
-            if self.large.has_writes() && self.large.awaited_entry.is_none() {
+            if self.large.has_write() && self.large.awaited_entry.is_none() {
                 self.propose_large_write(now, results);
             } else {
                 // The write was rejected, and another one may have taken its place.
                 self.large.free(results, Vec::new());
             }
         }
-        let Some((_, request)) = self.large.writes.front() else { return };
+        let Some((_, request)) = &self.large.write else { return };
         if !self.raft.is_leader() || !self.is_serving() {
-            self.release_writes(now);
+            let (reply_to, request) = self.large.take_write().expect("a write waits");
+            self.reply(reply_to, Response::NotLeader(request));
         } else if self.can_begin_large_write() {
             self.large.awaited_entry = None;
             match large::Job::of_entry(&self.store, request.batch.commands().take(1)) {
@@ -261,7 +271,7 @@ impl Replica {
 
     /// Appends the large write to the log, and keeps its results until the entry is applied.
     fn propose_large_write(&mut self, now: Now, results: Vec<Precomputed>) {
-        let (reply_to, request) = self.large.writes.pop_front().expect("a write waits");
+        let (reply_to, request) = self.large.take_write().expect("a write waits");
         let index = if self.can_propose_writes(now) {
             self.write(now, reply_to, request, 1)
         } else {
@@ -271,16 +281,6 @@ impl Replica {
         match index {
             Some(index) => self.large.results.push(EntryResults { index, results, is_final: false }),
             None => self.large.free(results, Vec::new()),
-        }
-        self.release_writes(now);
-    }
-
-    /// Handles the writes that were held back like new requests.
-    fn release_writes(&mut self, now: Now) {
-        self.large.keys.clear();
-        self.large.awaited_entry = None;
-        for (reply_to, request) in mem::take(&mut self.large.writes) {
-            self.request(now, reply_to, request);
         }
     }
 
@@ -309,7 +309,7 @@ impl Replica {
         if may_stall && let Some(job) = large::Job::of_entry(&self.store, commands) {
             self.large.jobs.push(Job::Execute(Purpose::Entry(index), job));
             self.large.is_stalled = true;
-            self.raft.limit_committed(0);
+            self.limit_execution();
             return false;
         }
         self.large.turn_steps = self.large.turn_steps.saturating_add(total);
@@ -327,8 +327,7 @@ impl Replica {
             Purpose::Entry(index) => {
                 self.large.results.push(EntryResults { index, results, is_final: true });
                 self.large.is_stalled = false;
-                // Many entries may have been committed meanwhile.
-                self.raft.limit_committed(lower_limits::for_large(CATCH_UP_BYTES_PER_TURN));
+                self.limit_execution();
             }
         }
     }
@@ -344,10 +343,9 @@ impl Replica {
             Purpose::Proposal => {
                 self.large.proposal_job = ProposalJob::Done(Vec::new());
                 if self.large.awaited_entry.is_none()
-                    && let Some((reply_to, request)) = self.large.writes.pop_front()
+                    && let Some((reply_to, request)) = self.large.take_write()
                 {
                     self.reply_with_failure(reply_to, &request.batch, cause);
-                    self.large.proposal_job = ProposalJob::Failed;
                 }
             }
             Purpose::Entry(index) => {
@@ -372,7 +370,7 @@ impl Replica {
         // A snapshot or the entry of another leader has replaced the entries of these results.
         let unused = self.large.results.extract_if(.., |results| results.index <= applied);
         self.large.jobs.extend(unused.map(|unused| Job::Free(unused.results, Vec::new())));
-        if !self.large.is_stalled && !self.raft.has_unapplied() {
+        if !self.is_execution_stalled() && !self.raft.has_unapplied() {
             self.raft.limit_committed(usize::MAX);
         }
         self.large.turn_reply_bytes = 0;
@@ -382,18 +380,15 @@ impl Replica {
 
     /// Whether requests wait for a job or for memory; see [`Replica::delayed_requests`].
     pub fn has_delayed_requests(&self) -> bool {
-        self.large.request_count() > 0
-            || self.large.is_stalled
-            || !self.held.requests.is_empty()
-            || !self.waiting.is_empty()
+        self.large.request_count() > 0 || self.is_execution_stalled() || !self.resources.queue.is_empty()
     }
 
     /// The requests that wait for a job or for memory. Their clients must not get a timeout.
     pub fn delayed_requests(&self) -> Vec<&ReplyTo> {
         let mut delayed: Vec<&ReplyTo> = self.large.reads.iter().map(|read| &read.reply_to).collect();
-        delayed.extend(self.large.writes.iter().chain(&self.held.requests).map(|(reply_to, _)| reply_to));
-        delayed.extend(self.waiting.recipients());
-        if self.large.is_stalled {
+        delayed.extend(self.large.write.iter().map(|(reply_to, _)| reply_to));
+        delayed.extend(self.resources.queue.recipients());
+        if self.is_execution_stalled() {
             delayed.extend(self.pending_writes.iter().map(|write| &write.reply_to));
             delayed.extend(self.pending_reads.iter().map(|read| &read.reply_to));
         }

@@ -5,7 +5,7 @@ use quorate_base::time::Span;
 use quorate_commands::etcd::{self, EtcdRequest};
 use quorate_raft::ChangeRejection;
 use quorate_store::etcd::LeaseId;
-use quorate_store::{ClientId, RequestId, SupportedVersions, Token};
+use quorate_store::{ClientId, MemoryLimit, RequestId, SupportedVersions, Token};
 
 use super::*;
 
@@ -65,19 +65,32 @@ fn writes_wait_for_a_snapshot_that_keeps_too_many_old_values_and_reads_do_not() 
     let write = |leader: &mut Leader, number: usize| {
         leader.send(&["set", &number.to_string(), &value]);
         let responses = leader.work(3);
-        leader.replica.limit_replication(quorate_base::budget::Budget::new(16 << 20));
+        leader.replica.limit_replication(quorate_base::budget::Budget::new(8 << 20));
         responses == [done()]
     };
     assert!((0..30).all(|number| write(&mut leader, number)));
     leader.replica.begin_snapshot();
-    assert_eq!((0..30).position(|number| !write(&mut leader, number)), Some(11));
+    assert_eq!((0..30).position(|number| !write(&mut leader, number)), Some(12));
     assert_eq!(leader.execute(&["exists", "1"]), (Response::Done(vec![Value::Integer(1)]), 0));
     assert_eq!(leader.work(2_100), [Response::Busy], "there is no progress");
-    assert!(!write(&mut leader, 11));
+    assert!(!write(&mut leader, 12));
     while leader.replica.next_snapshot_block().is_some_and(|block| block.len() < 100_000) {}
-    leader.replica.limit_replication(quorate_base::budget::Budget::new(16 << 20));
+    leader.replica.limit_replication(quorate_base::budget::Budget::new(8 << 20));
     assert!(leader.replica.deadline() <= leader.now.monotonic);
     assert_eq!(leader.work(3), [done()]);
+}
+
+#[test]
+fn a_pause_delays_committed_entries_and_later_requests_without_a_timeout() {
+    let (mut leader, pool) = (Leader::new(), quorate_base::pool::Pool::default());
+    leader.send(&["incr", "a"]);
+    leader.replica.adapt_to(&pool, Pressure::PausesExecution);
+    leader.send(&["incr", "a"]);
+    assert_eq!((leader.work(3_000), leader.replica.delayed_requests().len()), (vec![], 2));
+    leader.replica.adapt_to(&pool, Pressure::DelaysWrites);
+    assert_eq!(leader.work(3_000), [Response::Done(vec![Value::Integer(1)])]);
+    leader.replica.adapt_to(&pool, Pressure::None);
+    assert_eq!(leader.work(3), [Response::Done(vec![Value::Integer(2)])]);
 }
 
 #[test]
@@ -100,7 +113,7 @@ fn a_lease_that_ends_while_its_renewal_waits_is_reported_as_ended() {
 
 #[test]
 fn a_version_with_a_lower_capacity_waits_until_the_data_fits() {
-    let (previous, latest) = (Rule::DiskCapacities.since().previous(), SupportedVersions::default().latest);
+    let (previous, latest) = (Rule::DiskCapacities.since().previous(), Rule::DiskCapacities.since());
     // The capacities of the memory and the disks before the upgrade, and `maxmemory`, in KiB.
     let cases = [(900, 0, 0, true), (0, 600, 0, true), (0, 600, 2_000, true)];
     let others = [(900, 0, 1_000, false), (0, 600, 550, false), (1 << 20, 1 << 20, 0, false)];
@@ -147,8 +160,8 @@ fn only_maxmemory_evicts_whatever_the_capacities_are() {
 }
 
 #[test]
-fn one_entry_leaves_spare_memory_to_the_other_consumers() {
-    let mut leader = Leader::new();
+fn one_entry_of_version_7_leaves_spare_memory_to_the_other_consumers() {
+    let mut leader = Leader::in_version(Rule::EntryRooms.since());
     let mebibytes = [1 << 30, 16 << 30].map(|total| {
         leader.replica.update_room(quorate_base::budget::Budget::new(total).keys_max());
         leader.replica.store().room().keys_max() >> 20

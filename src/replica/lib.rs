@@ -28,12 +28,11 @@ mod clock;
 #[cfg(test)]
 mod delay_tests;
 mod delays;
-mod disk_capacity;
 mod events;
+mod eviction;
 mod execution;
 mod expiry;
 mod failover;
-mod flow_control;
 mod follower_reads;
 mod health;
 mod identity;
@@ -44,19 +43,14 @@ mod large_tests;
 mod latency;
 #[cfg(test)]
 mod leader_tests;
-mod memory;
 mod reads;
 mod repair;
-mod replication_limits;
-mod room;
+mod resources;
 mod skips;
-mod snapshot_backlog;
 pub mod test_faults;
 #[cfg(test)]
 mod tests;
 mod upgrade;
-mod waiting_writes;
-mod write_window;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -69,7 +63,6 @@ pub use events::{
 };
 pub use execution::EntryTime;
 pub use health::{Health, Incident, describe, execute_entry, skipped_by};
-use quorate_base::budget::Budget;
 use quorate_base::contain::contain;
 use quorate_base::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
 use quorate_base::lower_limits;
@@ -80,11 +73,11 @@ use quorate_raft::{
     Change, Config, Effects, EntryRange, Index, Membership, NodeId, Payload, Position, ProposalOutcome, Raft,
     ReadId, Recovered, SnapshotId, Status, Term, WriteAck,
 };
-use quorate_store::{
-    BlockingEvent, ClusterTime, ClusterVersion, MemoryLimit, OutdatedKey, RequestId, Rule, Store, Value,
-};
+use quorate_store::{BlockingEvent, ClusterTime, ClusterVersion, OutdatedKey, RequestId, Rule, Store, Value};
 use quorate_wire::resp::number::parse_i64;
-pub use replication_limits::ReplicationLimits;
+pub use resources::{
+    Bottleneck, MemoryReport, NodeReport, Pressure, ReplicationLimits, Resource, hold_store,
+};
 pub use skips::{Skip, Skips};
 pub use upgrade::UpgradeNote;
 
@@ -93,11 +86,8 @@ use crate::clock::ClusterClock;
 use crate::expiry::ExpiryState;
 use crate::follower_reads::AwaitedRead;
 use crate::large_commands::LargeCommands;
-use crate::memory::HeldWrites;
 use crate::reads::PendingRead;
-use crate::snapshot_backlog::SnapshotBacklog;
-use crate::waiting_writes::WaitingWrites;
-use crate::write_window::WriteWindow;
+use crate::resources::{Admission, Resources, WaitReason};
 
 /// An uncommitted log entry, and where to send its result.
 #[derive(Clone, Debug)]
@@ -169,27 +159,10 @@ pub struct Replica {
     cancellations: cancellation::Cancellations,
     /// The last entry with evicted keys that this replica has proposed as leader.
     last_eviction: Option<Index>,
-    /// The limits for the log in memory, and for messages.
-    limits: ReplicationLimits,
-    /// The writes that wait for room in the log.
-    waiting: WaitingWrites,
-    /// Set while a snapshot is in progress.
-    snapshot_backlog: Option<SnapshotBacklog>,
+    /// The limits of memory and disks, and the writes that wait.
+    resources: Resources,
     /// The last forwarded write that its follower must not commit by itself.
     last_undelegated: Index,
-    /// The memory limit in the configuration of this node. It applies until CONFIG SET changes it.
-    configured_memory_limit: MemoryLimit,
-    /// How many bytes of keys and values the smallest voter can hold; 0 if that is unknown.
-    memory_capacity: u64,
-    /// The budget from which the rooms of log entries follow.
-    smallest_voter: Budget,
-    /// The same for the disks of a majority.
-    disk_capacity: u64,
-    /// See [`Replica::delay_growth`].
-    is_growth_delayed: bool,
-    /// The memory that the writes in the log will need, if this replica leads and there is a limit.
-    window: WriteWindow,
-    held: HeldWrites,
     /// The version of the cluster that this replica has proposed since it became leader. It applies to
     /// everything that is proposed later, even before it is committed.
     proposed_version: ClusterVersion,
@@ -233,8 +206,7 @@ impl Replica {
     pub fn new(config: Config, recovered: Recovered, store: Store, now: Instant, seed: u64) -> Replica {
         let is_empty = recovered.snapshot.is_none() && recovered.entries.is_empty();
         let clock = ClusterClock::new(now, is_empty, config.election_timeout);
-        let held = HeldWrites::new(config.election_timeout);
-        let waiting = WaitingWrites::new(config.election_timeout);
+        let resources = Resources::new(config.election_timeout);
         let mut health = Health::default();
         health.skips.executed_after = recovered.snapshot.map_or(Index(0), |id| id.last.index);
         health.skips.note_entries(recovered.start.index.next(), &recovered.entries);
@@ -268,10 +240,6 @@ impl Replica {
             attempts: Attempts::default(),
             health,
             checkpoints: Checkpoints::default(),
-            memory_capacity: 0,
-            smallest_voter: Budget::default(),
-            disk_capacity: 0,
-            is_growth_delayed: false,
             clock,
             expiry: ExpiryState::default(),
             leader_states: leader_states(),
@@ -279,13 +247,8 @@ impl Replica {
             last_unblocking: None,
             cancellations: VecDeque::new(),
             last_eviction: None,
-            limits: ReplicationLimits::default(),
-            waiting,
-            snapshot_backlog: None,
+            resources,
             last_undelegated: Index(0),
-            configured_memory_limit: MemoryLimit::default(),
-            window: WriteWindow::new(0, 0),
-            held,
             proposed_version: ClusterVersion::default(),
             supports_later_version: false,
             has_reported_waiting_version: false,
@@ -398,7 +361,6 @@ impl Replica {
     /// Begins a snapshot of the store. Returns the position of the last log entry in it.
     pub fn begin_snapshot(&mut self) -> Position {
         self.store.begin_snapshot(lower_limits::for_large(SNAPSHOT_BLOCK_BYTES));
-        self.snapshot_backlog = Some(SnapshotBacklog::new(self.store.databases().memory()));
         self.raft.applied_position()
     }
 
@@ -409,9 +371,8 @@ impl Replica {
 
     /// The next block of the snapshot; `None` at its end.
     pub fn next_snapshot_block(&mut self) -> Option<Vec<u8>> {
-        let block = self.store.next_snapshot_block()?;
-        self.snapshot_backlog.iter_mut().for_each(|backlog| backlog.record_block(block.len()));
-        Some(block)
+        self.resources.queue.record_progress();
+        self.store.next_snapshot_block()
     }
 
     /// Cancels the snapshot.
@@ -466,7 +427,6 @@ impl Replica {
         self.continue_large_write(now);
         self.propose_expiry(now);
         self.propose_eviction(now);
-        self.release_held_writes(now);
         self.release_waiting_writes(now);
         self.raft.pause(self.is_paused());
         let effects = &mut self.effects;
@@ -500,13 +460,14 @@ impl Replica {
             let expiry = self.store.next_expiry();
             let began = self.entry_time.now();
             self.apply_all(steps_before);
+            self.resources.queue.record_progress();
             self.entry_time.add(self.entry_time.now() - began);
             is_awaited |= expiry.is_some_and(|expiry| self.may_follower_await(expiry));
             self.entry_steps += self.store.interpreter().steps() - steps_before;
         }
         self.health.journal.record_executed(self.raft.status().applied, self.store.version());
         self.prepare_restart(now);
-        self.update_window();
+        self.update_limits();
         if !self.postponed_reads.is_empty() {
             // These reads have waited for a turn. Without steps of their own, long entries would starve them.
             (steps_before, self.large.turn_steps) = (self.store.interpreter().steps(), 0);
@@ -518,17 +479,19 @@ impl Replica {
         }
         self.reject_failed_reads();
         self.end_large_turn(output);
-        let can_apply = !self.large.is_stalled && self.raft.has_unapplied() && !self.is_paused();
+        let can_apply = !self.is_execution_stalled() && self.raft.has_unapplied() && !self.is_paused();
         let has_large_work =
             self.can_begin_large_write() || self.is_serving() && self.large.can_continue_read();
         let has_more = can_apply || !self.postponed_reads.is_empty() || has_large_work;
         self.clock.advance_to(now.monotonic, self.store.clock());
-        let has_garbage = !self.health.is_store_broken && self.store.databases_mut().free_garbage();
+        let has_garbage = self.free_garbage();
         let is_counting = !self.health.is_store_broken && self.store.count_hash_slots();
         let garbage_deadline = (has_garbage || is_counting || has_more).then_some(now.monotonic);
-        let (eviction, held_writes) = (self.eviction_deadline(now), self.held_writes_deadline(now));
-        let deadlines =
-            [self.expiry_deadline(now.monotonic, has_committed), eviction, held_writes, garbage_deadline];
+        let deadlines = [
+            self.expiry_deadline(now.monotonic, has_committed),
+            self.eviction_deadline(now),
+            garbage_deadline,
+        ];
         self.next_work_at = deadlines.into_iter().flatten().min();
         output.replies.append(&mut self.replies);
         output.snapshot_chunks.append(&mut self.effects.snapshot_chunks);
@@ -567,10 +530,7 @@ impl Replica {
 
     /// Whether requests wait until their log entries are committed.
     pub fn has_waiting_writes(&self) -> bool {
-        !self.pending_writes.is_empty()
-            || self.large.has_writes()
-            || !self.held.requests.is_empty()
-            || !self.waiting.is_empty()
+        !self.pending_writes.is_empty() || self.large.has_write() || !self.resources.queue.is_empty()
     }
 
     /// The latest membership in the log, committed or not.
@@ -626,13 +586,29 @@ impl Replica {
         &self.store
     }
 
+    /// Frees a part of the memory of deleted keys. Returns whether there is more.
+    pub fn free_garbage(&mut self) -> bool {
+        !self.health.is_store_broken && self.store.databases_mut().free_garbage()
+    }
+
     /// Moves the next values of the store in memory. Returns whether there are more.
     pub fn defragment(&mut self, progress: &mut quorate_store::Defragmentation) -> bool {
         !self.health.is_store_broken && progress.step(self.store.databases_mut())
     }
 
     /// Handles a request of a client: proposes a log entry, or starts a read. Only the leader does this.
-    fn request(&mut self, now: Now, reply_to: ReplyTo, mut request: Request) {
+    fn request(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
+        self.request_after(now, reply_to, request, None);
+    }
+
+    /// Like [`Replica::request`], for a request that may have waited in the queue.
+    fn request_after(
+        &mut self,
+        now: Now,
+        reply_to: ReplyTo,
+        mut request: Request,
+        waited: Option<WaitReason>,
+    ) {
         if let ReplyTo::ByRequestId(id) = &reply_to
             && self.pending_ids.contains(id)
         {
@@ -649,7 +625,7 @@ impl Replica {
         if let Some(errors) = self.refusal(now, &request.batch) {
             return self.reply(reply_to.without_entry(), Response::Done(errors));
         }
-        let delayed = self.large.request_count() + self.held.requests.len() + self.waiting.len();
+        let delayed = self.large.request_count() + self.resources.queue.len();
         if self.pending_writes.len() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {
             return self.reply(reply_to, Response::Busy);
         }
@@ -666,33 +642,34 @@ impl Replica {
             };
             return self.reply(reply_to, response);
         }
-        if is_write && self.must_wait_for_log() {
-            return self.wait_for_log(now, reply_to, request);
+        let admission = is_write.then(|| self.admit(&mut request.batch, waited));
+        if let Some(Admission::Wait(reason @ WaitReason::Log)) = admission {
+            return self.wait(now, reason, reply_to, request);
         }
         if is_write {
             self.propose_cancellations(now);
+            self.return_cancelled(&request.batch);
         }
-        self.return_cancelled(&request.batch);
-        self.reject_oversized(&mut request.batch);
-        request.batch = self.within_memory_limit(request.batch);
         let Request { once, batch, .. } = &request;
         // With a request id, a write goes through the log even if the memory limit has turned it into an
         // error: if an earlier attempt is in the log, the client must get the reply to that attempt.
-        let is_read = batch.is_read_only() && !(is_write && once.is_some())
+        let is_read = !is_write || once.is_none() && admission == Some(Admission::Refuse)
             // After a panic here, the entry shows whether the other nodes can execute the command.
-            || is_write && once.is_none() && contain(|| self.changes_nothing(now, batch)) == Ok(true);
+            || once.is_none() && contain(|| self.changes_nothing(now, batch)) == Ok(true);
         let time = self.clock.time(now.monotonic);
         let is_stale =
             is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
         if batch.is_empty() || is_read && !is_stale {
             let id = self.add_read(reply_to.without_entry(), request);
             self.raft.read(id);
-        } else if self.must_wait_for_memory(batch) {
-            self.hold_for_memory(now, reply_to, request);
+        } else if let Admission::Wait(reason) =
+            admission.unwrap_or_else(|| self.admit(&mut request.batch, waited))
+        {
+            self.wait(now, reason, reply_to, request);
         } else if self.can_propose_writes(now) {
             // Replies are stored under the request id only for writes. A read can be executed again.
             request.once.take_if(|_| !is_write);
-            self.write_or_hold(now, reply_to, request);
+            self.write_or_prepare(now, reply_to, request);
         } else {
             self.reply(reply_to, Response::NotLeader(request));
         }
@@ -783,7 +760,7 @@ impl Replica {
                 if let ReplyTo::Tracked(follower, ..) = reply_to {
                     self.delegate_commit(now.monotonic, follower, position.index, &request.batch);
                 }
-                self.window.record_appended(position.index, growth);
+                self.resources.window.record_appended(position.index, growth);
                 let whole = first.map(|_| Box::new(request.batch));
                 let position = (position.index, position.term);
                 self.wait_for(PendingWrite { position, reply_to, whole, content: kept });

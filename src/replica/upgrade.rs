@@ -69,10 +69,11 @@ impl Replica {
     /// How many bytes of keys and values the cluster can hold with this version, if that is less than now.
     fn lower_capacity(&self, version: ClusterVersion) -> Option<u64> {
         let is_new = |rule| version.has(rule) && !self.version().has(rule);
+        let has_larger_reserve = is_new(Rule::LargerReserve) && !version.has(Rule::MemoryPool);
         let maxmemory = self.memory_limit().bytes;
-        let of_memory = Some(Budget::for_earlier_keys_max(self.memory_capacity).keys_max())
-            .filter(|bytes| is_new(Rule::LargerReserve) && maxmemory == 0 && *bytes < self.memory_capacity);
-        let of_disks = Some(self.disk_capacity)
+        let of_memory = Some(Budget::for_earlier_keys_max(self.memory_capacity()).keys_max())
+            .filter(|bytes| has_larger_reserve && maxmemory == 0 && *bytes < self.memory_capacity());
+        let of_disks = Some(self.disk_capacity())
             .filter(|bytes| is_new(Rule::DiskCapacities) && *bytes > 0 && !(1..=*bytes).contains(&maxmemory));
         of_memory.into_iter().chain(of_disks).min()
     }

@@ -17,7 +17,7 @@ use std::{env, fs, io, thread};
 
 use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_purge_delay};
 use quorate_base::time::{Instant, Span};
-use quorate_node::Node;
+use quorate_node::{Node, Task};
 use quorate_store::ClusterTime;
 
 use super::defragmenter::Defragmenter;
@@ -56,6 +56,9 @@ const IMMEDIATE_PURGE_KIB: c_long = 1 << 10;
 /// The smallest piece of memory that the allocator returns without and with huge pages, in KiB.
 const SMALL_PURGE_KIB: c_long = 64;
 const HUGE_PURGE_KIB: c_long = 2 << 10;
+
+/// The steps of a defragmentation in one turn while the gaps threaten the node.
+const URGENT_STEPS: usize = 8;
 
 /// Is set when the program has executed itself again, and has forbidden huge pages before.
 const IS_RESTARTED: &str = "ALLOCATOR_SET_BY_QUORATE";
@@ -185,12 +188,23 @@ impl Pages {
     /// Begins or continues a defragmentation of the store, if that is needed. To be called after each turn.
     pub(super) fn defragment(&mut self, now: Instant, node: &mut Node) {
         if !self.is_managed {
-            return;
+            return node.group.end_defragmentation();
+        }
+        let is_urgent = node.group.memory_task() == Some(Task::Defragmentation);
+        if is_urgent {
+            self.save_memory();
+            self.defragmenter.begin(now);
         }
         let databases = node.group.replica.store().databases();
         let data_bytes = databases.memory();
         self.defragmenter.observe(now, data_bytes, databases.clock(), resident_bytes);
-        let has_ended = self.defragmenter.work(now, |progress| node.group.replica.defragment(progress));
+        let steps = if is_urgent { URGENT_STEPS } else { 1 };
+        let has_ended = self
+            .defragmenter
+            .work(now, |progress| (0..steps).all(|_| node.group.replica.defragment(progress)));
+        if has_ended {
+            node.group.end_defragmentation();
+        }
         if has_ended && self.defragmenter.follows_deletions() {
             self.returned_at = now + RETURNED_AFTER;
             self.choose_size(false);

@@ -68,6 +68,11 @@ impl Defragmenter {
         }
     }
 
+    /// Begins a defragmentation because memory is scarce, unless one is in progress.
+    pub(super) fn begin(&mut self, now: Instant) {
+        self.running.get_or_insert((Defragmentation::default(), now));
+    }
+
     /// Calls `step` if a step is due. It returns whether there are more. Returns whether this was the last
     /// one.
     pub(super) fn work(&mut self, now: Instant, step: impl FnOnce(&mut Defragmentation) -> bool) -> bool {

@@ -288,6 +288,7 @@ fn create_node(
 ) -> Node {
     static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
     let mut node = Node::new(setup, clock.present());
+    node.group.watch_memory(process_info::measure_memory);
     if options.roles.contains(&ListenerRole::Single) {
         node.ports.redis.act_as_single_server();
     }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use quorate_base::identity::Incarnation;
 use quorate_base::prng::Prng;
 use quorate_base::time::Span;
-use quorate_commands::{Batch, ProcessInfo};
+use quorate_commands::Batch;
 use quorate_group::recovery::journal::{CacheId, Executor, Journal, JournalFile};
 use quorate_group::recovery::{Precautions, Storage, StorageError};
 use quorate_group::test_faults::{self, HAS_ENTRY_FAILED};
@@ -37,9 +37,6 @@ const SHORT_OF_MEMORY: NodeId = NodeId(999);
 
 /// For `test_faults`, the id of a process that only panics where all do.
 const WITH_ENOUGH_MEMORY: NodeId = NodeId(998);
-
-/// The memory of the small machine. It is enough for the data of a run.
-const SMALL_MEMORY_BYTES: u64 = 256 << 20;
 
 /// The state of these faults in a run.
 #[derive(Debug, Default)]
@@ -105,18 +102,6 @@ impl Settings {
         }
         self.has_deaths =
             [Fault::DieAtEntry, Fault::DieAtRestart].iter().any(|it| self.injected_faults.contains(it));
-    }
-
-    /// What the process on a machine measures.
-    pub(crate) fn process_info(&self, at: usize) -> fn() -> ProcessInfo {
-        if self.small_machine != Some(at) {
-            return ProcessInfo::default;
-        }
-        || ProcessInfo {
-            memory_max: SMALL_MEMORY_BYTES,
-            memory_available: SMALL_MEMORY_BYTES,
-            ..ProcessInfo::default()
-        }
     }
 }
 

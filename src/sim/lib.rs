@@ -88,6 +88,7 @@ mod machine;
 mod majority;
 mod member_failures;
 mod members;
+mod memory_gaps;
 mod named;
 mod network;
 mod newcomers;

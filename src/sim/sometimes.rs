@@ -129,6 +129,7 @@ counters! {
     permissions_denied = "requests rejected because of a missing permission",
     out_of_memory = "requests rejected because the memory was full",
     rooms_exceeded = "scripts and transactions undone because the memory was too small",
+    memory_pressure = "turns in which gaps filled the memory of a node",
     disks_too_small = "requests rejected because the disks were too small",
     long_logs = "runs that committed more than 2,000 entries",
     replies_cut = "replies beyond the limit in a transaction",

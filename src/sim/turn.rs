@@ -257,6 +257,7 @@ impl World {
         let began = machine.turn_began.take();
         let now = began.unwrap_or_else(|| self.local_time(at));
         self.select_disk(at);
+        self.select_memory(at);
         self.take_reports(at, now);
         self.inject_released_bug_into_turn(at);
         self.inject_bugs_before_turn(at);

@@ -39,21 +39,23 @@ fn small_machines(name: &str, size: u16) -> Option<Nodes> {
 }
 
 #[test]
-fn a_follower_that_was_short_of_memory_limits_no_writes_once_it_hangs_or_is_dead() {
+fn other_programs_stop_writes_only_on_a_majority_that_is_alive() {
     let Some(mut nodes) = small_machines("dead-follower", 3) else { return };
     let (leader, followers) = nodes.roles();
     let mut client = nodes.client(leader);
-    (0..12).for_each(|key| drop(client.run(&["SETRANGE", &key.to_string(), "1000000", "x"])));
-    let mut write = || client.run(&["RPUSH", "list", &"x".repeat(1_000)]);
-    set_available(&nodes, followers[0], 1_000);
+    (0..30).for_each(|key| drop(client.run(&["SETRANGE", &key.to_string(), "1000000", "x"])));
+    let script = "return redis.call('RPUSH', 'list', string.rep('x', 1000))";
+    let mut write = || client.run(&["EVAL", script, "0"]);
+    let refusal = "OOM command not allowed when other programs use the memory of node";
+    followers.iter().for_each(|follower| set_available(&nodes, *follower, 1_000));
     for signal in ["STOP", "KILL"] {
         nodes.signal(followers[0], "CONT");
-        wait_until("writes are refused", || write().is_error("OOM"));
+        wait_until("writes are refused", || write().is_error(refusal));
         nodes.signal(followers[0], signal);
         wait_until("writes work", || matches!(write(), Reply::Integer(_)));
     }
-    set_available(&nodes, followers[1], 1_000);
-    wait_until("writes are refused", || write().is_error("OOM"));
+    set_available(&nodes, leader, 1_000);
+    wait_until("writes are refused", || write().is_error(refusal));
     assert_eq!(status(&nodes, leader), Some(1));
 }
 

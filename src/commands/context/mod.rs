@@ -21,6 +21,7 @@ mod modes;
 mod node_info;
 mod other_subscriptions;
 mod output_limits;
+mod refusals;
 mod shard_counts;
 pub(super) mod slow_log;
 pub(super) mod statistics;

@@ -18,6 +18,7 @@ use quorate_wire::resp::errors::ErrorKind;
 use smallvec::SmallVec;
 
 use super::link_failures::LinkFailures;
+use super::refusals::{Refusals, TOO_MANY_CLIENTS};
 use super::slow_log::{LatencyEvents, SlowLog};
 use crate::spec::Command;
 
@@ -50,6 +51,8 @@ pub struct Statistics {
     pub files: FileHealth,
     /// The nodes at which a write to the log does not end.
     pub stalled_disks: Vec<NodeId>,
+    /// What was refused for lack of memory or disk space.
+    pub refusals: Refusals,
     /// Accepted client connections.
     pub connections: u64,
     /// Bytes received from clients.
@@ -286,11 +289,15 @@ impl Statistics {
     /// Records that a connection or a request was rejected.
     pub fn reject(&mut self, reason: Rejection) {
         self.rejections[reason as usize] += 1;
+        if let Rejection::ClientLimit = reason {
+            self.refusals.record(TOO_MANY_CLIENTS);
+        }
     }
 
     /// Counts an error reply. `command` is `None` if there is no such command, or if it is in a transaction.
     pub fn record_error(&mut self, command: Option<&'static Command>, error: &str) {
         self.total_errors += 1;
+        self.refusals.record(error);
         let code = code_of(error);
         if let Some(count) = self.error_codes.get_mut(code) {
             *count += 1;

@@ -47,7 +47,7 @@ pub struct Integrity {
     sent: (StateReport, Instant),
     next_check: Instant,
     /// Whether the next turn must check, and whether it must send a report.
-    has_news: bool,
+    pub(crate) has_news: bool,
     pub(crate) must_report: bool,
     /// The last applied entry when an administrator chose the state of this node.
     trusted_at: Option<Index>,
@@ -104,9 +104,9 @@ impl Integrity {
         self.restart.filter(|(at, _)| *at <= now).map(|(_, purpose)| purpose)
     }
 
-    /// How much data the other nodes can hold, as long as they report.
-    pub(crate) fn capacities(&self) -> impl Iterator<Item = (u64, NodeId)> {
-        self.reports.iter().map(|(node, report)| (report.capacity, *node))
+    /// How many bytes of keys another node holds without `maxmemory`, as long as it reports.
+    pub(crate) fn capacity_of(&self, node: NodeId) -> Option<u64> {
+        Some(self.reports.get(&node)?.capacity).filter(|bytes| *bytes > 0)
     }
 
     /// The conditions of the other nodes, as far as they are known.
@@ -177,7 +177,7 @@ impl Group {
             is_trusted: self.integrity.trusted_at.is_some(),
             may_skip: self.integrity.may_skip == Some(applied.next()),
             wants_snapshot: condition.is_halted() && !self.snapshots.is_copying(),
-            capacity: self.capacity.own(),
+            capacity: self.resources.planned(),
             may_have_executed: self.replica.has_failed_after_execution(),
         }
     }

@@ -4,7 +4,7 @@
 
 use quorate_commands::AuthenticatedUser;
 use quorate_raft::{Envelope, Index, LeaderProgress, NodeId, Term};
-use quorate_replica::{AdminRequest, ClockReading, Request, RequestNumber, Response};
+use quorate_replica::{AdminRequest, ClockReading, MemoryReport, Request, RequestNumber, Response};
 use quorate_store::{ClusterTime, ClusterVersion};
 use serde::{Deserialize, Serialize};
 
@@ -122,4 +122,6 @@ pub enum PeerMessage {
     Cancelled(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<u64>),
     /// Like `Write`, for a blocking command whose log entry the leader may defer. Needs cluster version 8.
     IdleWait(RequestNumber, Term, Request),
+    /// The memory of the sender. Sent on every new connection, and after a change. Needs cluster version 8.
+    Memory(MemoryReport),
 }

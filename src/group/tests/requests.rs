@@ -66,19 +66,16 @@ fn a_follower_checks_a_password_without_the_leader_only_if_neither_of_them_serve
 }
 
 #[test]
-fn a_lower_memory_limit_of_the_process_is_noticed_quickly_if_there_is_much_data() {
+fn a_lower_memory_limit_of_the_process_is_noticed() {
     fn process<const MIB: u64>() -> ProcessInfo {
         ProcessInfo { memory_max: MIB << 20, memory_available: 1 << 30, ..ProcessInfo::default() }
     }
-    for (bytes, is_noticed) in [(10, false), (300_000, true)] {
-        let mut cluster = Cluster::new(Network::new());
-        cluster.execute(LEADER, Batch::one(&["set", "a", &"x".repeat(bytes)]));
-        let (now, leader) = (cluster.network.now, &mut cluster.groups[LEADER]);
-        leader.check_capacity(now, process::<2>, &mut Vec::new());
-        let before = leader.replica.memory_capacity();
-        leader.check_capacity(now + Span::milliseconds(100), process::<1>, &mut Vec::new());
-        assert_eq!(leader.replica.memory_capacity() < before, is_noticed);
-    }
+    let mut cluster = Cluster::new(Network::new());
+    let (now, leader) = (cluster.network.now, &mut cluster.groups[LEADER]);
+    leader.check_capacity(now, process::<64>, &mut Vec::new());
+    let before = leader.replica.memory_capacity();
+    leader.check_capacity(now + Span::milliseconds(100), process::<48>, &mut Vec::new());
+    assert!(leader.replica.memory_capacity() < before);
 }
 
 #[test]

@@ -9,9 +9,9 @@ use super::cluster::{CLIENT, Cluster, FOLLOWER, LEADER};
 use super::network::{IDS, Network};
 use crate::{ClientBatch, Outcome, StateReport};
 
-const SMALL: u64 = 60 << 20;
+const SMALL: u64 = 52 << 20;
 
-/// Two large nodes, each of which believes that the other one has 60 MiB.
+/// Two large nodes, each of which believes that the other one has 52 MiB.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new(Network::new());
     let now = cluster.now();
@@ -75,7 +75,7 @@ fn a_command_that_is_too_large_for_the_smallest_voter_is_refused_alone() {
     let mut cluster = cluster();
     for node in [LEADER, FOLLOWER] {
         let mut batch = Batch::one(&["set", "b", "1"]);
-        batch.append(&set(5 << 20));
+        batch.append(&set(9 << 20));
         batch.add(&["exists", "a", "b"]);
         let Outcome::Done(values) = cluster.execute(node, batch) else { panic!("it has failed") };
         let [Value::Okay, Value::Error(error), Value::Integer(1)] = &values[..] else { panic!("{values:?}") };

@@ -2,7 +2,7 @@
 
 use quorate_base::time::Now;
 use quorate_group::{Changes, ConnectionKind, End, Requester};
-use quorate_store::UnsupportedVersion;
+use quorate_store::{UnsupportedVersion, Value};
 
 use crate::Node;
 use crate::isolation::CutOff;
@@ -51,6 +51,7 @@ impl Node {
         }
         self.group.check_capacity(now.monotonic, self.shared.process.info, &mut self.shared.notices);
         self.group.check_disk(now.monotonic, &mut self.peers, &mut self.shared.notices);
+        self.group.report_refusals(now.monotonic, &mut self.shared.clients.statistics.borrow_mut());
         self.group.check_integrity(now, &mut self.peers, &mut self.shared.notices);
         let files = self.group.report_repairs(now.monotonic, &mut self.peers, &mut self.shared.notices);
         self.shared.clients.statistics.borrow_mut().files = files;
@@ -104,6 +105,17 @@ impl Node {
         }
     }
 
+    /// Adds the cause to the refusals among these replies. The Redis port counts its errors itself.
+    fn note_refusals(&self, requester: Requester, replies: &mut [Value]) {
+        for reply in replies {
+            let Value::Error(error) = reply else { continue };
+            self.group.explain_refusal(error);
+            if requester.client().is_some_and(|client| client.kind() == ConnectionKind::Etcd) {
+                self.shared.clients.statistics.borrow_mut().refusals.record(error);
+            }
+        }
+    }
+
     /// Passes the outcomes of this turn to their requesters.
     fn deliver_outcomes(&mut self, now: Now) {
         for (requester, index) in self.group.pending.read_at.drain(..) {
@@ -114,7 +126,8 @@ impl Node {
         for (client, outcome) in self.ports.shards.take_outcomes() {
             outcomes.push((Requester::Client(client), outcome));
         }
-        for (requester, outcome) in outcomes.drain(..) {
+        for (requester, mut outcome) in outcomes.drain(..) {
+            outcome.values_mut().into_iter().for_each(|replies| self.note_refusals(requester, replies));
             match requester {
                 Requester::Client(id) if id.kind() == ConnectionKind::Peer => {
                     self.ports.shards.answer(id, outcome);

@@ -162,6 +162,11 @@ impl Metrics {
         for (reason, count) in statistics.rejections() {
             self.sample("quorate_rejections_total", &format!("{{reason=\"{reason}\"}}"), count);
         }
+        let help = "What was refused for lack of memory or disk space, by kind.";
+        self.begin("quorate_refusals_total", "counter", help);
+        for (kind, count) in statistics.refusals.counts() {
+            self.sample("quorate_refusals_total", &format!("{{kind=\"{kind}\"}}"), count);
+        }
     }
 
     fn clients(&mut self, node: &NodeInfo, statistics: &Statistics) {
@@ -183,7 +188,7 @@ impl Metrics {
         );
         let help = "The limit for the memory of the keys (maxmemory); 0 without one.";
         self.gauge("quorate_memory_limit_bytes", node.keyspace.memory_limit.bytes, help);
-        let help = "How much memory of keys the smallest voter can hold. It is the limit without maxmemory.";
+        let help = "How much memory of keys the smallest voter can hold.";
         self.gauge("quorate_memory_capacity_bytes", node.keyspace.capacity, help);
         let help = "How much memory of keys the disks of a majority can hold. Writes are refused above it.";
         self.gauge("quorate_disk_capacity_bytes", node.keyspace.disk_capacity, help);
@@ -227,7 +232,7 @@ impl Metrics {
         self.begin(name, "gauge", "Memory beside that of the keys, by consumer.");
         memory.consumers().for_each(|consumer| self.sample(name, &label(consumer.name), consumer.used));
         let name = "quorate_memory_consumer_share_bytes";
-        self.begin(name, "gauge", "The share of each consumer in the memory that the keys leave.");
+        self.begin(name, "gauge", "How much memory each consumer may use at present.");
         memory.consumers().for_each(|consumer| self.sample(name, &label(consumer.name), consumer.share));
     }
 

@@ -332,7 +332,8 @@ pub(super) fn open_storage(
     let (clock, precautions) =
         (Clock::start(), Precautions { journal: journal::open(data, executor), stop_at });
     let began = clock.now();
-    let (mut storage, damage) = Storage::open_and_repair(
+    let (mut storage, damage) = Storage::open_within(
+        Some(crate::process_info::measure_memory),
         (log, snapshots),
         identity,
         options,

@@ -48,7 +48,23 @@ pub(super) fn refusal(report: &Report) -> Option<&'static str> {
     if disk_limit(report).is_some_and(|limit| report.number("used_memory") > Some(limit)) {
         return Some("the data is too large for the disks: writes that add more get OOM");
     }
-    is_out_of_memory(report).then_some("the memory is full: writes that need more get OOM")
+    // Earlier releases do not say whether they refuse writes.
+    let is_full =
+        report.fields.get("writes_refused").map_or_else(|| is_out_of_memory(report), |it| !it.is_empty());
+    is_full.then_some("the memory is full: writes that need more get OOM")
+}
+
+/// The resource, the node and the remedy, while writes are refused.
+pub(super) fn cause_warning(report: &Report) -> Option<String> {
+    let cause = report.fields.get("writes_refused").filter(|cause| !cause.is_empty())?;
+    Some(format!("WARNING: writes are refused, because {cause}."))
+}
+
+/// What a node has been refusing for a while.
+pub(super) fn refusals_warning(address: &Address, report: &Report) -> Option<String> {
+    let kinds = report.fields.get("lasting_refusals").filter(|kinds| !kinds.is_empty())?;
+    let kinds = kinds.replace(',', ", ").replace('_', " ");
+    Some(format!("WARNING: the node at {address} keeps refusing {kinds}; see docs/memory.md."))
 }
 
 /// The capacity of the disks, if it stops the growth of the data before `maxmemory` does.
@@ -64,7 +80,7 @@ pub(super) fn disk_warning(report: &Report) -> Option<String> {
     let (used, limit) = (report.number("used_memory")?, disk_limit(report)?);
     (used > limit / 100 * WARNING_PERCENT).then(|| {
         let (used, limit) = (megabytes(used), megabytes(limit));
-        format!("WARNING: the data needs {used}, and the disks can hold {limit}; see docs/operations.md.")
+        format!("WARNING: the data needs {used}, and the disks can hold {limit}; see docs/memory.md.")
     })
 }
 
@@ -92,7 +108,7 @@ pub(super) fn memory_warning(report: &Report) -> Option<String> {
     let is_low = capacity > 0 && used > capacity / 100 * WARNING_PERCENT;
     (is_low && report.number("maxmemory") == Some(0)).then(|| {
         let (used, capacity) = (megabytes(used), megabytes(capacity));
-        format!("WARNING: the data needs {used}. Writes are refused at {capacity}; see docs/operations.md.")
+        format!("WARNING: the data needs {used}. Writes are refused at {capacity}; see docs/memory.md.")
     })
 }
 

@@ -503,11 +503,15 @@ fn warnings(rows: &[Row]) -> Vec<String> {
     }
     warnings.extend(links::warnings(rows));
     let reports = rows.iter().filter_map(|(address, report)| Some((address, report.as_ref().ok()?)));
-    warnings.extend(reports.filter_map(|(address, report)| data::condition_warning(address, report)));
+    for (address, report) in reports {
+        warnings.extend(data::condition_warning(address, report));
+        warnings.extend(data::refusals_warning(address, report));
+    }
     let stalled = rows.iter().filter_map(|(_, report)| report.as_ref().ok()?.fields.get("stalled_disks"));
     for id in stalled.flat_map(|ids| ids.split(',')).collect::<BTreeSet<_>>() {
         warnings.push(format!("WARNING: the disk of node {id} hangs; see docs/operations.md."));
     }
+    warnings.extend(best_report(rows).and_then(data::cause_warning));
     warnings.extend(best_report(rows).and_then(data::memory_warning));
     warnings.extend(best_report(rows).and_then(data::disk_warning));
     warnings

@@ -12,8 +12,14 @@ use std::collections::VecDeque;
 use quorate_commands::Growth;
 use quorate_raft::Index;
 
+use super::limits::{KeysLimit, Resource};
+
 /// The limit is this many times the window.
 const WINDOWS_PER_LIMIT: usize = 20;
+
+/// Close to a limit other than `maxmemory`, the window shrinks to the limit divided by this. There is little
+/// memory above such a limit.
+const SMALL_WINDOWS_PER_LIMIT: usize = 80;
 
 /// The estimate for a command of unpredictable size, such as a script, before one was executed, in bytes.
 const UNPREDICTABLE_BYTES_AT_FIRST: usize = 16 << 20;
@@ -30,9 +36,11 @@ struct AppendedWrite {
 
 /// The memory that the writes in the log of a leader will need.
 #[derive(Debug)]
-pub(super) struct WriteWindow {
+pub(crate) struct WriteWindow {
     /// The memory limit in bytes; 0 if there is none.
     limit: usize,
+    /// The size of the window, in bytes.
+    size: usize,
     /// The ceiling, if it is above its usual value.
     raised_ceiling: usize,
     appended: VecDeque<AppendedWrite>,
@@ -40,30 +48,47 @@ pub(super) struct WriteWindow {
     total: Growth,
     /// The estimate for a command of unpredictable size, in bytes: what recent ones have needed.
     unpredictable_bytes: usize,
-    /// The memory when writes began to be rejected; `None` while they are not.
-    pub(super) full_at: Option<usize>,
 }
 
-impl WriteWindow {
-    /// The window for a limit, while the keys use this memory. Both are in bytes.
-    pub(super) fn new(limit: usize, memory: usize) -> WriteWindow {
+/// Without a limit, writes are not watched.
+impl Default for WriteWindow {
+    fn default() -> WriteWindow {
         WriteWindow {
-            limit,
-            raised_ceiling: memory,
+            limit: 0,
+            size: 0,
+            raised_ceiling: 0,
             appended: VecDeque::new(),
             total: Growth::default(),
             unpredictable_bytes: UNPREDICTABLE_BYTES_AT_FIRST,
-            full_at: None,
         }
     }
+}
 
-    /// The memory limit in bytes; 0 if there is none.
-    pub(super) fn limit(&self) -> usize {
-        self.limit
+impl WriteWindow {
+    /// Sets the limit, while the keys use this many bytes.
+    pub(super) fn set_limit(&mut self, limit: Option<KeysLimit>, memory: usize) {
+        let Some(KeysLimit { bytes, resource, .. }) = limit else {
+            *self = WriteWindow::default();
+            return;
+        };
+        if std::mem::replace(&mut self.limit, bytes) != bytes {
+            self.raised_ceiling = memory;
+        }
+        let [usual, small] = [WINDOWS_PER_LIMIT, SMALL_WINDOWS_PER_LIMIT].map(|count| bytes.div_ceil(count));
+        self.size = match resource {
+            Resource::Maxmemory => usual,
+            _ => (bytes.saturating_sub(memory) / 2).clamp(small, usual),
+        };
     }
 
-    fn size(&self) -> usize {
-        self.limit.div_ceil(WINDOWS_PER_LIMIT)
+    /// Whether there is a limit.
+    pub(crate) fn is_active(&self) -> bool {
+        self.limit > 0
+    }
+
+    /// Whether the writes in the log need the whole window.
+    pub(super) fn is_filled(&self) -> bool {
+        self.bytes(self.total) >= self.size
     }
 
     fn bytes(&self, growth: Growth) -> usize {
@@ -72,9 +97,8 @@ impl WriteWindow {
 
     /// Whether another write may be appended while the keys use this memory.
     pub(super) fn has_room(&self, memory: usize) -> bool {
-        let ceiling = self.limit.saturating_add(self.size()).max(self.raised_ceiling);
-        let appended = self.bytes(self.total);
-        self.limit == 0 || appended < self.size() && memory.saturating_add(appended) < ceiling
+        let ceiling = self.limit.saturating_add(self.size).max(self.raised_ceiling);
+        !self.is_filled() && memory.saturating_add(self.bytes(self.total)) < ceiling
     }
 
     /// How many of these commands belong into the next log entry, and their estimate. The first one always
@@ -83,7 +107,7 @@ impl WriteWindow {
         let (mut count, mut total) = (0, Growth::default());
         for growth in commands {
             let is_growing = total != Growth::default() && growth != Growth::default();
-            if is_growing && self.bytes(total + growth) > self.size() {
+            if is_growing && self.bytes(total + growth) > self.size {
                 break;
             }
             (count, total) = (count + 1, total + growth);
@@ -92,7 +116,7 @@ impl WriteWindow {
     }
 
     /// Records a log entry with commands that have this estimate.
-    pub(super) fn record_appended(&mut self, index: Index, growth: Growth) {
+    pub(crate) fn record_appended(&mut self, index: Index, growth: Growth) {
         if growth != Growth::default() {
             self.appended.push_back(AppendedWrite { index, growth });
             self.total = self.total + growth;
@@ -100,9 +124,9 @@ impl WriteWindow {
     }
 
     /// Records that a log entry was executed, with the memory before and after it.
-    pub(super) fn record_applied(&mut self, index: Index, before: usize, after: usize) {
+    pub(crate) fn record_applied(&mut self, index: Index, before: usize, after: usize) {
         let lowered = self.raised_ceiling.saturating_sub(before.saturating_sub(after) / 2);
-        self.raised_ceiling = lowered.min(after.saturating_add(self.size()));
+        self.raised_ceiling = lowered.min(after.saturating_add(self.size));
         while let Some(AppendedWrite { growth, .. }) =
             self.appended.pop_front_if(|first| first.index <= index)
         {
@@ -127,13 +151,20 @@ mod tests {
     const WINDOW: usize = 1_000_000;
     const SCRIPT: Growth = Growth { bytes: 0, unpredictable: 1 };
 
+    fn window(memory: usize) -> WriteWindow {
+        let mut window = WriteWindow::default();
+        window
+            .set_limit(Some(KeysLimit { bytes: LIMIT, resource: Resource::Maxmemory, evicts: true }), memory);
+        window
+    }
+
     fn bytes(bytes: usize) -> Growth {
         Growth { bytes, unpredictable: 0 }
     }
 
     #[test]
     fn writes_wait_for_earlier_writes_and_for_eviction() {
-        let mut window = WriteWindow::new(LIMIT, 0);
+        let mut window = window(0);
         let commands = [bytes(600_000), bytes(400_000), bytes(0), bytes(1)];
         assert_eq!(window.first_part(commands.into_iter()), (3, bytes(WINDOW)));
         assert_eq!(window.first_part([bytes(LIMIT); 2].into_iter()), (1, bytes(LIMIT)));
@@ -147,7 +178,7 @@ mod tests {
 
     #[test]
     fn far_above_a_new_limit_writes_get_half_of_the_freed_memory() {
-        let mut window = WriteWindow::new(LIMIT, 5 * LIMIT);
+        let mut window = window(5 * LIMIT);
         assert!(!window.has_room(5 * LIMIT));
         window.record_applied(Index(1), 5 * LIMIT, 5 * LIMIT - 1_000);
         assert!(window.has_room(5 * LIMIT - 501) && !window.has_room(5 * LIMIT - 500));
@@ -157,7 +188,7 @@ mod tests {
 
     #[test]
     fn the_estimate_for_scripts_follows_their_real_memory() {
-        let mut window = WriteWindow::new(LIMIT, 0);
+        let mut window = window(0);
         let fitting = |window: &WriteWindow| window.first_part([SCRIPT; 100].into_iter()).0;
         assert_eq!(fitting(&window), 1);
         for index in (1..100).map(Index) {

@@ -1,0 +1,120 @@
+//! Names the cause in an `OOM` error: the resource, its node, and the setting that helps.
+//!
+//! The result of a log entry only says that a limit was reached. The node of the client knows which one,
+//! because all nodes get the same reports.
+
+use quorate_base::time::Instant;
+use quorate_commands::Statistics;
+use quorate_replica::{Bottleneck, Resource};
+
+use crate::{Group, Task};
+
+/// How the errors of commands, scripts and transactions say that growth is refused.
+const FULL: [&str; 2] = [
+    "when used memory > 'maxmemory'",
+    "when the data is too large for the disks; delete keys, or use larger disks",
+];
+
+/// How they say that one request needs too much.
+const TOO_LARGE: &str = "more memory than is left";
+
+const MORE_MEMORY: &str = "raise its memory-budget or the memory of its container or machine";
+
+impl Group {
+    /// Adds the cause to an error for a client, if it is an `OOM`.
+    pub fn explain_refusal(&self, error: &mut Box<str>) {
+        if let Some(explained) = explained(error, self.replica.bottleneck()) {
+            *error = explained.into();
+        }
+    }
+
+    /// Records in the statistics why writes are refused at present, and which task frees memory.
+    pub fn report_refusals(&self, now: Instant, statistics: &mut Statistics) {
+        let (Bottleneck { keys, is_full, .. }, refusals) =
+            (self.replica.bottleneck(), &mut statistics.refusals);
+        refusals.now = now;
+        refusals.cause = keys.filter(|_| is_full).map(cause);
+        refusals.task = self.memory_task().map(Task::name);
+    }
+}
+
+fn cause(resource: Resource) -> String {
+    match resource {
+        Resource::Maxmemory => "used memory > 'maxmemory'".to_owned(),
+        Resource::Memory(node) => {
+            format!("the memory of node {} is full; delete keys, or {MORE_MEMORY}", node.0)
+        }
+        Resource::SharedMemory(node) => format!(
+            "other programs use the memory of node {}; delete keys, or free memory in its container or machine",
+            node.0
+        ),
+        Resource::Disk(node) => {
+            format!(
+                "the data is too large for the disks, as on node {}; delete keys, or use larger disks",
+                node.0
+            )
+        }
+    }
+}
+
+fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
+    if !error.contains("OOM ") {
+        return None;
+    }
+    if error.contains(TOO_LARGE) {
+        let node = bottleneck.tightest.0;
+        let text = match bottleneck.keys? {
+            resource if bottleneck.is_full => format!("{TOO_LARGE}, and {}", cause(resource)),
+            Resource::Maxmemory => {
+                format!("{TOO_LARGE} below maxmemory or on node {node}; raise maxmemory, or {MORE_MEMORY}")
+            }
+            _ => format!("{TOO_LARGE} on node {node}; divide it, or {MORE_MEMORY}"),
+        };
+        return Some(error.replacen(TOO_LARGE, &text, 1));
+    }
+    let [of_any_limit, of_disks] = FULL;
+    let (phrase, resource) = match error.contains(of_disks) {
+        true => (of_disks, Resource::Disk(bottleneck.disk)),
+        false => (of_any_limit, bottleneck.keys?),
+    };
+    Some(error.replacen(phrase, &format!("when {}", cause(resource)), 1))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_raft::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn maxmemory_is_only_named_if_it_is_the_cause() {
+        let of_script =
+            "OOM command not allowed when used memory > 'maxmemory'. script: 1f, on @user_script:1.";
+        let too_large = "OOM nothing was done: the request needs more memory than is left";
+        let node = NodeId(2);
+        for (error, keys, expected) in [
+            (of_script, Resource::Maxmemory, of_script),
+            (
+                of_script,
+                Resource::Memory(node),
+                "the memory of node 2 is full; delete keys, or raise its memory-b",
+            ),
+            (of_script, Resource::SharedMemory(node), "when other programs use the memory of node 2;"),
+            (of_script, Resource::Disk(node), "as on node 2; delete keys, or use larger disks. script: 1f"),
+            (too_large, Resource::Disk(node), "is left on node 3; divide it, or raise its memory-budget"),
+            (too_large, Resource::Maxmemory, "is left below maxmemory or on node 3;"),
+        ] {
+            let limits = Bottleneck {
+                keys: Some(keys),
+                is_full: false,
+                smallest: node,
+                tightest: NodeId(3),
+                disk: node,
+            };
+            let text = explained(error, limits).expect("it is a refusal");
+            assert!(text.starts_with("OOM ") && text.contains(expected), "{text}");
+            assert_eq!(text.contains("maxmemory"), keys == Resource::Maxmemory, "{text}");
+            assert_eq!(explained("ERR more memory than is left", limits), None);
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Evicts keys above the memory limit.
+//!
+//! The leader proposes a log entry that evicts as many keys as necessary, up to a maximum. It proposes the
+//! next such entry only when this one was executed. So memory returns to the limit soon after each write.
+
+use quorate_base::time::{Instant, Now, Span};
+use quorate_raft::ProposalOutcome;
+
+use super::Replica;
+
+/// If keys must be evicted and there is no event, the next turn begins after this time.
+const EVICTION_INTERVAL: Span = Span::milliseconds(1);
+
+impl Replica {
+    /// By how many bytes the keys and values exceed their limit.
+    fn excess_memory(&self) -> usize {
+        self.resources
+            .eviction_limit()
+            .map_or(0, |limit| self.store.databases().memory().saturating_sub(limit))
+    }
+
+    /// Whether the leader should evict keys. Keys that this or an earlier leader has chosen before must be
+    /// deleted first.
+    fn must_evict(&self) -> bool {
+        let is_pending = self.last_eviction.is_some_and(|index| index > self.raft.status().applied);
+        self.excess_memory() > 0
+            && !is_pending
+            && self.raft.is_leader()
+            && self.is_serving()
+            && self.has_applied_term()
+            && self.clock.allows_writes()
+    }
+
+    /// Whether the leader has to know when keys are accessed. Only the policies LRU and LFU need that.
+    /// Followers then forward their reads to the leader, so that it sees all accesses.
+    pub fn needs_access_times(&self) -> bool {
+        self.memory_limit().usage().is_some()
+    }
+
+    /// Proposes an entry that evicts keys, if the memory limit is exceeded. Also determines whether the store
+    /// records when keys are accessed.
+    pub(super) fn propose_eviction(&mut self, now: Now) {
+        let usage = self.memory_limit().usage();
+        self.store.databases_mut().track_usage(usage);
+        if usage.is_some() {
+            let is_leading = self.raft.is_leader() && self.has_applied_term();
+            self.store.databases_mut().see_all_reads(is_leading.then(|| self.clock.time(now.monotonic)));
+        }
+        if !self.must_evict() {
+            return;
+        }
+        let victims = self.store.databases().choose_victims(self.memory_limit().policy, self.excess_memory());
+        if victims.is_empty() {
+            return;
+        }
+        let outcome = self.propose(now, None, &quorate_commands::eviction(&victims));
+        if let ProposalOutcome::Appended(position) = outcome {
+            self.last_eviction = Some(position.index);
+        }
+    }
+
+    /// The time of the next turn that has to evict keys; `None` if none must be evicted.
+    pub(super) fn eviction_deadline(&self, now: Now) -> Option<Instant> {
+        self.must_evict().then(|| now.monotonic + EVICTION_INTERVAL)
+    }
+}

@@ -1,0 +1,181 @@
+//! The limits that hold at one moment, for memory and disk. All sizes are in bytes.
+
+use quorate_base::limits::UNCOMMITTED_BYTES_MAX;
+use quorate_base::lower_limits;
+use quorate_base::pool::{Pool, UNLIMITED, to_usize};
+use quorate_commands::Fullness;
+use quorate_raft::NodeId;
+use quorate_store::{ClusterVersion, Rule};
+
+use super::replication_limits::ReplicationLimits;
+use super::reports::{Bound, Bounds};
+
+/// A script or a transaction may exceed `maxmemory` by a quarter, or by this if that is more.
+const EXCESS_BYTES_MIN: usize = 16 << 20;
+
+/// When the keys are at their limit, the consumers of a queue may add a tenth of it, or this if that is more.
+const MARGIN_BYTES_MIN: usize = 1 << 20;
+
+/// What stops the growth of the keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Resource {
+    /// The setting `maxmemory`.
+    Maxmemory,
+    /// The memory that this node may use.
+    Memory(NodeId),
+    /// The memory that other programs leave to this node, and to too many others.
+    SharedMemory(NodeId),
+    /// The disk of this node, and those of too many others.
+    Disk(NodeId),
+}
+
+/// The settings and the size of the data.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Usage {
+    pub(crate) version: ClusterVersion,
+    pub(crate) maxmemory: Option<usize>,
+    /// Whether the policy of `maxmemory` finds a key to evict.
+    pub(crate) can_evict: bool,
+    pub(crate) keys: usize,
+    pub(crate) sessions: usize,
+    pub(crate) history: usize,
+    /// The size of the keys when growth began to be refused.
+    pub(crate) full_at: Option<usize>,
+    /// The spare memory of this node, which need not be a voter.
+    pub(crate) own_spare: Option<usize>,
+}
+
+/// The lowest limit for the keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct KeysLimit {
+    pub(crate) bytes: usize,
+    pub(crate) resource: Resource,
+    /// Whether keys are evicted above it. Otherwise growth is refused.
+    pub(crate) evicts: bool,
+}
+
+/// The limits. `None` stands for no limit.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(crate) struct Limits {
+    pub(crate) keys: Option<KeysLimit>,
+    /// Whether the writes in progress can reach `keys`. Watching them costs time for each write.
+    pub(crate) is_near: bool,
+    /// Set while growth is refused.
+    pub(crate) fullness: Option<Fullness>,
+    /// The size above which keys are evicted.
+    pub(crate) eviction: Option<usize>,
+    /// How many bytes of keys the memory holds, whatever `maxmemory` allows.
+    pub(crate) memory_capacity: Option<Bound>,
+    /// How much one request may add by padding strings, because of the memory.
+    pub(crate) padding: Option<usize>,
+    /// How much one command may add to the log and a snapshot together.
+    pub(crate) disk_bytes: Option<usize>,
+    /// Up to which size a script or a transaction may raise the keys, beside its own size.
+    pub(crate) script_keys: Option<usize>,
+    /// What an entry may use while it is executed.
+    pub(crate) entry_bytes: Option<Bound>,
+    /// How much the keys and sessions may grow in an entry.
+    pub(crate) entry_growth: usize,
+    pub(crate) replication: ReplicationLimits,
+}
+
+impl Limits {
+    /// The limits that follow from the reports of the voters, the settings and the data.
+    pub(crate) fn of(bounds: &Bounds, usage: Usage) -> Limits {
+        let Usage { version, maxmemory, keys, sessions, .. } = usage;
+        let smallest = Pool::new(bounds.total.map_or(UNLIMITED, |total| total.bytes));
+        let [planned, measured, beside_others] = memory_bounds(bounds, usage);
+        let disk = bounds.disk.filter(|_| version.has(Rule::DiskCapacities));
+        let evicting = evicting_limit(measured, usage).filter(|_| version.has(Rule::Eviction));
+        let refusing = |bound: Option<Bound>, resource: fn(NodeId) -> Resource| {
+            bound.map(|Bound { bytes, node }| KeysLimit { bytes, resource: resource(node), evicts: false })
+        };
+        let candidates = [
+            evicting,
+            refusing(planned, Resource::Memory),
+            refusing(measured, Resource::Memory),
+            refusing(beside_others, Resource::SharedMemory),
+            refusing(disk, Resource::Disk),
+        ];
+        let lowest = candidates.into_iter().flatten().min_by_key(|limit| limit.bytes);
+        let lowest = lowest.filter(|_| version.has(Rule::Eviction));
+        let memory_capacity = [planned, measured, beside_others].into_iter().flatten().min();
+
+        let full = lowest.filter(|limit| keys > limit.bytes && !limit.evicts);
+        let margin_end =
+            full.map(|limit| usage.full_at.unwrap_or(keys) + (limit.bytes / 10).max(MARGIN_BYTES_MIN));
+        let spare = bounds.spare_level.map_or(UNLIMITED, |level| level.bytes.saturating_sub(keys + sessions));
+        let fullness = full.zip(margin_end).map(|(limit, margin_end)| {
+            let is_over = |bound: Option<Bound>| bound.is_some_and(|bound| keys > bound.bytes);
+            let is_only_maxmemory = limit.resource == Resource::Maxmemory;
+            let is_margin_used =
+                keys > margin_end && (!is_only_maxmemory || is_over(planned) || is_over(disk));
+            // Deleting needs the rest of the working memory.
+            let is_memory_used = is_over(memory_capacity) && spare < smallest.working_bytes() / 4;
+            match (is_margin_used || is_memory_used, is_only_maxmemory) {
+                (true, _) => Fullness::Exhausted,
+                (false, true) => Fullness::Maxmemory,
+                (false, false) => Fullness::Full,
+            }
+        });
+
+        // One request may exceed a capacity by an eighth.
+        let left = |capacity: Bound| capacity.bytes.saturating_sub(keys) + capacity.bytes / 8;
+        let entry_growth = spare.saturating_sub(smallest.working_bytes() / 2);
+        let entry_bytes = bounds.free_level.map(|Bound { bytes, node }| Bound {
+            bytes: bytes.saturating_sub(keys + sessions + usage.history).max(spare / 4),
+            node,
+        });
+        let on_full_node = smallest.total() - smallest.planned_keys();
+        Limits {
+            keys: lowest,
+            is_near: lowest.is_some_and(|limit| is_near(limit, keys)),
+            fullness,
+            eviction: evicting.filter(|limit| limit.evicts).map(|limit| limit.bytes),
+            memory_capacity,
+            padding: memory_capacity.filter(|_| lowest.is_some()).map(|bound| left(bound).min(entry_growth)),
+            disk_bytes: disk.map(left),
+            script_keys: margin_end.or_else(|| script_keys(maxmemory, planned, keys)),
+            entry_bytes,
+            entry_growth,
+            replication: ReplicationLimits::new(spare, usage.own_spare.unwrap_or(UNLIMITED), on_full_node),
+        }
+    }
+}
+
+/// What the memory allows the keys: by plan, by measurement, and beside other programs.
+fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
+    // A higher `maxmemory` replaces the plan, and holds as far as the measurements allow.
+    let planned = bounds.planned.map(|Bound { bytes, node }| Bound {
+        bytes: to_usize(lower_limits::for_capacity(bytes as u64)).max(usage.maxmemory.unwrap_or(0)),
+        node,
+    });
+    let for_keys = |Bound { bytes, node }| Bound { bytes: bytes.saturating_sub(usage.sessions).max(1), node };
+    [planned, bounds.measured.map(for_keys), bounds.beside_others.map(for_keys)]
+}
+
+/// `maxmemory`, or what the memory of the nodes themselves leaves of it.
+fn evicting_limit(measured: Option<Bound>, usage: Usage) -> Option<KeysLimit> {
+    let maxmemory = usage.maxmemory?;
+    // A capacity far below the data is a mistake, such as a small node that joins. It must not cost the keys.
+    let lower = measured.filter(|it| it.bytes < maxmemory && usage.keys <= it.bytes + it.bytes / 4);
+    let (bytes, resource) =
+        lower.map_or((maxmemory, Resource::Maxmemory), |it| (it.bytes, Resource::Memory(it.node)));
+    Some(KeysLimit { bytes, resource, evicts: usage.can_evict })
+}
+
+fn is_near(limit: KeysLimit, keys: usize) -> bool {
+    match limit.resource {
+        Resource::Maxmemory => true,
+        // Only the memory bounds the writes in progress.
+        Resource::Disk(_) if limit.bytes < UNCOMMITTED_BYTES_MAX => true,
+        _ => keys >= limit.bytes / 8,
+    }
+}
+
+/// See [`Limits::script_keys`], while growth is not refused.
+fn script_keys(maxmemory: Option<usize>, planned: Option<Bound>, keys: usize) -> Option<usize> {
+    let of_setting = maxmemory.map(|limit| limit.max(keys) + (limit / 4).max(EXCESS_BYTES_MIN));
+    let of_plan = planned.map(|Bound { bytes, .. }| bytes.max(keys) + (bytes / 8).max(MARGIN_BYTES_MIN));
+    of_setting.into_iter().chain(of_plan).min()
+}

@@ -1,0 +1,291 @@
+//! Keeps the data and the log within the memory and the disks of the cluster.
+//!
+//! [`limits`] computes all limits from the [`reports`] of the voters. [`admission`] decides with them about
+//! each write, which may then wait in the [`queue`]. This file connects these parts with the replica.
+
+mod admission;
+mod limits;
+mod queue;
+mod released;
+mod replication_limits;
+mod reports;
+#[cfg(test)]
+mod tests;
+mod waiting;
+mod write_window;
+
+pub(crate) use admission::{Admission, WaitReason};
+pub use limits::Resource;
+use quorate_base::budget::Budget;
+use quorate_base::limits::READ_REPLY_BYTES;
+use quorate_base::pool::{Account, Pool, to_usize};
+use quorate_base::time::Span;
+use quorate_commands::{Batch, Growth};
+use quorate_raft::{MemoryLimits, NodeId};
+use quorate_store::{MemoryLimit, Room, Rule, Store};
+pub use replication_limits::ReplicationLimits;
+pub use reports::{MemoryReport, NodeReport};
+
+use self::limits::{Limits, Usage};
+use self::queue::WriteQueue;
+use self::reports::Bounds;
+use self::write_window::WriteWindow;
+use crate::{Replica, Request};
+
+/// What waits on a node while one of its tasks frees memory. No result depends on it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub enum Pressure {
+    /// Nothing waits.
+    #[default]
+    None,
+    /// The log counts as full: a leader appends no writes, and a follower delays its acknowledgements.
+    DelaysWrites,
+    /// Committed entries wait, too.
+    PausesExecution,
+}
+
+/// The limits for the data, for errors and monitoring.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Bottleneck {
+    /// What stops the growth of the keys first.
+    pub keys: Option<Resource>,
+    /// Whether it does so now.
+    pub is_full: bool,
+    /// The node from which [`Replica::memory_capacity`] follows.
+    pub smallest: NodeId,
+    /// The node with the least memory for a request.
+    pub tightest: NodeId,
+    /// The node from which [`Replica::disk_capacity`] follows.
+    pub disk: NodeId,
+}
+
+/// The memory of this node, in bytes.
+#[derive(Clone, Copy, Debug)]
+struct OwnMemory {
+    spare: usize,
+    old_values_max: usize,
+    pressure: Pressure,
+}
+
+/// The inputs of the limits, the limits, and the writes that they hold back.
+#[derive(Debug)]
+pub(crate) struct Resources {
+    bounds: Bounds,
+    own: Option<OwnMemory>,
+    /// The memory limit in the configuration of this node. It applies until CONFIG SET changes it.
+    configured: MemoryLimit,
+    /// See [`Replica::delay_growth`].
+    awaits_disk: bool,
+    /// See [`Usage::full_at`].
+    full_at: Option<usize>,
+    limits: Limits,
+    /// Whether the history of etcd must make room for other data.
+    drops_history: bool,
+    pub(crate) window: WriteWindow,
+    pub(crate) queue: WriteQueue,
+}
+
+impl Resources {
+    pub(crate) fn new(election_timeout: Span) -> Resources {
+        Resources {
+            bounds: Bounds::default(),
+            own: None,
+            configured: MemoryLimit::default(),
+            awaits_disk: false,
+            full_at: None,
+            limits: Limits::default(),
+            drops_history: false,
+            window: WriteWindow::default(),
+            queue: WriteQueue::new(election_timeout),
+        }
+    }
+
+    pub(crate) fn pressure(&self) -> Pressure {
+        self.own.map_or(Pressure::None, |own| own.pressure)
+    }
+
+    /// The size above which keys are evicted, in bytes.
+    pub(crate) fn eviction_limit(&self) -> Option<usize> {
+        self.limits.eviction
+    }
+}
+
+/// Lets the accounts of a store hold its present sizes.
+pub fn hold_store(pool: &Pool, store: &Store) {
+    pool.hold(Account::Keys, store.databases().memory());
+    pool.hold(Account::Sessions, store.sessions_bytes());
+    pool.hold(Account::EtcdHistory, store.etcd_history_bytes());
+    pool.hold(Account::OldValues, store.old_values_bytes());
+}
+
+impl Replica {
+    /// Sets the memory limit in the configuration of this node. It applies until CONFIG SET changes it for
+    /// the whole cluster.
+    pub fn configure_memory_limit(&mut self, configured: MemoryLimit) {
+        self.resources.configured = configured;
+        self.update_limits();
+    }
+
+    /// See [`Replica::configure_memory_limit`].
+    pub fn configured_memory_limit(&self) -> MemoryLimit {
+        self.resources.configured
+    }
+
+    /// The memory limit that applies: that of CONFIG SET or, if there is none, that in the configuration of
+    /// this node.
+    pub fn memory_limit(&self) -> MemoryLimit {
+        self.store.databases().settings().memory_limit(self.resources.configured)
+    }
+
+    /// Sets what is known about the memory and the disks of all nodes, including this one.
+    pub fn set_reports(&mut self, reports: &[NodeReport]) {
+        self.resources.bounds = Bounds::of(reports, self.raft.membership());
+        self.update_limits();
+    }
+
+    /// Adapts the log to the memory of this node. To be called after each turn.
+    pub fn adapt_to(&mut self, pool: &Pool, pressure: Pressure) {
+        let was_paused = self.is_execution_stalled();
+        let old_values_max = pool.limit(Account::OldValues);
+        self.resources.own = Some(OwnMemory { spare: pool.spare(), old_values_max, pressure });
+        if was_paused != self.is_execution_stalled() {
+            self.limit_execution();
+        }
+        let ReplicationLimits { log_bytes, inflight_bytes, .. } = self.replication_limits();
+        // A replica that does not serve may not continue its snapshot.
+        let is_closed = (pressure > Pressure::None || self.keeps_too_many_old_values()) && self.is_serving();
+        let log_bytes_max = if is_closed { 0 } else { log_bytes };
+        self.raft.limit_memory(MemoryLimits { log_bytes_max, inflight_bytes_max: inflight_bytes });
+        self.raft.discard_applied();
+    }
+
+    /// Sets whether writes that add data wait, because a snapshot must first free space on the disk. They
+    /// only wait if the data is near a limit.
+    pub fn delay_growth(&mut self, is_delayed: bool) {
+        self.resources.awaits_disk = is_delayed;
+    }
+
+    /// How many bytes of keys and values the memory of the voters can hold; 0 if that is unknown.
+    pub fn memory_capacity(&self) -> u64 {
+        self.resources.limits.memory_capacity.map_or(0, |capacity| capacity.bytes as u64)
+    }
+
+    /// How many bytes of keys and values the disks of a majority can hold; 0 if that is unknown.
+    pub fn disk_capacity(&self) -> u64 {
+        self.resources.bounds.disk.map_or(0, |capacity| capacity.bytes as u64)
+    }
+
+    /// What limits the data at present.
+    pub fn bottleneck(&self) -> Bottleneck {
+        let (limits, own) = (&self.resources.limits, self.raft.id());
+        Bottleneck {
+            keys: limits.keys.map(|limit| limit.resource),
+            is_full: limits.fullness.is_some(),
+            smallest: limits.memory_capacity.map_or(own, |bound| bound.node),
+            disk: self.resources.bounds.disk.map_or(own, |bound| bound.node),
+            tightest: limits.entry_bytes.map_or(own, |bound| bound.node),
+        }
+    }
+
+    /// The present limits for the log in memory, and for messages.
+    pub fn replication_limits(&self) -> ReplicationLimits {
+        self.resources.limits.replication
+    }
+
+    /// The size of the entries in memory, of the forwarded writes that wait, and of the old values that a
+    /// snapshot still needs, in bytes.
+    pub fn replication_bytes(&self) -> usize {
+        self.raft.log_bytes() + self.resources.queue.forwarded_bytes() + self.store.old_values_bytes()
+    }
+
+    /// Whether the entries in memory have reached their limit.
+    pub fn is_log_full(&self) -> bool {
+        self.raft.is_log_full()
+    }
+
+    /// If the batch has writes, replaces the commands that are too large for the log by the error `OOM`.
+    pub fn reject_oversized(&self, batch: &mut Batch) {
+        admission::refuse_oversized(batch, &self.resources.limits, self.version());
+    }
+
+    /// Computes the limits again, and the room for reads and jobs.
+    pub(crate) fn update_limits(&mut self) {
+        let (setting, databases) = (self.memory_limit(), self.store.databases());
+        let (maxmemory, keys) = ((setting.bytes > 0).then(|| to_usize(setting.bytes)), databases.memory());
+        let usage = Usage {
+            version: self.version(),
+            maxmemory,
+            can_evict: maxmemory.is_some() && databases.can_evict(setting.policy),
+            keys,
+            sessions: self.store.sessions_bytes(),
+            history: self.store.etcd_history_bytes(),
+            full_at: self.resources.full_at,
+            own_spare: self.resources.own.map(|own| own.spare),
+        };
+        let limits = Limits::of(&self.resources.bounds, usage);
+        self.resources.full_at = limits.fullness.map(|_| usage.full_at.unwrap_or(keys));
+        self.resources
+            .window
+            .set_limit(limits.keys.filter(|_| limits.is_near && self.raft.is_leader()), keys);
+        self.resources.limits = limits;
+        self.store.replace_room(self.room(0));
+        self.resources.drops_history = usage.history > self.store.room().history_bytes_max();
+    }
+
+    /// Whether the snapshot in progress must catch up before further values are replaced.
+    pub(crate) fn keeps_too_many_old_values(&self) -> bool {
+        self.store.is_taking_snapshot()
+            && self.resources.own.is_some_and(|own| self.store.old_values_bytes() > own.old_values_max)
+    }
+
+    /// Whether more than half of the limit is used, and no key can be evicted.
+    pub(crate) fn may_run_out_of_memory(&self) -> bool {
+        let limit = self.resources.limits.keys;
+        limit.is_some_and(|limit| !limit.evicts && self.store.databases().memory() > limit.bytes / 2)
+    }
+
+    /// How many of the first `count` commands of a request fit into the window, and their estimate. A request
+    /// with an id is never divided.
+    pub(crate) fn part_within_window(&self, request: &Request, count: usize) -> (usize, Growth) {
+        if !self.resources.window.is_active() {
+            return (count, Growth::default());
+        }
+        let estimates = request.batch.commands().map(|invocation| Growth::of(&self.store, &invocation));
+        match request.once {
+            Some(_) => (count, estimates.fold(Growth::default(), |total, growth| total + growth)),
+            None => self.resources.window.first_part(estimates.take(count)),
+        }
+    }
+
+    /// The room for the log entry with these commands of a request. `None` if it needs none.
+    pub(crate) fn room_for(&self, batch: &Batch, request: &Request) -> Option<Room> {
+        // Only an entry with a room shortens the history.
+        let needs_room = batch.needs_room() || self.resources.drops_history;
+        let needs_room = needs_room && self.version().has(Rule::EntryRooms);
+        let mut room = needs_room.then(|| self.room(batch.size())).filter(|room| room.is_limited())?;
+        // A request with an id is never divided, and other shards wait for one that changes users.
+        room.lacks_permit = request.reply_bytes_max < READ_REPLY_BYTES
+            && request.once.is_none()
+            && !request.batch.may_change_items()
+            && self.version().has(Rule::WholeTransactions);
+        Some(room)
+    }
+
+    /// The limits for a request of this size, in the units in which all nodes count.
+    fn room(&self, request_bytes: usize) -> Room {
+        let (Resources { bounds, limits, .. }, databases) = (&self.resources, self.store.databases());
+        let keys = databases.memory() as u64;
+        // The present keys count with their real size, and only the growth with its counted one.
+        let allowed = limits.script_keys.map_or(u64::MAX, |bytes| {
+            let own = if limits.fullness.is_some() { 0 } else { 2 * request_bytes };
+            ((bytes + own) as u64 + self.store.allocated_bytes()).saturating_sub(keys)
+        });
+        if let Some(free) = limits.entry_bytes.filter(|_| self.version().has(Rule::MemoryPool)) {
+            return Room::from_pool(&self.store, free.bytes, limits.entry_growth, allowed);
+        }
+        let budget = Budget::new(bounds.total.map_or(0, |total| total.bytes as u64)).with_keys(keys);
+        let survivable = budget.survivable_keys(self.memory_limit().bytes);
+        let to_counted = |bytes: u64| (bytes + databases.counted_bytes() as u64).saturating_sub(keys);
+        Room::new(budget, allowed, survivable.map_or(u64::MAX, to_counted))
+    }
+}

@@ -1,0 +1,162 @@
+//! The limits and the admission, without a cluster. Sizes are in MiB.
+
+use quorate_base::pool::{Account, Pool, Unaccounted};
+use quorate_commands::{Batch, Fullness};
+use quorate_raft::{Membership, NodeId};
+use quorate_store::{Rule, Store};
+
+use super::admission::{Admission, Gate, WaitReason};
+use super::limits::{Limits, Resource, Usage};
+use super::reports::{Bounds, MemoryReport, NodeReport};
+use crate::large_commands::LargeCommands;
+
+const MIB: usize = 1 << 20;
+
+/// A node with 100 MiB of keys, for which this much is measured beside them.
+fn node(total: usize, overhead: usize, foreign: usize) -> NodeReport {
+    let mut pool = Pool::default();
+    pool.hold(Account::Keys, 100 * MIB);
+    pool.set_measured(
+        total * MIB,
+        Unaccounted { overhead: overhead * MIB, excess: 0, foreign: foreign * MIB },
+    );
+    let (planned, memory) = (Some(pool.planned_keys()), Some(MemoryReport::of(&pool)));
+    NodeReport { node: NodeId(0), planned, memory, disk: None }
+}
+
+fn plain() -> NodeReport {
+    node(256, 4, 0)
+}
+
+fn keys(keys: usize) -> Usage {
+    Usage { version: Rule::MemoryPool.since(), keys: keys * MIB, ..Usage::default() }
+}
+
+fn cache(size: usize, maxmemory: usize) -> Usage {
+    Usage { maxmemory: Some(maxmemory * MIB), can_evict: true, ..keys(size) }
+}
+
+/// The first three nodes are voters.
+fn limits(nodes: &[NodeReport], usage: Usage) -> Limits {
+    let reports: Vec<_> = (1..).zip(nodes).map(|(id, it)| NodeReport { node: NodeId(id), ..*it }).collect();
+    Limits::of(&Bounds::of(&reports, &Membership::of_voters(&[1, 2, 3].map(NodeId))), usage)
+}
+
+/// The limit for the keys, its cause, and the size above which keys are evicted.
+fn summary(limits: Limits) -> (usize, Resource, Option<usize>) {
+    let keys = limits.keys.expect("there is a limit");
+    (keys.bytes / MIB, keys.resource, limits.eviction.map(|bytes| bytes / MIB))
+}
+
+fn entry_size(limits: Limits) -> usize {
+    limits.entry_bytes.expect("there is a limit").bytes / MIB
+}
+
+#[test]
+fn the_smallest_voter_decides_and_an_entry_can_use_all_that_is_free() {
+    let found = limits(&[node(1_024, 4, 0), plain(), node(512, 4, 0), node(64, 4, 0)], keys(100));
+    assert_eq!((summary(found), entry_size(found)), ((182, Resource::Memory(NodeId(2)), None), 141));
+    assert_eq!(limits(&[], keys(100)).keys, None);
+    assert_eq!(Bounds::of(&[plain()], &Membership::of_voters(&[])), Bounds::default(), "it joins");
+}
+
+#[test]
+fn every_size_holds_at_least_the_keys_of_earlier_releases() {
+    for total in (32..5_000).map(|total| total * MIB) {
+        let earlier = quorate_base::budget::Budget::new(total as u64).earlier_keys_max();
+        let capacity = Pool::new(total).planned_keys().min(MemoryReport::nominal(total).capacity());
+        assert!(capacity as u64 >= earlier, "{capacity} of {total}");
+    }
+}
+
+#[test]
+fn other_programs_count_only_on_a_majority_and_never_evict() {
+    let crowded = node(256, 4, 140);
+    assert_eq!(limits(&[plain(), crowded, plain()], keys(100)), limits(&[plain(); 3], keys(100)));
+    let found = limits(&[plain(), crowded, crowded], cache(100, 170));
+    assert_eq!(summary(found), (89, Resource::SharedMemory(NodeId(3)), Some(170)));
+    assert_eq!(found.fullness, Some(Fullness::Full));
+}
+
+#[test]
+fn a_large_machine_takes_writes_with_a_fiftieth_of_its_memory_available() {
+    let found = limits(&[node(65_536, 4, 64_200); 3], keys(100));
+    assert!(found.fullness.is_none() && summary(found).0 > 1_000, "{found:?}");
+}
+
+#[test]
+fn a_silent_voter_stops_no_write_and_limits_entries_only_by_its_size() {
+    let (large, silent) = (node(1_024, 4, 0), NodeReport { planned: None, ..node(256, 140, 10) });
+    let found = limits(&[large, large, silent], keys(100));
+    assert_eq!((summary(found).0, entry_size(found)), (758, 141));
+}
+
+#[test]
+fn measured_memory_lowers_maxmemory_but_a_small_node_does_not_empty_the_cache() {
+    let with = |third, usage| summary(limits(&[plain(), plain(), third], usage));
+    assert_eq!(with(plain(), cache(200, 200)), (200, Resource::Maxmemory, Some(200)));
+    assert_eq!(with(node(256, 70, 0), cache(170, 170)), (159, Resource::Memory(NodeId(3)), Some(159)));
+    assert_eq!(with(node(64, 4, 0), cache(170, 170)), (51, Resource::Memory(NodeId(3)), Some(170)));
+    assert_eq!(with(node(256, 70, 0), keys(170)), (159, Resource::Memory(NodeId(3)), None));
+}
+
+#[test]
+fn a_minority_of_small_or_unknown_disks_does_not_decide() {
+    for (disks, expected) in [([1, 5, 9, 7], 5), ([1, 5, 0, 7], 5), ([1, 0, 0, 7], 170), ([0; 4], 170)] {
+        let nodes = disks.map(|size| NodeReport { disk: (size > 0).then_some(size * MIB), ..plain() });
+        let (limit, _, eviction) = summary(limits(&nodes, cache(100, 170)));
+        assert_eq!((limit, eviction), (expected, Some(170)), "{disks:?}");
+    }
+}
+
+#[test]
+fn consumers_have_a_margin_above_each_limit() {
+    let fullness = |maxmemory: Option<usize>, full_at: usize, size| {
+        let (maxmemory, full_at) = (maxmemory.map(|it| it * MIB), Some(full_at * MIB));
+        limits(&[plain(); 3], Usage { maxmemory, full_at, ..keys(size) }).fullness
+    };
+    let (full, exhausted) = (Some(Fullness::Full), Some(Fullness::Exhausted));
+    assert_eq!([182, 183, 201, 202].map(|size| fullness(None, 183, size)), [None, full, full, exhausted]);
+    assert_eq!([182, 183].map(|size| fullness(Some(50), 51, size)), [Some(Fullness::Maxmemory), exhausted]);
+    assert_eq!(fullness(None, 238, 238), exhausted, "restarts renew the margin, but not the memory");
+}
+
+#[test]
+fn the_largest_command_follows_the_memory() {
+    let size = |total, data| limits(&[node(total, 4, 0); 3], keys(data)).replication.command_bytes / MIB;
+    assert_eq!([size(64, 0), size(64, 38), size(256, 0), size(256, 182)], [8, 3, 24, 11]);
+    assert_eq!([size(1_024, 0), size(1_024, 758)], [88, 45]);
+    let large = limits(&[node(16_384, 4, 0); 3], keys(8_192)).replication;
+    assert!(large.log_bytes > quorate_base::limits::UNCOMMITTED_BYTES_MAX);
+    assert!(large.inflight_bytes > quorate_base::limits::FOLLOWER_INFLIGHT_BYTES_MAX);
+}
+
+#[test]
+fn a_write_is_appended_waits_or_is_refused() {
+    use Admission::{Append, Refuse, Wait};
+    use WaitReason::{Growth, Log};
+    let (store, large, long) = (Store::latest(), LargeCommands::default(), "x".repeat(9 * MIB));
+    let writes: [&[&str]; 5] = [
+        &["set", "a", "1"],
+        &["del", "a"],
+        &["lmove", "a", "b", "left", "right"],
+        &["set", "a", &long],
+        &["setrange", "a", "60000000", "x"],
+    ];
+    for (size, closed, expected) in [
+        (1, None, [Append, Append, Append, Refuse, Refuse]),
+        (1, Some(Log), [Wait(Log); 5]),
+        (38, Some(Growth), [Wait(Growth), Append, Wait(Growth), Refuse, Refuse]),
+        (39, None, [Refuse, Append, Append, Refuse, Refuse]),
+    ] {
+        let gate = Gate {
+            store: &store,
+            version: store.version(),
+            limits: &limits(&[node(64, 4, 0); 3], keys(size)),
+            large: &large,
+            is_log_closed: closed == Some(Log),
+            is_growth_closed: closed == Some(Growth),
+        };
+        assert_eq!(writes.map(|words| gate.admit(&mut Batch::one(words))), expected, "{size} {closed:?}");
+    }
+}

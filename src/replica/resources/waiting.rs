@@ -1,0 +1,105 @@
+//! Puts writes into the queue, and releases them.
+
+use quorate_base::time::{Instant, Now};
+use quorate_commands::Batch;
+
+use super::Pressure;
+use super::admission::{Admission, Gate, WaitReason};
+use crate::Replica;
+use crate::events::{ReplyTo, Request, Response};
+
+impl Replica {
+    /// See [`Gate::admit`]. A write that has `waited` for a reason is ahead of the others with that reason.
+    pub(crate) fn admit(&self, batch: &mut Batch, waited: Option<WaitReason>) -> Admission {
+        let is_closed = |reason| {
+            waited != Some(reason) && (self.resources.queue.count(reason) > 0 || self.still_holds(reason))
+        };
+        let gate = Gate {
+            store: &self.store,
+            version: self.version(),
+            limits: &self.resources.limits,
+            large: &self.large,
+            is_log_closed: is_closed(WaitReason::Log),
+            is_growth_closed: is_closed(WaitReason::Growth),
+        };
+        gate.admit(batch)
+    }
+
+    #[inline]
+    fn still_holds(&self, reason: WaitReason) -> bool {
+        let (resources, window) = (&self.resources, &self.resources.window);
+        match reason {
+            WaitReason::Log => self.raft.is_log_full(),
+            WaitReason::Growth if !window.is_active() => false,
+            // No memory becomes free by itself, so the consumers of a queue only wait for each other.
+            WaitReason::Growth if resources.limits.fullness.is_some() => window.is_filled(),
+            WaitReason::Growth => resources.awaits_disk || !window.has_room(self.store.databases().memory()),
+            WaitReason::Job => self.large.has_write(),
+        }
+    }
+
+    /// Whether a write with this reason can be admitted again, or returned to its node.
+    fn can_release(&self, reason: WaitReason) -> bool {
+        self.resources.queue.count(reason) > 0
+            && !(self.still_holds(reason) && self.raft.is_leader() && self.is_serving())
+    }
+
+    /// Keeps a write until the reason has passed. Rejects a forwarded one if too many of them wait.
+    pub(crate) fn wait(&mut self, now: Now, reason: WaitReason, reply_to: ReplyTo, request: Request) {
+        if self.resources.queue.has_room(&reply_to, &request, self.replication_limits().waiting_bytes) {
+            self.resources.queue.push(now.monotonic, reason, reply_to, request);
+        } else {
+            self.reply(reply_to, Response::Busy);
+        }
+    }
+
+    fn release_first(&mut self, now: Now, reason: WaitReason) {
+        if let Some((reply_to, request)) = self.resources.queue.pop(reason) {
+            self.resources.queue.record_progress();
+            self.request_after(now, reply_to, request, Some(reason));
+        }
+    }
+
+    /// Handles the waiting writes like new requests, as far as their reasons have passed. Their clients get
+    /// no timeout, so rejects them if there is no progress.
+    pub(crate) fn release_waiting_writes(&mut self, now: Now) {
+        if self.resources.queue.is_empty() {
+            return;
+        }
+        self.raft.discard_applied();
+        if self.can_release(WaitReason::Job) {
+            // The next large write may have other keys, so all writes are admitted again.
+            (0..self.resources.queue.count(WaitReason::Job))
+                .for_each(|_| self.release_first(now, WaitReason::Job));
+        }
+        for reason in [WaitReason::Growth, WaitReason::Log] {
+            while self.can_release(reason) {
+                self.release_first(now, reason);
+            }
+        }
+        // Jobs end, and pressure has its own deadline. But a snapshot can hang.
+        let awaits_snapshot = self.store.is_taking_snapshot();
+        if self.large.is_stalled || self.resources.pressure() > Pressure::None && !awaits_snapshot {
+            self.resources.queue.record_progress();
+        }
+        if self.resources.queue.is_stuck(now.monotonic) {
+            for reason in [WaitReason::Growth, WaitReason::Log] {
+                while let Some((reply_to, _)) = self.resources.queue.pop(reason) {
+                    self.reply(reply_to, Response::Busy);
+                }
+            }
+            // R8 would never notice this disk, because nothing is written to the log.
+            let status = self.raft.status();
+            if awaits_snapshot && self.raft.is_log_full() && status.commit == status.last.index {
+                self.transfer_leadership(now);
+            }
+        }
+    }
+
+    /// The time of the next turn that has to release or reject waiting writes. It can be in the past.
+    pub(crate) fn waiting_writes_deadline(&self) -> Option<Instant> {
+        let reasons = [WaitReason::Log, WaitReason::Growth, WaitReason::Job];
+        let is_due = reasons.into_iter().any(|reason| self.can_release(reason));
+        if is_due { Some(Instant(0)) } else { self.resources.queue.deadline() }
+    }
+}

@@ -1,0 +1,79 @@
+//! Memory that no estimate knows, in real control groups.
+
+use super::client::{Client, Reply, command};
+use super::control_group::ControlGroup;
+use super::nodes::{Nodes, wait_until};
+
+fn start(name: &str, size: u16, group: &ControlGroup, options: &[&str]) -> Nodes {
+    let nodes = Nodes::new(name, size).with(options).in_group(&group.processes()).started();
+    wait_until("the cluster has its version", || nodes.info(1, "cluster_version") != "3");
+    nodes
+}
+
+/// Sets these keys in one pipeline. Returns the first error.
+fn set_all(client: &mut Client, keys: impl Iterator<Item = usize>, bytes: usize) -> Result<(), Reply> {
+    let value = "v".repeat(bytes);
+    let commands: Vec<_> = keys.map(|key| command(&["SET", &format!("key:{key:012}"), &value])).collect();
+    client.send(&commands.concat()).unwrap();
+    let replies: Vec<_> = commands.iter().map(|_| client.read_reply().expect("the node is alive")).collect();
+    replies.into_iter().find(|reply| *reply != Reply::ok()).map_or(Ok(()), Err)
+}
+
+/// Adds keys until that is refused. Returns about their number, and the error.
+fn fill(client: &mut Client, bytes: usize) -> (usize, Reply) {
+    let count = 100_000 / bytes;
+    let add = |first| Some((first, set_all(client, first..first + count, bytes).err()?));
+    (0..1_000_000).step_by(count).find_map(add).expect("there is a limit")
+}
+
+#[test]
+fn a_node_with_64_mib_holds_238000_values_of_100_bytes_and_names_its_limit() {
+    let Some(group) = ControlGroup::new("holds", 64 << 20) else { return };
+    let mut nodes = start("holds-keys", 1, &group, &[]);
+    let (count, error) = fill(&mut nodes.client(1), 100);
+    assert!(count >= 238_000, "{count}");
+    assert!(error.is_error("OOM command not allowed when the memory of node 1 is full"), "{error:?}");
+    let capacity = nodes.info(1, "memory_capacity");
+    nodes.kill(1);
+    nodes.restart(1);
+    assert_eq!(nodes.client(1).run(&["SET", "a", "1"]), error);
+    assert_eq!(nodes.info(1, "memory_capacity"), capacity);
+}
+
+#[test]
+fn three_nodes_in_one_control_group_refuse_writes_and_evict_nothing() {
+    let Some(group) = ControlGroup::new("shared", 160 << 20) else { return };
+    let nodes = start("one-group", 3, &group, &["--maxmemory", "100m", "--maxmemory-policy", "allkeys-lru"]);
+    let mut client = nodes.client(nodes.roles().1[0]);
+    let (count, error) = fill(&mut client, 10_000);
+    assert!(count >= 2_500, "{count}");
+    assert!(error.is_error("OOM command not allowed when other programs use the memory"), "{error:?}");
+    assert!((1..=3).all(|id| nodes.info(id, "evicted_keys") == "0"));
+    assert_eq!(client.run(&["FLUSHALL"]), Reply::ok());
+    wait_until("writes work", || client.run(&["SET", "a", "1"]) == Reply::ok());
+}
+
+#[test]
+fn a_cache_whose_values_grow_survives_and_refuses_nothing() {
+    // Two thirds of the memory, and more than it has.
+    for maxmemory in ["42m", "100m"] {
+        let Some(group) = ControlGroup::new("cache", 64 << 20) else { return };
+        let options = ["--maxmemory", maxmemory, "--maxmemory-policy", "allkeys-random"];
+        let mut nodes = start("growing-cache", 1, &group, &options);
+        let mut keys = 0..;
+        for (bytes, pipelines) in [(4_000, 600), (9_000, 150), (20_000, 100)] {
+            let mut client = nodes.client(1);
+            for _ in 0..pipelines {
+                assert_eq!(
+                    set_all(&mut client, keys.by_ref().take(20), bytes),
+                    Ok(()),
+                    "{maxmemory} {bytes}"
+                );
+            }
+            nodes.kill(1);
+            nodes.restart(1);
+        }
+        let used: u64 = nodes.info(1, "used_memory").parse().unwrap();
+        assert!(used > 30 << 20, "only {used} bytes are left");
+    }
+}

@@ -107,8 +107,8 @@ fn collections_need_about_the_memory_of_valkey_and_an_upgrade_does_not_raise_it(
 
 #[test]
 fn reads_and_snapshots_keep_no_copies_of_lists() {
-    let reads = "llen #,lrange # 0 -1,lindex # 0,lpos # 7,sort_ro #,type #,dump #,object encoding #,\
-                 memory usage #,ttl #,mget #,get #,hget # f,scard #,zunion 1 #,xlen #,scan 0 type list";
+    let reads = "llen #,lrange # 0 -1,lindex # 0,lpos # 7,sort_ro #,type #,dump #,object|encoding #,\
+                 memory|usage #,ttl #,mget #,get #,hget # f,scard #,zunion 1 #,xlen #,scan 0 type list";
     let mut store = Store::default();
     store.activate(SupportedVersions::default().latest);
     for at in 1..200 {

@@ -9,6 +9,7 @@
 //! # Known limitations
 //!
 //! * Memory that a value shares with a copy or with the history of etcd stays where it is.
+//! * The buckets of the table and the indexes are not moved. They are small, and values fill their gaps.
 
 use super::databases::Databases;
 use super::object::Object;
@@ -32,13 +33,13 @@ pub struct Defragmentation {
 }
 
 impl Defragmentation {
-    /// Moves the next values, unless a snapshot is in progress. Returns whether there are more.
+    /// Moves the next values. Returns whether there are more. While a snapshot is in progress, it waits at
+    /// a large collection, which could not be moved if the snapshot shared it.
     pub fn step(&mut self, databases: &mut Databases) -> bool {
         let mut bytes_left = STEP_BYTES;
         while bytes_left > 0 {
             let Some(space) = databases.spaces.get_mut(self.database) else { return false };
-            // The values that a snapshot is writing could not be moved.
-            if space.snapshot_database().is_some() {
+            if space.snapshot_database().is_some() && self.is_in_large_collection(&mut space.entries.slots) {
                 break;
             }
             if self.move_next(&mut space.entries.slots, &mut bytes_left).is_none() {
@@ -46,6 +47,11 @@ impl Defragmentation {
             }
         }
         true
+    }
+
+    fn is_in_large_collection(&self, slots: &mut Slots) -> bool {
+        let begun = self.element.and(slots.whole_at(self.entry)).map(|(_, entry)| entry.value().view());
+        begun.is_some_and(|value| value.is_collection() && value.sizes().real > STEP_BYTES)
     }
 
     /// Moves a chunk, an entry, or a part of a tree. `None` at the end of the table.
@@ -148,13 +154,18 @@ mod tests {
     }
 
     #[test]
-    fn a_defragmentation_waits_for_a_snapshot() {
+    fn only_large_collections_wait_for_a_snapshot() {
         let (mut databases, mut defragmentation) = (Databases::default(), Defragmentation::default());
-        databases.change(Database::default(), |space| fill(space, "few", 2));
+        databases.change(Database::default(), |space| fill(space, "few", 60));
+        databases.begin_snapshot(1 << 20);
+        assert!(!Defragmentation::default().step(&mut databases));
+        databases.cancel_snapshot();
+        let push = |list: &mut List| (0..3_000).for_each(|at| list.insert(at, &TEXT));
+        databases.change(Database::default(), |space| space.change(&"large".into(), push)).unwrap();
         databases.begin_snapshot(1 << 20);
         assert!((0..9).all(|_| defragmentation.step(&mut databases)));
         databases.cancel_snapshot();
-        assert!(!defragmentation.step(&mut databases));
+        assert!((0..9).any(|_| !defragmentation.step(&mut databases)));
     }
 
     #[test]

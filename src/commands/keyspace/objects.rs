@@ -24,7 +24,9 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the name of the encoding that Redis uses for such a value."
         syntax "key"
         => Run::Read(|store, args| {
-            of_entry(store, args, |entry| Ok(Value::bytes(entry.with_value(|value| encoding(value, store.version())))))
+            of_entry(store, args, |entry| {
+                Ok(Value::bytes(entry.with_value(|value| encoding(value, store.version()))))
+            })
         }),
         tips: &[tips::VARYING_OUTPUT];
     "object|freq" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),

@@ -646,15 +646,15 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_waiting_watch_ends_only_if_a_compaction_has_removed_unknown_changes() {
-        for is_looked_up in [true, false] {
+    fn a_waiting_watch_ends_only_if_a_compaction_has_removed_changes_of_its_range() {
+        for (key, is_looked_up) in [("YQ==", true), ("YQ==", false), ("Yg==", false)] {
             let mut store = store(1);
             let (mut watches, mut messages) = watch(&store, &json!({"key": "Yg=="}));
             continue_with(&mut watches, keys(&store), &mut messages);
-            (0..2).for_each(|_| request(&mut store, "/kv/put", &json!({"key": "YQ=="})));
+            (0..2).for_each(|_| request(&mut store, "/kv/put", &json!({"key": key})));
             assert!(!is_looked_up || watches.is_complete(keys(&store)));
             request(&mut store, "/kv/compaction", &json!({"revision": 4}));
-            assert_eq!(continue_with(&mut watches, keys(&store), &mut messages), !is_looked_up);
+            assert_eq!(continue_with(&mut watches, keys(&store), &mut messages), key == "Yg==");
         }
     }
 

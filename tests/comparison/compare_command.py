@@ -1,9 +1,7 @@
 """The command line of `./run.py compare`, and its report."""
 
 import argparse
-import collections
 import filecmp
-import functools
 import os
 import shutil
 import time
@@ -15,7 +13,7 @@ from developer.command_options import (
     EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError, at_least, new_seed,
 )
 
-from . import known_failures, trial
+from . import trial
 from .machine import Skipped, control_group_version
 from .nodes import Program
 from .outcome import Harm, Outcome
@@ -23,7 +21,7 @@ from .plan import Plan, draw
 from .verdict import ETCD, OURS, VALKEY, Kind, Needs, Row, Runs, judge
 
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
-KNOWN, NOT_COMPARED = "with known failures", "not compared"
+NOT_COMPARED = "not compared"
 
 
 def parser() -> Parser:
@@ -41,7 +39,7 @@ def parser() -> Parser:
     made.add_argument("--program", metavar="PATH",
                       help="test this program, or a release such as 3a6c1e92")
     made.add_argument("--strict", action="store_true",
-                      help="accept no known failure, and no death that a release shares")
+                      help="accept no death, even if a release shares it")
     made.add_argument("--list", action="store_true", help="only print what the seeds draw")
     return made
 
@@ -85,8 +83,6 @@ def result_of(rows: Sequence[Row], is_strict: bool) -> str:
     kinds = {row.kind for row in rows}
     if Kind.FAILURE in kinds or (is_strict and any(row.symptom.harm is Harm.DIED for row in rows)):
         return FAILED
-    if Kind.KNOWN in kinds:
-        return KNOWN
     return NOT_COMPARED if Kind.NOT_COMPARED in kinds else PASSED
 
 
@@ -105,14 +101,13 @@ def _print_rows(rows: Sequence[Row], runs: Runs) -> None:
             print(f"  a run of {name} does not count: {symptom}")
 
 
-def compare(plan: Plan, programs: dict[str, Program], known: list[str]) -> list[Row]:
+def compare(plan: Plan, programs: dict[str, Program]) -> list[Row]:
     """Runs what the verdict needs, and prints it. Keeps the logs after a failure or a death."""
     logs = trial.FOLDER / f"seed-{plan.seed}-{os.getpid()}-{(plan.memory or 0) >> 20}"
     # The oldest release has the fewest limits, so it most often decides alone.
     releases = [name for name in reversed(programs) if name != OURS]
-    recognize = functools.partial(known_failures.recognize, known, plan)
     runs: dict[str, list[Outcome]] = {}
-    while isinstance(verdict := judge(runs, releases, recognize), Needs):
+    while isinstance(verdict := judge(runs, releases), Needs):
         name = verdict.program
         outcomes = runs.setdefault(name, [])
         folder = logs / f"{name.replace(' ', '-')}-{len(outcomes) + 1}"
@@ -134,16 +129,13 @@ def main(arguments: list[str]) -> int:
         print(*plans, sep="\n")
         return EXIT_PASSED
     programs = _build(options)
-    known = [] if options.strict else known_failures.listed()
     print(f"{programs[OURS].path}, with control groups of version {control_group_version()}")
-    results = dict.fromkeys((PASSED, KNOWN, NOT_COMPARED, FAILED, SKIPPED), 0)
-    seen: collections.Counter[str] = collections.Counter()
+    results = dict.fromkeys((PASSED, NOT_COMPARED, FAILED, SKIPPED), 0)
     for plan in plans:
         print(plan, flush=True)
         began = time.monotonic()
         try:
-            rows = compare(plan, programs, known)
-            seen.update({row.name for row in rows if row.kind is Kind.KNOWN})
+            rows = compare(plan, programs)
             result = result_of(rows, options.strict)
         except Skipped as error:
             print(f"skipped: cannot set up {error}")
@@ -153,7 +145,5 @@ def main(arguments: list[str]) -> int:
             result = FAILED
         results[result] += 1
         print(f"  seed {plan.seed} {result}, {time.monotonic() - began:.0f} s", flush=True)
-    for name, count in seen.most_common():
-        print(f"known failure: {name} (seeds: {count})")
     print("seeds: " + ", ".join(f"{count} {result}" for result, count in results.items()))
     return EXIT_FAILED if results[FAILED] or results[SKIPPED] else EXIT_PASSED

@@ -32,10 +32,6 @@ class Program(NamedTuple):
 class NodeFailed(Exception):
     """A node has ended, or does not serve."""
 
-    def __init__(self, cause: str) -> None:
-        super().__init__(cause)
-        self.noticed_at = time.monotonic()
-
 
 class PreviousFailed(Exception):
     """A node has broken a guarantee before its upgrade, so the run says nothing."""

@@ -39,13 +39,7 @@ class Observer:
 
     def note(self, info: Mapping[str, str]) -> None:
         previous, self._previous = self._previous or info, info
-        outcome = self._site.recorder.outcome
         used = max(int(info["used_memory"]), int(previous["used_memory"]))
-        outcome.used_memory_max = max(outcome.used_memory_max, used)
-        outcome.used_memory_last = used
-        outcome.memory_capacity = int(info.get("memory_capacity", 0))
-        if 0 < int(info.get("disk_capacity", 0)) * 9 // 10 <= used:
-            outcome.has_reached_disk_capacity = True
         # Another process may have counted the earlier evictions, too.
         is_same = info["process_id"] == previous["process_id"]
         before = int(previous["evicted_keys"]) if is_same else self._evicted_max

@@ -7,11 +7,6 @@ import time
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from .timeline import Timeline
-
-# Clients see a death before the run does, and other nodes execute an entry later than theirs.
-DEATH_DELAY_SECONDS = 2.0
-
 
 class Harm(enum.Enum):
     # Confirmed data is missing or wrong.
@@ -43,15 +38,6 @@ class Symptom(NamedTuple):
 class Outcome:
     # For a stall, the longest wait in seconds. Otherwise a count.
     amounts: dict[Symptom, float] = field(default_factory=dict)
-    # From INFO.
-    used_memory_max: int = 0
-    memory_capacity: int = 0
-    has_reached_disk_capacity: bool = False
-    used_memory_last: int = 0
-    # The size of the replies that were due to blocked readers when a node died.
-    broadcast_at_death: int = 0
-    # For a stall, the most seconds of one wait in which no client uploaded.
-    waits_without_upload: dict[Symptom, float] = field(default_factory=dict)
 
     def amount_like(self, symptom: Symptom) -> float:
         """The sum over all details."""
@@ -71,7 +57,6 @@ class Recorder:
         self.outcome = Outcome()
         self.phase = "start"
         self.served_at = time.monotonic()
-        self.broadcasts, self.uploads = Timeline(), Timeline()
         self._before_phase: dict[Symptom, float] = {}
         self._lock = threading.Lock()
 
@@ -96,17 +81,12 @@ class Recorder:
     def served(self) -> None:
         self.served_at = time.monotonic()
 
-    def died(self, cause: str, noticed_at: float) -> None:
+    def died(self, cause: str) -> None:
         # The errors of the clients follow from the death.
         self.discard_phase()
         self.count(Symptom(Harm.DIED, "node", "process", cause))
-        self.outcome.broadcast_at_death = self.broadcasts.largest(
-            noticed_at - DEATH_DELAY_SECONDS, noticed_at)
 
     def waited(self, load: str, seconds: float) -> None:
         symptom = Symptom(Harm.STALLED, load, self.phase)
-        now, waits = time.monotonic(), self.outcome.waits_without_upload
         with self._lock:
-            idle = self.uploads.idle_seconds(now - seconds, now)
-            waits[symptom] = max(waits.get(symptom, 0), idle)
             self.outcome.amounts[symptom] = max(self.outcome.amounts.get(symptom, 0), seconds)

@@ -101,7 +101,7 @@ class Trial:
                 self._round(event, [functools.partial(load.work, number) for load in self._loads])
             self._phase("check", self._by_role()[0], [load.check for load in self._loads])
         except NodeFailed as error:
-            self._recorder.died(str(error), error.noticed_at)
+            self._recorder.died(str(error))
         finally:
             for load in self._loads:
                 load.client.close()

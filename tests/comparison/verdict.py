@@ -1,8 +1,8 @@
 """Decides from the runs so far which program must run next, or what the result of a seed is."""
 
 import enum
-from collections.abc import Callable, Mapping, Sequence
-from typing import NamedTuple, Optional, Union
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, Union
 
 from .outcome import Harm, Outcome, Symptom
 from .plan import Event
@@ -21,12 +21,10 @@ STALL_SECONDS_MIN = 2.0
 ELECTION_SECONDS = 1.0
 
 Runs = Mapping[str, Sequence[Outcome]]
-Recognizer = Callable[[Symptom, Outcome], Optional[str]]
 
 
 class Kind(enum.Enum):
     FAILURE = "FAILED"
-    KNOWN = "known failure"
     PEER_IS_BETTER = "only another server does better"
     NOT_REPEATED = "did not repeat"
     NOT_COMPARED = "no run of a release counts"
@@ -36,7 +34,7 @@ class Kind(enum.Enum):
 class Row(NamedTuple):
     kind: Kind
     symptom: Symptom
-    # The program that does better, or the name of the known failure.
+    # The program that does better.
     name: str = ""
 
 
@@ -57,7 +55,7 @@ def flaws(outcome: Outcome) -> list[Symptom]:
     return [symptom for symptom, amount in outcome.amounts.items() if is_flaw(symptom, amount)]
 
 
-def judge(runs: Runs, releases: Sequence[str], recognize: Recognizer) -> Union[Needs, list[Row]]:
+def judge(runs: Runs, releases: Sequence[str]) -> Union[Needs, list[Row]]:
     """One row for each flaw of our first run, and for each loss in a repetition."""
     if not runs.get(OURS):
         return Needs(OURS)
@@ -68,7 +66,7 @@ def judge(runs: Runs, releases: Sequence[str], recognize: Recognizer) -> Union[N
         if symptom.harm is Harm.LOST:
             row = _judge_loss(symptom, runs, releases)
         else:
-            row = _judge_symptom(symptom, runs, releases, recognize(symptom, first))
+            row = _judge_symptom(symptom, runs, releases)
         if isinstance(row, Needs):
             return row
         rows.append(row)
@@ -85,7 +83,7 @@ def _is_worse(symptom: Symptom, ours: Outcome, theirs: Sequence[Outcome]) -> boo
 
 
 def _judge_loss(symptom: Symptom, runs: Runs, releases: Sequence[str]) -> Union[Needs, Row]:
-    """Neither a busy machine nor a known failure explains a loss, so a single one fails."""
+    """A busy machine explains no loss, so a single one fails."""
     for release in releases:
         if not runs.get(release):
             return Needs(release)
@@ -94,23 +92,18 @@ def _judge_loss(symptom: Symptom, runs: Runs, releases: Sequence[str]) -> Union[
     return Row(Kind.FAILURE, symptom)
 
 
-def _judge_symptom(symptom: Symptom, runs: Runs, releases: Sequence[str],
-                   known: Optional[str]) -> Union[Needs, Row]:
+def _judge_symptom(symptom: Symptom, runs: Runs, releases: Sequence[str]) -> Union[Needs, Row]:
     ours = runs[OURS]
-    if known and symptom.harm is Harm.DIED:
-        return Row(Kind.KNOWN, symptom, known)
     kind = Kind.NOT_COMPARED
     for release in releases:
         theirs = _counting(runs.get(release, ()))
-        if len(runs.get(release, ())) - len(theirs) >= (1 if known else BROKEN_RUNS_MAX):
+        if len(runs.get(release, ())) - len(theirs) >= BROKEN_RUNS_MAX:
             continue
         if not theirs:
             return Needs(release)
         worse = sum(_is_worse(symptom, run, theirs) for run in ours)
         if not worse:
             kind = Kind.NO_WORSE if kind is Kind.NOT_COMPARED else kind
-        elif known:
-            return Row(Kind.KNOWN, symptom, known)
         elif len(ours) - worse > 1:
             kind = Kind.NOT_REPEATED
         elif len(theirs) < min(worse, REPETITIONS):

@@ -64,12 +64,11 @@ class Uploads(Load):
     def _upload(self, client: Client, number: int) -> None:
         request = encode(["SET", f"file:{number}", value(number, self.size)])
         step = len(request) // UPLOAD_PIECES + 1
-        with self.site.recorder.uploads.during(self.size):
-            for first in range(0, len(request), step):
-                time.sleep(self.drawn["seconds"] / UPLOAD_PIECES)
-                with client.timed():
-                    if not client.send("upload", request[first:first + step]):
-                        return
+        for first in range(0, len(request), step):
+            time.sleep(self.drawn["seconds"] / UPLOAD_PIECES)
+            with client.timed():
+                if not client.send("upload", request[first:first + step]):
+                    return
         with client.timed():
             if not failed(client.receive("upload")):
                 self._stored.add(number)

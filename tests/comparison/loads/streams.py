@@ -61,11 +61,7 @@ class Streams(Load):
         with self.crowd(self.drawn["readers"]) as readers:
             self.block(readers, ["XREAD", "BLOCK", 0, "STREAMS", key, 0])
             news = [b"data", value(turn, self.size)]
-            # If the node has died already, its readers have not noticed it, but this client has.
-            waiting = 0 if self.client.descriptor is None else sum(
-                reader.descriptor is not None for reader in readers)
-            with self.site.recorder.broadcasts.during(waiting * self.size):
-                if not failed(self.client.ask("add", "XADD", key, "1-1", *news)):
-                    expected = [[key.encode(), [[b"1-1", news]]]]
-                    self.count(Harm.LOST, "news", sum(
-                        not failed(reply) and reply != expected for reply in self.replies(readers)))
+            if not failed(self.client.ask("add", "XADD", key, "1-1", *news)):
+                expected = [[key.encode(), [[b"1-1", news]]]]
+                self.count(Harm.LOST, "news", sum(
+                    not failed(reply) and reply != expected for reply in self.replies(readers)))

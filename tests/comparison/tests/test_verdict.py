@@ -2,7 +2,7 @@
 
 import unittest
 
-from comparison.compare_command import FAILED, KNOWN, NOT_COMPARED, PASSED, result_of
+from comparison.compare_command import FAILED, NOT_COMPARED, PASSED, result_of
 from comparison.outcome import Harm, Outcome, Symptom
 from comparison.plan import Event
 from comparison.verdict import ETCD, OURS, VALKEY, Kind, Needs, Row, judge
@@ -14,12 +14,12 @@ STALL = Symptom(Harm.STALLED, "queue", "fill")
 GOOD, REFUSES = {}, {REFUSED: 5}
 
 
-def play(ours, old=(GOOD,), last=(GOOD,), peer=(GOOD,), known=()):
+def play(ours, old=(GOOD,), last=(GOOD,), peer=(GOOD,)):
     """Returns the rows and the order of the runs. The last outcome of a program repeats."""
     scripts = {OURS: ours, "old": old, "last": last, VALKEY: peer, ETCD: peer}
     runs, order = {}, []
     while len(order) < 20:
-        verdict = judge(runs, ["old", "last"], lambda each, _: "name" if each in known else None)
+        verdict = judge(runs, ["old", "last"])
         if not isinstance(verdict, Needs):
             return verdict, order
         order.append(verdict.program)
@@ -81,18 +81,11 @@ class Verdict(unittest.TestCase):
             self.assertEqual(result_of(rows, is_strict=True), PASSED)
 
     def test_nothing_excuses_a_loss(self):
-        self.assertEqual(kinds(*[[{LOST: 1}]] * 4, known=[LOST]), [Kind.FAILURE])
+        self.assertEqual(kinds(*[[{LOST: 1}]] * 4), [Kind.FAILURE])
         self.assertEqual(kinds([REFUSES, {LOST: 1}, GOOD]), [Kind.NOT_REPEATED, Kind.FAILURE])
 
-    def test_a_known_failure_is_not_repeated_and_hides_no_other(self):
-        self.assertEqual(play([REFUSES], known=[REFUSED]),
-                         ([Row(Kind.KNOWN, REFUSED, "name")], [OURS, "old"]))
-        other = REFUSED._replace(detail="ERR")
-        self.assertEqual(kinds([{REFUSED: 1, other: 1}], known=[REFUSED]),
-                         [Kind.KNOWN, Kind.FAILURE])
-
     def test_the_worst_row_is_the_result_of_a_seed(self):
-        rows = [Row(kind, DIED) for kind in (Kind.FAILURE, Kind.KNOWN, Kind.NOT_COMPARED)]
-        self.assertEqual([result_of(rows[first:], is_strict=False) for first in range(4)],
-                         [FAILED, KNOWN, NOT_COMPARED, PASSED])
-        self.assertEqual(result_of(rows[2:], is_strict=True), FAILED)
+        rows = [Row(kind, DIED) for kind in (Kind.FAILURE, Kind.NOT_COMPARED)]
+        self.assertEqual([result_of(rows[first:], is_strict=False) for first in range(3)],
+                         [FAILED, NOT_COMPARED, PASSED])
+        self.assertEqual(result_of(rows[1:], is_strict=True), FAILED)

@@ -385,14 +385,13 @@ pub const UNREAD_BYTES_MAX: usize = 512 << 20;
 /// event loop.
 pub const CLIENT_SHARE_BYTES_MIN: usize = 16 << 10;
 
-/// Maximum number of permits: a connection needs one for a request or reply that is larger than its share.
-/// There are fewer if requests can be so large that they would use more than [`LARGE_REQUESTS_BYTES_MAX`].
+/// Maximum number of batches in progress whose request or reply is larger than the share of its connection.
 pub const CLIENT_PERMITS_MAX: usize = 16;
 
-/// Minimum number of permits, even if the largest requests can then exceed [`LARGE_REQUESTS_BYTES_MAX`].
+/// Has no effect. Earlier releases have exported it.
 pub const CLIENT_PERMITS_MIN: usize = 4;
 
-/// Memory for requests with the longest value, in bytes. Those with several such values can exceed it.
+/// Memory for the requests that are larger than the share of their connection, beside the largest, in bytes.
 pub const LARGE_REQUESTS_BYTES_MAX: usize = 256 << 20;
 
 /// Maximum size of the client requests that are processed in one iteration of the event loop, in bytes.

@@ -106,7 +106,7 @@ pub use context::{
     PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SaveFiles, SavedFile, Scope,
     SentinelAddresses, ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking,
     SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions, SyncOptions, Tracking,
-    id_in_cluster, node_and_connection, redirect_of,
+    id_in_cluster, node_and_connection, redirect_of, share_pool,
 };
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;

@@ -1,51 +1,53 @@
-//! Divides the share of [`Consumer::Clients`] among the I/O threads and the ports.
-//!
-//! Most nodes have clients on only one port. So each port may use what the other one leaves, but always at
-//! least a quarter. If it takes that back, the other port has to free memory.
+//! What the connections of all ports take from the pool.
 
-use quorate_base::budget::Consumer;
+use quorate_base::pool::{Account, Pool};
 
-use crate::{ClusterView, ConnectionKind, Group};
+use crate::{ClusterView, Group};
 
-/// The I/O threads get the share divided by this.
-const IO_DIVISOR: usize = 8;
+/// The I/O threads can use the spare memory divided by this, beside the minimum of each connection.
+const IO_DIVISOR: usize = 32;
 
-/// What a port may use even if the node has no memory left, in bytes. It is enough for the largest request of
-/// the etcd API in JSON.
-const PORT_BYTES_MIN: usize = 3 << 20;
+/// What an open socket needs in the kernel at most, in bytes.
+const SOCKET_BYTES: usize = 4 << 10;
+
+/// What a connection needs in the tables of the node and for a request in progress, in bytes.
+const TABLE_BYTES: usize = 768;
+
+/// The part of [`Account::Connections`] that belongs to one port. The state of TLS is left to the
+/// measurement.
+#[derive(Debug, Default)]
+pub struct ConnectionAccount {
+    bytes: usize,
+}
+
+impl ConnectionAccount {
+    /// Records that the port has `count` connections, with a state of `state_bytes` each.
+    pub fn update(&mut self, pool: &Pool, count: usize, state_bytes: usize) {
+        let others = pool.held(Account::Connections).saturating_sub(self.bytes);
+        self.bytes = count * (SOCKET_BYTES + TABLE_BYTES + state_bytes);
+        pool.hold(Account::Connections, others + self.bytes);
+    }
+
+    /// Whether the pool has memory for these connections. They may use half of the working memory, because
+    /// the clients that drain a full node have to connect first.
+    pub fn fits(&self, pool: &Pool) -> bool {
+        pool.spare() >= pool.working_bytes() / 2
+            || pool.held(Account::Connections) <= pool.limit(Account::Connections)
+            || self.bytes <= 16 * SOCKET_BYTES
+    }
+}
 
 impl Group {
     /// How many bytes the buffers of all I/O threads may use at present.
     pub fn io_bytes_max(&self) -> usize {
-        self.budget().share(Consumer::Clients) / IO_DIVISOR
+        self.pool().spare() / IO_DIVISOR
     }
 }
 
 impl ClusterView<'_> {
-    /// Records that the buffers of the Redis port or the etcd port use this many bytes. Returns how many they
-    /// may use at present.
-    pub fn account_buffers(&self, port: ConnectionKind, used: usize) -> usize {
-        let [redis, etcd] = &self.shared.clients.modes.buffer_bytes;
-        let (own, other) = if port == ConnectionKind::Etcd { (etcd, redis) } else { (redis, etcd) };
-        own.set(used);
-        port_bytes_max(self.budget().share(Consumer::Clients), other.get())
-    }
-}
-
-/// The part of `share` for one port, while the other one uses `other` bytes.
-fn port_bytes_max(share: usize, other: usize) -> usize {
-    let both = share - share / IO_DIVISOR;
-    both.saturating_sub(other).max(both / 4).max(PORT_BYTES_MIN)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_port_gets_what_the_other_one_leaves_but_at_least_a_quarter() {
-        let rooms = [0, 6, 56, 500].map(|other| port_bytes_max(64 << 20, other << 20) >> 20);
-        assert_eq!(rooms, [56, 50, 14, 14]);
-        assert_eq!(port_bytes_max(0, 0), PORT_BYTES_MIN);
+    /// Records that the buffers of the etcd port use this many bytes.
+    pub fn account_etcd_buffers(&self, used: usize) {
+        self.shared.clients.modes.buffer_bytes[1].set(used);
+        self.pool().hold(Account::EtcdBuffers, used);
     }
 }

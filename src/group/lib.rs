@@ -44,6 +44,7 @@ pub mod workers;
 pub use backup::{BackupRequest, CompletedBackup};
 pub use barrier::{Barrier, Freshness};
 pub use buffers::{Buffers, ConnectionId, ConnectionIds, ConnectionKind, Received};
+pub use client_budget::ConnectionAccount;
 pub use clock_check::ClockCheck;
 pub use disk_plan::{DiskRecord, DiskRecordFile, DiskSpace, MeasureDisk};
 pub use file_checks::FileChecks;

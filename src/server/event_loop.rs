@@ -244,7 +244,7 @@ impl EventLoop {
     /// Runs a turn of the node, and the work that follows from it.
     fn turn(&mut self, now: Now) -> io::Result<()> {
         turn::run(self, now)?;
-        self.io.set_budget(&self.node);
+        self.io.set_budget(&mut self.node);
         self.io.flush(now.monotonic, self.state.spin.is_busy());
         self.note_readiness();
         self.state.declarations.after_turn(&mut self.node)?;
@@ -395,7 +395,7 @@ impl EventLoop {
             }
         };
         let others = self.state.connections.len() + self.io.open_count();
-        if let Some(bytes) = self.node.group.budget().socket_bytes_max(others)
+        if let Some(bytes) = crate::socket_buffers::unsent_bytes_max(self.node.group.pool().spare(), others)
             && !matches!(caller, Caller::Peer)
         {
             stream.limit_unsent(bytes);

@@ -47,6 +47,7 @@ mod service_manager;
 pub mod settings;
 mod shutdown_wait;
 mod snapshot_thread;
+mod socket_buffers;
 mod spin;
 mod start;
 mod test_steps;

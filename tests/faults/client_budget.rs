@@ -147,8 +147,8 @@ fn what_does_not_fit_is_refused_and_the_client_can_continue() {
     assert_eq!(client.run(&["SADD", "set", "member"]), Reply::Integer(1));
     assert!(client.run_once(&["SRANDMEMBER", "set", "-1000000"]).is_error("OOM nothing was done"));
     assert_eq!(client.run(&["MULTI"]), Reply::ok());
-    let queued: Vec<Reply> = (0..3).map(|_| client.run_once(&["SET", "other", &value])).collect();
-    assert!(queued[2].is_error("OOM") && client.run(&["EXEC"]).is_error("EXECABORT"));
+    let queued: Vec<Reply> = (0..4).map(|_| client.run_once(&["SET", "other", &value])).collect();
+    assert!(queued[3].is_error("OOM") && client.run(&["EXEC"]).is_error("EXECABORT"));
     assert_eq!(client.run(&["DEL", "k", "other"]), Reply::Integer(1));
 }
 
@@ -164,17 +164,45 @@ fn a_value_of_16_mib_works_on_a_half_full_node_of_256_mib() {
 }
 
 #[test]
-fn subscriptions_and_tracked_keys_have_a_share() {
-    let nodes = start(Nodes::new("budget-tracking", 1), "44m", "0");
-    let names: Vec<String> = (0..200).map(|number| format!("{number:10000}")).collect();
-    let with_names = |name: &str| [vec![name.to_owned()], names.clone()].concat();
-    let refusal = nodes.client(1).run_once(&with_names("SUBSCRIBE"));
-    assert!(refusal.is_error("ERR the clients of this node have too many subscriptions"));
+fn slow_uploads_delay_neither_each_other_nor_a_download() {
+    let nodes = start(Nodes::new("budget-uploads", 1), "64m", "2");
+    let (mut client, value) = (nodes.client(1), "v".repeat(3_000_000));
+    assert_eq!(client.run(&["SET", "k", &value]), Reply::ok());
+    let request = command(&["SET", "upload", &value]);
+    let (first, rest) = request.split_at(2_900_000);
+    let uploaders = slow_clients(&nodes, 1, 4, first);
+    assert!(client.run_once(&["GET", "k"]) == Reply::bulk(&value));
+    for mut uploader in uploaders.into_iter().rev() {
+        uploader.send(rest).expect("the node reads");
+        assert_eq!(uploader.read_reply().expect("a reply"), Reply::ok());
+    }
+}
+
+#[test]
+fn subscriptions_can_use_the_spare_memory_and_tracked_keys_make_room() {
+    let nodes = start(Nodes::new("budget-tracking", 1), "32m", "0");
+    let with_names = |name: &str, set: usize| -> Vec<String> {
+        let names = (0..100).map(|number| format!("{set}{number:10000}"));
+        [name.to_owned()].into_iter().chain(names).collect()
+    };
     let mut client = nodes.client(1);
     assert_eq!(client.run(&["CLIENT", "TRACKING", "ON"]), Reply::ok());
-    assert_eq!(client.run(&with_names("EXISTS")), Reply::Integer(0));
-    let tracked: usize = nodes.info(1, "tracking_total_keys").parse().expect("a number");
-    assert!((100..150).contains(&tracked), "{tracked}");
+    (0..3).for_each(|set| assert_eq!(client.run(&with_names("EXISTS", set)), Reply::Integer(0)));
+    let tracked = || nodes.info(1, "tracking_total_keys").parse::<usize>().expect("a number");
+    assert_eq!(tracked(), 300);
+    let mut subscribers = Vec::new();
+    let refusal = loop {
+        let mut subscriber = nodes.client(1);
+        match subscriber.run_once(&with_names("SUBSCRIBE", subscribers.len())) {
+            Reply::Array(_) if subscribers.len() < 24 => {
+                (1..100).for_each(|_| drop(subscriber.read_reply().expect("a confirmation")));
+                subscribers.push(subscriber);
+            }
+            reply => break reply,
+        }
+    };
+    assert!(refusal.is_error("ERR the clients of this node have too many subscriptions"));
+    assert!(subscribers.len() >= 5 && tracked() < 150, "{} and {}", subscribers.len(), tracked());
 }
 
 #[test]
@@ -184,7 +212,7 @@ fn messages_for_a_subscriber_that_does_not_read_have_a_share() {
     assert!(matches!(subscriber.run(&["SUBSCRIBE", "news"]), Reply::Array(_)));
     // Less than `subscriber-bytes-max`.
     let message = "m".repeat(100_000);
-    let receivers = (0..50).map(|_| publisher.run(&["PUBLISH", "news", &message])).last();
+    let receivers = (0..80).map(|_| publisher.run(&["PUBLISH", "news", &message])).last();
     assert_eq!(receivers, Some(Reply::Integer(0)));
 }
 
@@ -219,7 +247,7 @@ fn etcd_clients_stay_within_the_budget() {
     assert_eq!(connection.call("/v3/kv/deleterange", &delete("2")).1["code"], 8, "they do not fit");
     let deleted = connection.done("/v3/kv/deleterange", &delete("05"));
     assert_eq!(deleted["prev_kvs"].as_array().map(Vec::len), Some(5));
-    // Unfinished requests of 30 MB, which a large node would keep.
+    // Unfinished requests of 60 MB, which a large node would keep.
     let head = "POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1100000\r\n\r\n";
     let request = head.to_owned() + &" ".repeat(1_000_000);
     let open = |_| {
@@ -228,11 +256,12 @@ fn etcd_clients_stay_within_the_budget() {
         stream.set_nonblocking(true).expect("a socket");
         (stream, is_sent)
     };
-    let streams: Vec<_> = (0..30).map(open).collect();
+    let streams: Vec<_> = (0..60).map(open).collect();
     let is_open = |(stream, is_sent): &&(TcpStream, bool)| {
         *is_sent && stream.peek(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     };
-    wait_until("the largest are closed", || streams.iter().filter(is_open).count() <= 20);
+    // Half of the spare memory.
+    wait_until("the largest are closed", || streams.iter().filter(is_open).count() <= 42);
     connection.done("/v3/kv/put", &json!({"key": key("small")}));
 }
 

@@ -70,7 +70,7 @@ fn a_pipeline_can_be_sent_before_anything_is_read() {
     }
 }
 
-/// More clients than permits, and no other event that would wake the node when a permit is free again.
+/// More clients than reservations, and no other event that would wake the node when one is free again.
 #[test]
 fn large_replies_are_sent_in_turn() {
     let nodes = Nodes::for_clients("greedy-permits").started();

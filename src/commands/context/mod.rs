@@ -47,6 +47,6 @@ pub use statistics::{
     Statistics,
 };
 pub use subscriptions::{
-    Kind as SubscriptionKind, Scope, SharedSubscriptions, SubscriptionCounts, Subscriptions,
+    Kind as SubscriptionKind, Scope, SharedSubscriptions, SubscriptionCounts, Subscriptions, share_pool,
 };
 pub use tracking::{Invalidation, SharedTracking, Tracking, redirect_of};

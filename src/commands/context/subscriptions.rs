@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::rc::Rc;
 
 use quorate_base::limits::SUBSCRIPTIONS_BYTES_MAX;
+use quorate_base::pool::{Account, Pool};
 use quorate_raft::NodeId;
 use quorate_store::Message;
 use quorate_store::subscribers::Count;
@@ -13,6 +14,7 @@ pub use quorate_store::subscribers::Kind;
 use quorate_wire::resp::number::matches;
 
 use super::other_subscriptions::OtherSubscriptions;
+use super::tracking::Tracking;
 
 /// The subscriptions of a node, shared by the commands that change them and the code that delivers messages.
 pub type SharedSubscriptions = Rc<RefCell<Subscriptions>>;
@@ -21,12 +23,14 @@ pub type SharedSubscriptions = Rc<RefCell<Subscriptions>>;
 #[derive(Debug, Default)]
 pub struct Subscriptions {
     /// The clients of each channel or pattern, by [`Kind`].
-    clients: [BTreeMap<Rc<[u8]>, BTreeSet<u64>>; 3],
-    /// What each client has subscribed to, by [`Kind`]. Clients without subscriptions are missing.
-    names: BTreeMap<u64, [BTreeSet<Rc<[u8]>>; 3]>,
+    clients: [BTreeMap<Rc<[u8]>, Rc<BTreeSet<u64>>>; 3],
+    /// What each client has subscribed to. Clients without subscriptions are missing.
+    names: BTreeMap<u64, Subscriber>,
     /// The approximate size of all subscriptions, in bytes.
     bytes: usize,
-    /// The limit for [`Subscriptions::memory`] that the budget of the node sets.
+    /// The sum of [`name_memory`] for this node.
+    names_memory: usize,
+    /// The limit for [`Subscriptions::memory`] that the pool of the node sets.
     memory_max: Option<usize>,
     /// The subscribers of the other nodes, if this node has a listener with the role `single`.
     others: OtherSubscriptions,
@@ -41,6 +45,15 @@ pub struct Subscriptions {
     unreported: BTreeMap<(Kind, Rc<[u8]>), usize>,
     /// The clients that have added a subscription since [`Subscriptions::take_new_subscribers`].
     new_subscribers: BTreeSet<u64>,
+}
+
+/// A client with subscriptions.
+#[derive(Debug)]
+struct Subscriber {
+    /// By [`Kind`].
+    names: [BTreeSet<Rc<[u8]>>; 3],
+    /// The set of only this client. All names without another subscriber share it.
+    alone: Rc<BTreeSet<u64>>,
 }
 
 /// Whose subscribers a reply counts.
@@ -59,13 +72,38 @@ pub type SubscriptionCounts = [usize; 3];
 /// maps.
 pub(super) const SUBSCRIPTION_BYTES: usize = 128;
 
-/// With partly filled nodes of the trees, a subscription needs up to this many times its size.
-const MEMORY_FACTOR: usize = 2;
+/// The memory of a [`Subscriber`] without its names, in bytes.
+const SUBSCRIBER_MEMORY: usize = 512;
+
+/// The memory of a name in `unreported`, in bytes.
+const UNREPORTED_MEMORY: usize = 64;
+
+/// The memory for a name with this number of subscribers, in bytes. The nodes of the trees are half full.
+fn name_memory(name: &[u8], subscribers: usize) -> usize {
+    match subscribers {
+        0 => 0,
+        1 => name.len() + 112,
+        _ => name.len() + 208 + 56 * subscribers,
+    }
+}
+
+/// Updates the accounts of subscriptions and tracked keys, and adapts their limits to the pool. The prefixes
+/// of CLIENT TRACKING count as subscriptions, because the node cannot take them back.
+pub fn share_pool(pool: &Pool, subscriptions: &mut Subscriptions, tracking: &mut Tracking) {
+    pool.hold(Account::Subscriptions, subscriptions.memory() + tracking.prefix_bytes);
+    let limit = pool.limit(Account::Subscriptions);
+    subscriptions.set_memory_max(limit.saturating_sub(tracking.prefix_bytes));
+    tracking.prefix_bytes_max = limit.saturating_sub(subscriptions.memory());
+    tracking.reader_bytes_max = pool.limit(Account::TrackedKeys);
+    tracking.enforce_limits();
+    pool.hold(Account::TrackedKeys, tracking.reader_bytes);
+}
 
 impl Subscriptions {
     /// The approximate memory of all subscriptions, in bytes.
     pub fn memory(&self) -> usize {
-        MEMORY_FACTOR * (self.bytes + self.others.bytes)
+        let tables = SUBSCRIBER_MEMORY * self.names.len() + UNREPORTED_MEMORY * self.unreported.len();
+        self.names_memory + tables + self.others.bytes
     }
 
     /// Sets how many bytes the node has for subscriptions. Existing ones remain.
@@ -81,23 +119,27 @@ impl Subscriptions {
     /// Whether the size limit permits subscriptions to these channels or patterns.
     pub(crate) fn has_room_for(&self, names: &[&[u8]]) -> bool {
         let added: usize = names.iter().map(|name| name.len() + SUBSCRIPTION_BYTES).sum();
-        self.bytes + added <= self.bytes_max()
+        self.bytes + added <= SUBSCRIPTIONS_BYTES_MAX
+            && self.memory_max.is_none_or(|bytes| self.memory() + added <= bytes)
     }
 
-    fn bytes_max(&self) -> usize {
-        SUBSCRIPTIONS_BYTES_MAX.min(self.memory_max.unwrap_or(usize::MAX) / MEMORY_FACTOR)
+    /// The limit for the names of the other nodes, in bytes.
+    fn others_bytes_max(&self) -> usize {
+        let own = self.memory() - self.others.bytes;
+        SUBSCRIPTIONS_BYTES_MAX.min(self.memory_max.unwrap_or(usize::MAX).saturating_sub(own))
     }
 
     /// Adds a subscription of a client, unless it exists.
     pub fn add(&mut self, client: u64, kind: Kind, name: &[u8]) {
-        let name: Rc<[u8]> = name.into();
-        if self.names.entry(client).or_default()[kind as usize].insert(Rc::clone(&name)) {
+        let new = || Subscriber { names: Default::default(), alone: Rc::new([client].into()) };
+        let subscriber = self.names.entry(client).or_insert_with(new);
+        let entry = self.clients[kind as usize].entry(name.into());
+        let name = Rc::clone(entry.key());
+        if subscriber.names[kind as usize].insert(Rc::clone(&name)) {
+            let entry = entry.and_modify(|clients| _ = Rc::make_mut(clients).insert(client));
+            let count = entry.or_insert_with(|| Rc::clone(&subscriber.alone)).len();
             self.bytes += name.len() + SUBSCRIPTION_BYTES;
-            let is_common = self.others.contains(kind, &name);
-            let subscribers = self.clients[kind as usize].entry(Rc::clone(&name)).or_default();
-            self.common[kind as usize] += usize::from(is_common && subscribers.is_empty());
-            subscribers.insert(client);
-            let count = subscribers.len();
+            self.common[kind as usize] += usize::from(count == 1 && self.others.contains(kind, &name));
             self.note_change(kind, name, count - 1, count);
             self.new_subscribers.insert(client);
         }
@@ -105,28 +147,28 @@ impl Subscriptions {
 
     /// Removes a subscription of a client, if it exists.
     pub fn remove(&mut self, client: u64, kind: Kind, name: &[u8]) {
-        let Some(names) = self.names.get_mut(&client) else { return };
-        if !names[kind as usize].remove(name) {
-            return;
-        }
+        let Some(Subscriber { names, .. }) = self.names.get_mut(&client) else { return };
+        let Some(name) = names[kind as usize].take(name) else { return };
         if names.iter().all(BTreeSet::is_empty) {
             self.names.remove(&client);
         }
         self.bytes -= name.len() + SUBSCRIPTION_BYTES;
-        let count = self.count(kind, name);
-        self.note_change(kind, name.into(), count, count - 1);
-        let clients = &mut self.clients[kind as usize];
-        if let Some(subscribers) = clients.get_mut(name) {
-            subscribers.remove(&client);
-            if subscribers.is_empty() {
-                clients.remove(name);
-                self.common[kind as usize] -= usize::from(self.others.contains(kind, name));
+        let subscribers = self.clients[kind as usize].get_mut(&name).expect("the client has subscribed");
+        let count = subscribers.len();
+        match subscribers.iter().find(|other| **other != client) {
+            None => {
+                self.clients[kind as usize].remove(&name);
+                self.common[kind as usize] -= usize::from(self.others.contains(kind, &name));
             }
+            Some(other) if count == 2 => *subscribers = Rc::clone(&self.names[other].alone),
+            Some(_) => _ = Rc::make_mut(subscribers).remove(&client),
         }
+        self.note_change(kind, name, count, count - 1);
     }
 
     /// Records that the number of subscribers of a name has changed.
     fn note_change(&mut self, kind: Kind, name: Rc<[u8]>, before: usize, after: usize) {
+        self.names_memory = self.names_memory + name_memory(&name, after) - name_memory(&name, before);
         let key = (kind, name);
         if let Some(changes) = &mut self.changes {
             changes.insert(key.clone());
@@ -147,13 +189,13 @@ impl Subscriptions {
     pub(crate) fn names(&self, client: u64, kind: Kind) -> Vec<Rc<[u8]>> {
         self.names
             .get(&client)
-            .map(|names| names[kind as usize].iter().cloned().collect())
+            .map(|it| it.names[kind as usize].iter().cloned().collect())
             .unwrap_or_default()
     }
 
     /// The number of subscriptions of a client, by [`Kind`].
     pub(crate) fn counts(&self, client: u64) -> SubscriptionCounts {
-        self.names.get(&client).map(|names| names.each_ref().map(BTreeSet::len)).unwrap_or_default()
+        self.names.get(&client).map(|it| it.names.each_ref().map(BTreeSet::len)).unwrap_or_default()
     }
 
     /// The clients with subscriptions.
@@ -168,7 +210,7 @@ impl Subscriptions {
 
     /// The number of subscribers of a channel, without those of patterns.
     pub fn count(&self, kind: Kind, name: &[u8]) -> usize {
-        self.clients[kind as usize].get(name).map_or(0, BTreeSet::len)
+        self.clients[kind as usize].get(name).map_or(0, |clients| clients.len())
     }
 
     /// The receivers of a message in this channel: the subscribers of the channel (with `None`), and those of
@@ -180,10 +222,10 @@ impl Subscriptions {
         channel: &'a [u8],
     ) -> impl Iterator<Item = (Option<&'a [u8]>, &'a BTreeSet<u64>)> {
         let kind = if is_sharded { Kind::ShardChannel } else { Kind::Channel };
-        let direct = self.clients[kind as usize].get(channel).map(|clients| (None, clients));
+        let direct = self.clients[kind as usize].get(channel).map(|clients| (None, &**clients));
         let patterns = self.clients[Kind::Pattern as usize].iter();
         let matching = patterns.filter(move |(pattern, _)| !is_sharded && matches(pattern, channel));
-        direct.into_iter().chain(matching.map(|(pattern, clients)| (Some(&**pattern), clients)))
+        direct.into_iter().chain(matching.map(|(pattern, clients)| (Some(&**pattern), &**clients)))
     }
 
     /// The receivers of this message, each with the pattern that matches; `None` for subscribers of the
@@ -272,11 +314,10 @@ impl Subscriptions {
         })
     }
 
-    /// Records the number of another node's subscribers. The other nodes together have the same limit as this
-    /// one. Further names are ignored.
+    /// Records the number of another node's subscribers. Names for which there is no memory are ignored.
     pub fn set_on_node(&mut self, node: NodeId, kind: Kind, name: &[u8], count: u32) {
         let was_known = self.others.contains(kind, name);
-        if !was_known && self.others.bytes >= self.bytes_max() {
+        if !was_known && self.others.bytes >= self.others_bytes_max() {
             self.lacks_others |= count > 0;
             return;
         }
@@ -290,7 +331,7 @@ impl Subscriptions {
     /// Whether the other nodes have to send all their names again, because there is room for the ignored
     /// ones.
     pub fn take_need_of_copies(&mut self) -> bool {
-        self.others.bytes < self.bytes_max() / 2 && std::mem::take(&mut self.lacks_others)
+        self.others.bytes < self.others_bytes_max() / 2 && std::mem::take(&mut self.lacks_others)
     }
 
     /// Forgets the subscribers of another node.
@@ -363,15 +404,15 @@ mod tests {
         assert_eq!(subscriptions.count_receivers(false, b"a"), 2);
         subscriptions.remove_client(1);
         assert!(subscriptions.is_empty() && subscriptions.clients.iter().all(BTreeMap::is_empty));
-        assert_eq!(subscriptions.bytes, 0);
+        assert_eq!((subscriptions.bytes, subscriptions.memory()), (0, 0));
         assert!(!subscriptions.has_unreported());
     }
 
     #[test]
     fn names_of_other_nodes_count_once_and_are_requested_again_if_there_was_no_room() {
         let mut subscriptions = Subscriptions::default();
-        subscriptions.set_memory_max(MEMORY_FACTOR * 3 * SUBSCRIPTION_BYTES);
         subscriptions.add(1, Kind::Channel, b"a");
+        subscriptions.set_memory_max(subscriptions.memory() + 3 * SUBSCRIPTION_BYTES);
         for (node, name) in [(2, b"a"), (3, b"a"), (2, b"b"), (2, b"c"), (3, b"d")] {
             subscriptions.set_on_node(NodeId(node), Kind::Channel, name, 2);
         }

@@ -55,13 +55,15 @@ pub struct Tracking {
     /// The clients that get messages for all changed keys with a prefix (option `BCAST`).
     prefixes: BTreeMap<Box<[u8]>, BTreeSet<u64>>,
     /// The approximate size of `readers`, in bytes.
-    reader_bytes: usize,
+    pub(super) reader_bytes: usize,
     /// The number of readers of all keys in `readers`.
     reader_count: usize,
     /// The approximate size of `prefixes`, in bytes.
-    prefix_bytes: usize,
-    /// The limit for the sum of both sizes that the budget of the node sets.
-    memory_max: usize,
+    pub(super) prefix_bytes: usize,
+    /// The limit for `reader_bytes` that the memory of the node sets.
+    pub(super) reader_bytes_max: usize,
+    /// The limit for `prefix_bytes` that the memory of the node sets.
+    pub(super) prefix_bytes_max: usize,
     /// The largest number of keys in `readers`. 0: only their size is limited.
     pub(crate) keys_max: usize,
     /// The last key that was removed because there were too many. The next removal takes the key after it.
@@ -167,7 +169,8 @@ impl Tracking {
             reader_bytes: 0,
             reader_count: 0,
             prefix_bytes: 0,
-            memory_max: usize::MAX,
+            reader_bytes_max: usize::MAX,
+            prefix_bytes_max: usize::MAX,
             keys_max: KEYS_MAX,
             last_removed: None,
             has_readers: false,
@@ -208,7 +211,7 @@ impl Tracking {
 
     /// Sets how many bytes the node has for them. Prefixes can use half of that.
     pub fn set_memory_max(&mut self, bytes: usize) {
-        self.memory_max = bytes;
+        (self.reader_bytes_max, self.prefix_bytes_max) = (bytes.saturating_sub(self.prefix_bytes), bytes / 2);
     }
 
     /// Changes the setting `tracking-table-max-keys`.
@@ -239,7 +242,9 @@ impl Tracking {
                 }
                 let options = options.merged_with(old)?;
                 let added: usize = options.prefixes.iter().map(|prefix| prefix.len() + KEY_BYTES).sum();
-                if self.prefix_bytes + added > SUBSCRIPTIONS_BYTES_MAX.min(self.memory_max / 2) {
+                if added
+                    > SUBSCRIPTIONS_BYTES_MAX.min(self.prefix_bytes_max).saturating_sub(self.prefix_bytes)
+                {
                     let text = "the clients of this node have too many prefixes; connect to another node";
                     return Err(CommandError::new(text));
                 }
@@ -375,9 +380,9 @@ impl Tracking {
 
     /// Stops tracking some keys if there are too many. The clients that have read them must remove them from
     /// their caches, because later changes will not be reported.
-    fn enforce_limits(&mut self) {
+    pub(super) fn enforce_limits(&mut self) {
         let keys_max = if self.keys_max == 0 { usize::MAX } else { self.keys_max };
-        let bytes_max = TRACKED_BYTES_MAX.min(self.memory_max.saturating_sub(self.prefix_bytes));
+        let bytes_max = TRACKED_BYTES_MAX.min(self.reader_bytes_max);
         while self.readers.len() > keys_max || self.reader_bytes > bytes_max {
             // Continue after the key that was removed last, so that no key is removed more often than others.
             let start = self.last_removed.take().map_or(Bound::Unbounded, Bound::Excluded);

@@ -6,8 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::limits::{ETCD_BUFFERS_BYTES_MAX, READ_BYTES_PER_TURN};
+use quorate_base::pool::{Account, Pool};
 use quorate_base::time::Instant;
-use quorate_group::{Action, Buffers, ConnectionId, Read, Received, RequestNumber};
+use quorate_group::{
+    Action, Buffers, ClusterView, ConnectionAccount, ConnectionId, Read, Received, RequestNumber,
+};
 use quorate_wire::http::{PartialBody, Status, last_response};
 use quorate_wire::http2::{PREFACE, StreamId};
 
@@ -24,6 +27,9 @@ const HTTP2_OUTPUT_BYTES_MAX: usize = 512 << 10;
 
 /// What is read from a connection in one turn when the buffers are nearly full, in bytes.
 const READ_BYTES_MIN: usize = 2 << 10;
+
+/// The buffers can always have this size, in bytes. The largest request in JSON fits.
+const CEILING_BYTES_MIN: usize = 3 << 20;
 
 /// All connections of the etcd port.
 #[derive(Debug, Default)]
@@ -52,8 +58,11 @@ pub(crate) struct EtcdConnections {
     pub(super) delivered: Revisions,
     /// The size of the buffers of all connections, in bytes.
     held: usize,
-    /// How many bytes the budget of the node allows for them.
-    pub(super) budget: Option<usize>,
+    /// How many bytes the pool has for them at present. Beyond that, clients wait.
+    room: Option<usize>,
+    /// The size beyond which connections are closed, in bytes. It does not follow short peaks of other parts.
+    ceiling: Option<usize>,
+    account: ConnectionAccount,
 }
 
 /// The revisions that decide whether clients with watches have to be sent something.
@@ -259,7 +268,7 @@ impl EtcdConnections {
         let wanted =
             self.busy.iter().filter(|id| self.connections.get(id).is_some_and(Connection::wants_input));
         // Half of the memory is left for the responses.
-        let free = (self.budget.unwrap_or(usize::MAX) / 2).saturating_sub(self.used());
+        let free = (self.room.unwrap_or(usize::MAX) / 2).saturating_sub(self.used());
         let share = (free / self.busy.len().max(1)).clamp(READ_BYTES_MIN, READ_BYTES_PER_TURN);
         // If all large requests grew equally, the memory could run out before one of them is complete.
         let first = wanted.clone().max_by_key(|id| self.connections[id].accounted);
@@ -291,14 +300,30 @@ impl EtcdConnections {
         self.held + self.events.size()
     }
 
+    /// Updates the accounts, and adapts the limits to the pool.
+    pub(super) fn fit_into(&mut self, cluster: &ClusterView<'_>) {
+        let pool = cluster.pool();
+        cluster.account_etcd_buffers(self.used());
+        self.account.update(pool, self.connections.len(), size_of::<Connection>());
+        // A buffer can need twice the size of its content.
+        let ceiling = (pool.spare() / 2).max(CEILING_BYTES_MIN);
+        (self.room, self.ceiling) = (Some(pool.limit(Account::EtcdBuffers).min(ceiling)), Some(ceiling));
+    }
+
+    /// Takes the memory for another connection, and returns whether the pool has it.
+    pub(super) fn reserve_connection(&mut self, pool: &Pool) -> bool {
+        self.account.update(pool, self.connections.len() + 1, size_of::<Connection>());
+        self.account.fits(pool)
+    }
+
     /// The limit for [`EtcdConnections::used`], in bytes.
     pub(super) fn bytes_max(&self) -> usize {
-        ETCD_BUFFERS_BYTES_MAX.min(self.budget.unwrap_or(usize::MAX))
+        ETCD_BUFFERS_BYTES_MAX.min(self.ceiling.unwrap_or(usize::MAX))
     }
 
     /// Whether a response of this size can be added now. One that never fits must not wait forever.
     pub(super) fn has_room_for(&self, bytes: usize) -> bool {
-        let bytes_max = self.bytes_max();
+        let bytes_max = self.bytes_max().min(self.room.unwrap_or(usize::MAX));
         self.used() + bytes.min(bytes_max - bytes_max / 4) <= bytes_max
     }
 

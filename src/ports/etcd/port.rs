@@ -7,6 +7,7 @@ use quorate_group::{
 };
 use quorate_store::etcd::EtcdKeys;
 use quorate_wire::http::{Request, Response};
+use quorate_wire::http::{Status, last_response};
 
 use crate::connections::{Connection, EtcdConnections};
 use crate::handler::Handler;
@@ -49,6 +50,10 @@ impl EtcdPort {
 
 impl Port for EtcdPort {
     fn accept(&mut self, _: Instant, id: ConnectionId, caller: Caller<'_>, cluster: &mut ClusterView<'_>) {
+        if !self.connections.reserve_connection(cluster.pool()) {
+            let text = "this node has no memory for another connection";
+            return cluster.close(id, last_response(Status::Unavailable, text));
+        }
         self.connections.accept(id, caller.is_local, self.connections_max, cluster.sockets().0);
     }
 
@@ -101,8 +106,7 @@ impl ClientPort for EtcdPort {
     }
 
     fn handle_requests(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
-        self.connections.budget =
-            Some(cluster.account_buffers(ConnectionKind::Etcd, self.connections.used()));
+        self.connections.fit_into(cluster);
         self.lists.large.set_buffers_max(self.connections.bytes_max());
         if self.has_work(&|number| cluster.is_pending(number)) {
             let (mut handler, connections) = self.split(cluster);

@@ -197,7 +197,8 @@ impl Handler<'_> {
         let EtcdRequest::Keys(operation) = request else { return Ok(()) };
         let (space, bytes_max) = (
             self.cluster.store().databases().get(Database::ETCD),
-            ETCD_RESPONSE_BYTES_MAX.max(self.buffers_max / 2),
+            // The values are in memory about four times until they are sent.
+            ETCD_RESPONSE_BYTES_MAX.max((self.buffers_max / 2).min(self.cluster.pool().spare() / 8)),
         );
         if estimate_old_values(space, operation, bytes_max) > bytes_max {
             Err(EtcdError::ResponseTooLarge)

@@ -5,11 +5,13 @@
 //! in progress at a time. So replies are in order, a read sees the writes before it, and the longer a batch
 //! takes, the more commands the next one has.
 
+mod claims;
+
 use std::rc::Rc;
 
 use quorate_base::limits::{
-    CLIENT_BATCH_BYTES, CLIENT_SHARE_BYTES_MIN, COMMAND_BYTES_MAX, KEY_BYTES_MAX, READ_BYTES_PER_TURN,
-    READ_REPLY_BYTES, REQUEST_ROOM_BYTES, REQUEST_VALUES_MAX,
+    CLIENT_BATCH_BYTES, CLIENT_OPERATIONS_MIN, CLIENT_SHARE_BYTES_MIN, COMMAND_BYTES_MAX, KEY_BYTES_MAX,
+    READ_BYTES_PER_TURN, READ_REPLY_BYTES, REQUEST_ROOM_BYTES, REQUEST_VALUES_MAX,
 };
 use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Now, Span, WallClock};
@@ -25,10 +27,10 @@ use quorate_wire::resp::{Bounds, OwnedRequest, ReplyWriter, RequestParser, Step}
 use super::backlog::Backlog;
 use super::client_memory::{Share, Usage};
 use super::login::PROTECTED;
-use super::permits::PermitSize;
 use super::push_queue::{COMBINED_BYTES_MAX, Frame, PushQueue};
 use super::rdb_transfer::{Next, RdbTransfer};
 use super::replica_wait::ReplicaWait;
+use super::reservations::{ReplySize, Reservation};
 use super::session::{Handled, Session};
 use super::shared_replies::{ReplyQueue, SharedReplies};
 
@@ -41,7 +43,7 @@ const DISCARDED_BYTES_MAX: usize = 16 << 20;
 const BLOCKED_BACKLOG_BYTES_MAX: usize = 16 << 20;
 
 /// The input of a batch with at least this size is freed before the batch is executed.
-const LARGE_INPUT_BYTES: usize = 4 << 20;
+const LARGE_INPUT_BYTES: usize = 512 << 10;
 
 /// The first counted command of the batch in progress, for the slow log.
 #[derive(Debug)]
@@ -107,10 +109,21 @@ pub(super) struct Client {
     after_reads: Option<Box<ClientBatch>>,
     /// How much memory this connection may use, and how many bytes of its input are handled in one turn.
     pub(super) share: Share,
-    /// By [`PermitSize`].
-    pub(super) permits: [Permit; 2],
-    /// The permit that the next reply is known to need.
-    reply_permit: Option<PermitSize>,
+    pub(super) reservation: Reservation,
+    /// When the reservation for the present request began.
+    pub(super) reserved_at: Instant,
+    /// When its latest claim was made.
+    pub(super) claimed_at: Instant,
+    /// How long its claims have waited.
+    pub(super) waited: Span,
+    /// The room that the next batch needs for its reply, or that the batch in progress has.
+    reply_size: Option<ReplySize>,
+    /// A copy of the reads in progress, if they can be repeated with more room.
+    repeatable: Option<Box<ClientBatch>>,
+    /// Whether the batch in progress counts in [`Usage::pipelines`].
+    is_pipeline: bool,
+    /// Whether it has sent a write since its output was last empty.
+    has_written: bool,
     /// The size of the batch in progress and of the room for its reply, in bytes.
     reserved: usize,
     /// The memory of this connection as recorded in [`ClientMemory`](super::client_memory::ClientMemory).
@@ -132,23 +145,14 @@ pub(super) struct Client {
 pub(super) struct Stall {
     /// Whether it is checked regularly.
     pub(super) is_listed: bool,
+    /// The first check since it was listed.
+    pub(super) listed_at: Option<Instant>,
     /// The first check since the client has last read something.
     pub(super) since: Option<Instant>,
-    /// Whether it has no permit, although it uses more than its share.
+    /// Whether its unsent output is larger than its share.
     pub(super) is_parked: bool,
     /// The latest result of [`Client::unread_bytes`].
     pub(super) accounted: usize,
-}
-
-/// The permit for a request or reply that is larger than the share of the connection.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Permit {
-    /// The connection needs no permit.
-    None,
-    /// The connection waits for a permit. Nothing is read from it.
-    Awaited,
-    /// The connection has a permit.
-    Assigned,
 }
 
 impl Client {
@@ -178,8 +182,14 @@ impl Client {
             remaining: None,
             after_reads: None,
             share: Share::default(),
-            permits: [Permit::None; 2],
-            reply_permit: None,
+            reservation: Reservation::default(),
+            reserved_at: now,
+            claimed_at: now,
+            waited: Span(0),
+            reply_size: None,
+            repeatable: None,
+            is_pipeline: false,
+            has_written: false,
             reserved: 0,
             accounted: Usage::default(),
             bytes_to_discard: None,
@@ -204,7 +214,7 @@ impl Client {
         self.is_closed = true;
     }
 
-    fn has_closed(&self) -> bool {
+    pub(super) fn has_closed(&self) -> bool {
         self.is_closed || self.has_ended
     }
 
@@ -271,7 +281,6 @@ impl Client {
     /// Whether it matters how long a stall lasts.
     pub(super) fn needs_stall_checks(&self) -> bool {
         self.has_more_input()
-            || self.permit().is_some()
             || self.large_replies.is_some()
             || self.stall.is_parked
             || self.backlog.is_some()
@@ -388,7 +397,7 @@ impl Client {
             && !self.is_blocked
             && self.holds == 0
             && self.pushes.is_empty()
-            && !self.permits.contains(&Permit::Awaited)
+            && self.reservation.claim.is_none()
             && (self.remaining.is_some() || self.bytes_to_discard.is_none() && !self.session.is_closing())
             && !self.is_output_full()
     }
@@ -424,9 +433,8 @@ impl Client {
         if !self.needs_input || !self.takes_requests() || self.remaining.is_some() {
             return 0;
         }
-        // With a permit for a large request, the rest of it is read at once. Reading much more would delay
-        // the release of the permit.
-        let missing = if self.permit().is_some() { self.missing_bytes() } else { 0 };
+        // The rest of a large request is read at once. Reading much more would exceed its reservation.
+        let missing = if self.has_large_request() { self.missing_bytes() } else { 0 };
         self.share.turn_bytes.max(missing).min(READ_BYTES_PER_TURN)
     }
 
@@ -437,56 +445,7 @@ impl Client {
 
     /// Whether a part of an argument has arrived, and the input buffer keeps room for the rest.
     pub(super) fn awaits_long_argument(&self) -> bool {
-        self.permit().is_some() && !self.permits.contains(&Permit::Awaited) && self.missing_bytes() > 0
-    }
-
-    /// The largest permit that the connection has.
-    pub(super) fn permit(&self) -> Option<PermitSize> {
-        match self.permits {
-            [_, Permit::Assigned] => Some(PermitSize::Large),
-            [Permit::Assigned, _] => Some(PermitSize::Medium),
-            _ => None,
-        }
-    }
-
-    /// The permit with which to repeat a read whose reply was too large.
-    fn next_permit(&self) -> PermitSize {
-        if self.permit().is_some() { PermitSize::Large } else { PermitSize::Medium }
-    }
-
-    /// The permit for the next request or reply, if that is too large for the share of this connection.
-    fn needed_permit(&self) -> Option<PermitSize> {
-        let request = if self.needs_input { self.buffers.input().len() + self.missing_bytes() } else { 0 };
-        match request + self.session.held_bytes() {
-            bytes if bytes <= self.share.memory_bytes => self.reply_permit,
-            bytes if bytes <= self.share.medium_bytes => self.reply_permit.max(Some(PermitSize::Medium)),
-            _ => Some(PermitSize::Large),
-        }
-    }
-
-    /// The permit for which the connection has to ask now.
-    pub(super) fn missing_permit(&self) -> Option<PermitSize> {
-        self.needed_permit().filter(|needed| Some(*needed) > self.permit() && self.takes_requests())
-    }
-
-    /// Whether this connection has a permit of this size and does not need it any more.
-    pub(super) fn is_done_with(&self, size: PermitSize) -> bool {
-        let is_small = || self.deferred.is_none() && self.needed_permit().is_none() && !self.is_output_full();
-        let share = self.share.memory_bytes;
-        match (size, self.permits) {
-            (PermitSize::Medium, [Permit::Assigned, Permit::None]) => {
-                self.in_progress.is_none() && self.remaining.is_none() && is_small()
-            }
-            (PermitSize::Medium, [Permit::Assigned, Permit::Awaited]) => self.held_bytes() <= share,
-            (PermitSize::Medium, [Permit::Assigned, Permit::Assigned]) => true,
-            // There may be only one, so others get it between the reads of a pipeline, and during BLPOP.
-            (PermitSize::Large, [_, Permit::Assigned]) => {
-                (self.in_progress.is_none() || self.is_blocked)
-                    && self.remaining.as_ref().is_none_or(|batch| batch.bytes() <= share)
-                    && is_small()
-            }
-            _ => false,
-        }
+        self.has_large_request() && self.reservation.claim.is_none() && self.missing_bytes() > 0
     }
 
     /// The size of buffers, queued requests and replies in bytes. Messages for subscribers do not count, so
@@ -498,11 +457,12 @@ impl Client {
             self.state().is_subscriber() || self.state().is_tracking || self.state().is_monitor;
         let message_bytes_max = if has_messages { COMBINED_BYTES_MAX } else { 0 };
         let reply_bytes = self.buffers.unsent().len().saturating_sub(message_bytes_max);
-        // During CLIENT PAUSE, a request can be deferred for long.
-        let deferred =
-            self.deferred.as_ref().map_or(0, |request| request.view().iter().map(<[u8]>::len).sum());
-        let input_bytes = self.buffers.input().len() + deferred;
-        input_bytes + reply_bytes + self.queued_bytes() + self.reserved
+        self.buffers.input().len() + self.deferred_bytes() + reply_bytes + self.queued_bytes() + self.reserved
+    }
+
+    /// The size of the deferred request, in bytes. During CLIENT PAUSE, it can wait for long.
+    fn deferred_bytes(&self) -> usize {
+        self.deferred.as_ref().map_or(0, |request| request.view().iter().map(<[u8]>::len).sum())
     }
 
     /// The memory outside of the buffers, without shared replies, in bytes.
@@ -518,15 +478,24 @@ impl Client {
         if self.stall.is_parked {
             return Usage::default();
         }
-        let allocated = self.buffers.capacity() + self.pushes.capacity_bytes() + self.queued_bytes();
-        let (permitted, unpermitted) = if self.permit().is_some() { (allocated, 0) } else { (0, allocated) };
-        Usage { held: self.held_bytes(), unpermitted, permitted }
+        let held = self.held_bytes().saturating_sub(self.reservation.request_bytes);
+        let allocated = match self.has_large_request() {
+            // The pages of a large buffer need no memory before they are written.
+            true => held.saturating_sub(self.reserved),
+            false => self.buffers.capacity() + self.pushes.capacity_bytes() + self.queued_bytes(),
+        };
+        Usage { held, allocated, pipelines: usize::from(self.is_pipeline) }
     }
 
-    /// All memory that the connection keeps in use, in bytes. Others may share some of it.
-    pub(super) fn total_bytes(&self) -> usize {
-        let shared = self.large_replies.as_ref().map_or(0, |queue| queue.shared_bytes());
-        self.accounted.unpermitted + self.accounted.permitted + self.stall.accounted + shared
+    /// The memory outside of its reservation, in bytes. A shared reply is divided among its readers.
+    pub(super) fn own_bytes(&self) -> usize {
+        let shared = self.large_replies.as_ref().map_or(0, |it| it.shared_bytes() - it.bytes_of_others());
+        self.accounted.allocated + self.stall.accounted + shared
+    }
+
+    /// Whether the output may contain the reply to a write, which the client cannot request again.
+    pub(super) fn has_unsent_result(&self) -> bool {
+        self.has_written && self.unsent_bytes() > 0
     }
 
     /// Frees the input of a large request that was executed. If memory `is_scarce`, also frees the buffers
@@ -610,15 +579,19 @@ impl Client {
     /// for the reply to a read, and starts to measure the latency.
     pub(super) fn begin(&mut self, now: Instant, batch: &mut ClientBatch) {
         self.session.barrier.reset();
-        self.began.get_or_insert((now, batch.is_write()));
+        let is_write = batch.is_write();
+        self.began.get_or_insert((now, is_write));
+        self.has_written = is_write || self.has_unsent_result();
+        self.is_pipeline =
+            batch.request.batch.len() >= CLIENT_OPERATIONS_MIN || batch.bytes() >= CLIENT_SHARE_BYTES_MIN / 2;
         self.replica_wait = self.session.next_wait.take();
         self.may_block = batch.blocks_until.is_some();
         batch.is_cancelled = self.may_block && self.has_closed();
         self.backlog.iter_mut().for_each(|backlog| backlog.is_growing |= self.may_block);
-        batch.request.reply_bytes_max = self.share.reply_bytes_max(self.permit());
+        self.session.expects_equal_replies = self.may_block;
+        self.limit_reply(batch);
         let reply_bytes = batch.request.reply_bytes_max.min(READ_REPLY_BYTES);
-        self.reserved = batch.bytes() + if batch.is_write() { 0 } else { reply_bytes };
-        self.reply_permit = None;
+        self.reserved = batch.bytes() + if is_write { 0 } else { reply_bytes };
     }
 
     /// Whether the connection is closed instead of submitting its next batch, on a node that has been
@@ -638,7 +611,7 @@ impl Client {
     /// The command in progress waits for an element. The wait does not count as its latency.
     pub(super) fn block(&mut self) {
         (self.is_blocked, self.began, self.first_command) = (true, None, FirstCommand::Unknown);
-        self.reserved = 0;
+        (self.reserved, self.is_pipeline) = (0, false);
     }
 
     /// Pauses a WAIT before it asks the leader again how many nodes have the writes.
@@ -672,9 +645,9 @@ impl Client {
 
     /// The next batch of a MIGRATE is submitted in the next turn.
     pub(super) fn submit_next(&mut self, batch: ClientBatch, is_reply_large: bool) {
+        let size = self.reply_size.map_or(ReplySize::Short, |_| ReplySize::Longest);
         self.end();
-        (self.remaining, self.reply_permit) =
-            (Some(Box::new(batch)), is_reply_large.then(|| self.next_permit()));
+        (self.remaining, self.reply_size) = (Some(Box::new(batch)), is_reply_large.then_some(size));
     }
 
     /// A MIGRATE begins to wait for the other server.
@@ -760,7 +733,7 @@ impl Client {
     fn end(&mut self) {
         self.in_progress = None;
         self.is_blocked = false;
-        self.reserved = 0;
+        (self.reserved, self.is_pipeline, self.reply_size) = (0, false, None);
     }
 
     /// Handles the received requests: answers those that need no store, and returns the others as a batch.
@@ -842,7 +815,7 @@ impl Client {
     /// Whether to handle no further requests in this turn: the batch is complete, or other clients would have
     /// to wait for too long.
     fn has_handled_enough(&self, batch: &ClientBatch) -> bool {
-        let bytes_max = if self.permit().is_some() { CLIENT_BATCH_BYTES } else { self.share.turn_bytes };
+        let bytes_max = if self.has_large_request() { CLIENT_BATCH_BYTES } else { self.share.turn_bytes };
         batch.is_full(bytes_max)
             || self.deferred.is_some()
             || self.session.clients_request.is_some()
@@ -1004,14 +977,14 @@ impl Client {
 
     /// Only the first commands of the batch were executed, or none. Either the reply would have become too
     /// large, or the others need a log entry. They are submitted again when the client has read this part. If
-    /// not even the first value of a read fits the share, the connection needs a permit.
+    /// not even the first value of a read fits the share, the connection needs a reservation.
     pub(super) fn reply_in_part(&mut self, values: Vec<Value>, mut remaining: Box<ClientBatch>) {
+        let (tried, limit) = (self.reply_size, self.reservation.reply_bytes);
         self.end();
-        let needs_permit =
-            remaining.has_large_reply && self.share.reply_bytes_max(self.permit()) < READ_REPLY_BYTES;
+        let needs_room = remaining.has_large_reply && limit.is_none_or(|bytes| bytes < READ_REPLY_BYTES);
         let batch = &remaining.request.batch;
         if values.is_empty()
-            && !needs_permit
+            && !needs_room
             && remaining.is_write()
             && let count @ 1.. = leading_reads(batch)
         {
@@ -1019,10 +992,15 @@ impl Client {
             self.after_reads = Some(Box::new(ClientBatch::new(batch.without_first(count))));
             *remaining = ClientBatch::new(batch.first(count));
         }
-        self.reply_permit = match needs_permit {
-            true => Some(PermitSize::Large),
-            // Any other write without a value only has to be sent again.
-            false => (values.is_empty() && !remaining.is_write()).then(|| self.next_permit()),
+        self.reply_size = match tried {
+            _ if needs_room => Some(ReplySize::Long),
+            // Any other write only has to be sent again.
+            _ if remaining.is_write() => None,
+            // The next replies of a pipeline are probably large, too.
+            _ if !values.is_empty() => tried.map(|_| ReplySize::Short),
+            None => Some(ReplySize::Short),
+            Some(ReplySize::Short) => Some(ReplySize::Long),
+            Some(_) => Some(ReplySize::Longest),
         };
         let write = |session: &mut Session, output: &mut Vec<u8>| session.write_some(values, output);
         self.session.write_wanted(self.buffers.output(), write);
@@ -1031,6 +1009,7 @@ impl Client {
 
     /// Converts the outcome of reads that were executed alone into that of their whole batch.
     pub(super) fn outcome_of_batch(&mut self, outcome: Outcome) -> Outcome {
+        let outcome = self.repeat_refused_read(outcome);
         match (self.after_reads.take_if(|_| !matches!(outcome, Outcome::Partial(..))), outcome) {
             (Some(rest), Outcome::Done(values)) => Outcome::Partial(values, rest),
             // If the reads have failed, the commands after them get the same error.

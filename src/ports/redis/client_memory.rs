@@ -5,23 +5,28 @@
 //! runs out.
 //!
 //! A single request or reply can be larger than that share. Then the connection needs one of the
-//! [`Permits`]. There are up to [`CLIENT_PERMITS_MAX`], fewer if clients may send very large requests. The
-//! size of a reply is unknown until the read is executed. So a read is tried with the share, then with a
-//! medium permit, and then with a large one.
+//! [`reservations`](crate::reservations). A write with a very large reply is repeated with a reservation,
+//! too. If another reply to a write exceeds the share, the connection counts as one that does not read
+//! (`clients::stalls`).
 //!
-//! A write with a very large reply is repeated with a large permit, too. If another reply to a write exceeds
-//! the share, the connection counts as one that does not read (`clients::stalls`).
+//! A request waits behind all batches in progress, which can be those of many turns. So the connections with
+//! pipelines also divide the work of [`FULL_PIPELINES`] full batches.
 
 use quorate_base::limits::{
-    CLIENT_BATCH_BYTES, CLIENT_BATCH_OPERATIONS_MAX, CLIENT_OPERATIONS_MIN, CLIENT_PERMITS_MAX,
-    CLIENT_PERMITS_MIN, CLIENT_SHARE_BYTES_MIN, CLIENTS_BYTES_MAX, CLIENTS_BYTES_PER_TURN,
-    CLIENTS_OPERATIONS_PER_TURN, LARGE_REQUESTS_BYTES_MAX, READ_REPLY_BYTES,
+    CLIENT_BATCH_BYTES, CLIENT_BATCH_OPERATIONS_MAX, CLIENT_OPERATIONS_MIN, CLIENT_SHARE_BYTES_MIN,
+    CLIENTS_BYTES_MAX, CLIENTS_BYTES_PER_TURN, CLIENTS_OPERATIONS_PER_TURN, LOCAL_REPLY_BYTES_MAX,
 };
-use quorate_base::lower_limits;
-use quorate_group::ConnectionId;
+use quorate_base::pool::{Account, Pool, UNLIMITED};
 
-use crate::memory_limits::MemoryLimits;
-use crate::permits::{PermitSize, Permits};
+/// This many connections can have a full batch in progress. Smaller batches would leave a slow disk idle.
+const FULL_PIPELINES: usize = 52;
+
+/// A request or a reply of this size works even if the node has no memory left, in bytes.
+const SINGLE_BYTES_MIN: usize = 2 << 20;
+
+/// A request is in memory up to this many times at once: as a command, as a log entry, and in the buffers for
+/// the disk and for other nodes.
+const REQUEST_COPIES: usize = 4;
 
 /// The input of a connection in one turn when the buffers have reached their limit, in bytes.
 const TURN_BYTES_MIN: usize = 2 << 10;
@@ -29,16 +34,12 @@ const TURN_BYTES_MIN: usize = 2 << 10;
 /// The limits of one connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Share {
-    /// The limit for the input that is read and submitted in one turn without a permit, in bytes.
+    /// The limit for the input that is read and submitted in one turn without a reservation, in bytes.
     pub(super) turn_bytes: usize,
     /// The number of commands after which the others wait for the next turn.
     pub(super) turn_operations: usize,
-    /// The limit for buffers, queued requests and replies without a permit, in bytes.
+    /// The limit for buffers, queued requests and replies without a reservation, in bytes.
     pub(super) memory_bytes: usize,
-    /// The same with a medium permit. `usize::MAX` if the node needs no large permits.
-    pub(super) medium_bytes: usize,
-    /// The limit for a reply with any permit, in bytes.
-    reply_bytes: usize,
 }
 
 impl Default for Share {
@@ -47,98 +48,101 @@ impl Default for Share {
             turn_bytes: CLIENT_SHARE_BYTES_MIN,
             turn_operations: CLIENT_OPERATIONS_MIN,
             memory_bytes: CLIENT_SHARE_BYTES_MIN,
-            medium_bytes: usize::MAX,
-            reply_bytes: READ_REPLY_BYTES,
         }
     }
 }
 
-impl Share {
-    /// The [`reply_bytes_max`](quorate_group::Request::reply_bytes_max) of a connection with this permit.
-    pub(super) fn reply_bytes_max(&self, permit: Option<PermitSize>) -> usize {
-        match permit {
-            None => lower_limits::for_large(self.memory_bytes),
-            Some(PermitSize::Medium) if self.medium_bytes < usize::MAX => {
-                self.medium_bytes.min(READ_REPLY_BYTES - 1)
-            }
-            Some(_) => self.reply_bytes,
-        }
-    }
-}
-
-/// The memory of one connection, or of all, in bytes.
+/// What one connection uses outside of its reservation, or all of them.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Usage {
-    /// Buffered requests and replies, and the room for replies that are awaited.
+    /// Buffered requests and replies, and the room for replies that are awaited, in bytes.
     pub(super) held: usize,
-    /// What is allocated without a permit, including the free part of buffers.
-    pub(super) unpermitted: usize,
-    /// What is allocated with a permit.
-    pub(super) permitted: usize,
+    /// What is allocated, including the free part of buffers, in bytes.
+    pub(super) allocated: usize,
+    /// The number of batches in progress that are at least as large as the smallest share of a turn.
+    pub(super) pipelines: usize,
 }
 
-/// The memory of all client connections of a node, except for those that are parked.
+/// The memory of all client connections of a node, except for those that are parked. Sizes are in bytes.
 #[derive(Debug)]
 pub(super) struct ClientMemory {
     pub(super) used: Usage,
-    pub(super) limits: MemoryLimits,
-    /// By [`PermitSize`].
-    pub(super) permits: [Permits; 2],
+    /// What the port may use at present. It can drop for a moment, so it only makes clients wait.
+    pub(super) room: usize,
+    /// What can become free. All limits that refuse a request or end a connection follow from it.
+    pub(super) spare: usize,
+}
+
+impl Default for ClientMemory {
+    fn default() -> ClientMemory {
+        ClientMemory { used: Usage::default(), room: UNLIMITED, spare: UNLIMITED }
+    }
 }
 
 impl ClientMemory {
-    /// The memory of connections on which a request with the longest value has `request_bytes_max` bytes. The
-    /// larger that is, the fewer permits there are.
-    pub(super) fn new(request_bytes_max: usize) -> ClientMemory {
-        let permits_max =
-            (LARGE_REQUESTS_BYTES_MAX / request_bytes_max).clamp(CLIENT_PERMITS_MIN, CLIENT_PERMITS_MAX);
-        let permits = PermitSize::ALL.map(|_| Permits::new(permits_max));
-        ClientMemory { used: Usage::default(), limits: MemoryLimits::default(), permits }
+    /// Changes the limits. Connections keep what they have.
+    pub(super) fn set_pool(&mut self, pool: &Pool) {
+        self.room = pool.limit(Account::RedisBuffers);
+        self.spare = pool.spare().max(2 * SINGLE_BYTES_MIN);
     }
 
-    /// Changes the limits. Connections keep what they have.
-    pub(super) fn set_limits(&mut self, limits: MemoryLimits) {
-        let [medium, large] = &mut self.permits;
-        (self.limits, large.max) = (limits, limits.large_permits.min(medium.max));
+    /// The limit for one request or transaction.
+    pub(super) fn request_max(&self) -> usize {
+        (self.spare / REQUEST_COPIES).max(SINGLE_BYTES_MIN)
+    }
+
+    /// The limit for the reply to one read. With its encoding, it leaves a third of the spare memory.
+    pub(super) fn reply_max(&self) -> usize {
+        (self.spare / 3).clamp(SINGLE_BYTES_MIN, LOCAL_REPLY_BYTES_MAX)
+    }
+
+    /// The limit for clients that do not read at present.
+    pub(super) fn unread_max(&self) -> usize {
+        (self.spare / 8 * 3).max(SINGLE_BYTES_MIN)
+    }
+
+    /// What the shares of all connections divide.
+    fn buffers_max(&self) -> usize {
+        (self.room / 16).max(CLIENT_BATCH_BYTES)
     }
 
     /// The share of each connection when `busy` connections have work.
     pub(super) fn share(&self, busy: usize) -> Share {
-        let (busy, buffers, [medium, large]) = (busy.max(1), self.limits.buffers, &self.permits);
-        let share = |bytes: usize| (bytes / busy).clamp(CLIENT_SHARE_BYTES_MIN, CLIENT_BATCH_BYTES);
-        let memory_bytes = share(CLIENTS_BYTES_MAX.min(buffers).saturating_sub(self.used.held));
-        let unallocated = buffers.saturating_sub(self.used.unpermitted) / busy;
-        let operations = CLIENTS_OPERATIONS_PER_TURN / busy;
+        let (busy, buffers) = (busy.max(1), self.buffers_max());
+        let of_batch = |full: usize| full * FULL_PIPELINES / (self.used.pipelines + 1);
+        let bounded = |bytes: usize| bytes.clamp(CLIENT_SHARE_BYTES_MIN, CLIENT_BATCH_BYTES);
+        let turn_bytes = bounded((CLIENTS_BYTES_PER_TURN / busy).min(of_batch(CLIENT_BATCH_BYTES)));
+        let unallocated = buffers.saturating_sub(self.used.allocated) / busy;
+        let operations = (CLIENTS_OPERATIONS_PER_TURN / busy).min(of_batch(CLIENT_BATCH_OPERATIONS_MAX));
         Share {
-            turn_bytes: share(CLIENTS_BYTES_PER_TURN).min(unallocated.max(TURN_BYTES_MIN)),
+            turn_bytes: turn_bytes.min(unallocated.max(TURN_BYTES_MIN)),
             turn_operations: operations.clamp(CLIENT_OPERATIONS_MIN, CLIENT_BATCH_OPERATIONS_MAX),
-            memory_bytes,
-            medium_bytes: if large.max < medium.max {
-                memory_bytes.max(buffers / medium.max)
-            } else {
-                usize::MAX
-            },
-            reply_bytes: self.limits.reply,
+            memory_bytes: bounded(CLIENTS_BYTES_MAX.min(buffers).saturating_sub(self.used.held) / busy),
+        }
+    }
+
+    /// The share of a connection whose client has closed it. Its remaining commands are still executed, but
+    /// all such connections together get about one batch.
+    pub(super) fn share_after_close(&self, busy: usize) -> Share {
+        let (share, count) = (self.share(busy), self.used.pipelines + busy.max(1));
+        Share {
+            turn_bytes: share.turn_bytes.min((CLIENT_BATCH_BYTES / count).max(CLIENT_SHARE_BYTES_MIN)),
+            turn_operations: (CLIENT_BATCH_OPERATIONS_MAX / count).max(CLIENT_OPERATIONS_MIN),
+            ..share
         }
     }
 
     /// Whether connections must free their empty buffers, instead of keeping them for the next request.
     pub(super) fn is_scarce(&self) -> bool {
-        self.used.unpermitted > self.limits.buffers / 2
+        self.used.allocated > self.buffers_max() / 2
     }
 
     /// Updates the memory of all connections when one whose usage is recorded in `accounted` has changed.
     pub(super) fn account(&mut self, accounted: &mut Usage, after: Usage) {
         let (before, used) = (std::mem::replace(accounted, after), &mut self.used);
         used.held = used.held + after.held - before.held;
-        used.unpermitted = used.unpermitted + after.unpermitted - before.unpermitted;
-        used.permitted = used.permitted + after.permitted - before.permitted;
-    }
-
-    /// A connection with this usage was closed.
-    pub(super) fn forget(&mut self, connection: ConnectionId, mut accounted: Usage) {
-        self.account(&mut accounted, Usage::default());
-        self.permits.iter_mut().for_each(|permits| permits.forget(connection));
+        used.allocated = used.allocated + after.allocated - before.allocated;
+        used.pipelines = used.pipelines + after.pipelines - before.pipelines;
     }
 }
 
@@ -148,21 +152,21 @@ mod tests {
 
     #[test]
     fn shares_shrink_with_the_number_of_connections_and_the_memory_in_use() {
-        let (mut memory, mut accounted) = (ClientMemory::new(1 << 20), Usage::default());
+        let (mut memory, mut accounted) = (ClientMemory::default(), Usage::default());
         assert_eq!(memory.share(1).memory_bytes, CLIENT_BATCH_BYTES);
         let crowded = memory.share(CLIENTS_BYTES_MAX / (2 * CLIENT_SHARE_BYTES_MIN));
         assert_eq!(crowded.memory_bytes, 2 * CLIENT_SHARE_BYTES_MIN);
         assert_eq!(crowded.turn_bytes, CLIENT_SHARE_BYTES_MIN);
         memory.account(&mut accounted, Usage { held: CLIENTS_BYTES_MAX + 1, ..Usage::default() });
         assert_eq!(memory.share(1).memory_bytes, CLIENT_SHARE_BYTES_MIN, "small requests are always served");
-        memory.forget(ConnectionId(1), accounted);
+        memory.account(&mut accounted, Usage::default());
         assert_eq!(memory.share(1).memory_bytes, CLIENT_BATCH_BYTES);
     }
 
     #[test]
     fn a_small_node_reads_less_from_many_connections() {
-        let mut memory = ClientMemory::new(1 << 20);
-        memory.set_limits(MemoryLimits::new(8 << 20, 0, 40 << 20));
+        let mut memory = ClientMemory::default();
+        memory.set_pool(&Pool::new(40 << 20));
         assert_eq!(memory.share(1).turn_bytes, CLIENT_BATCH_BYTES);
         assert_eq!(memory.share(1_000).turn_bytes, TURN_BYTES_MIN);
         assert_eq!(memory.share(1_000).memory_bytes, CLIENT_SHARE_BYTES_MIN);

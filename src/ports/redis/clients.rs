@@ -3,6 +3,7 @@
 mod budget;
 mod output_limits;
 mod requests;
+pub(crate) mod restricted;
 mod stalls;
 mod targets;
 
@@ -11,25 +12,26 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use quorate_base::id_map::IdMap;
-use quorate_base::limits::{REQUEST_ROOM_BYTES, UNREAD_BYTES_MAX};
+use quorate_base::limits::UNREAD_BYTES_MAX;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{
     AuthenticatedUser, Flags, Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions,
     SharedTracking, Tracking,
 };
 use quorate_group::{
-    Action, ClientBatch, ConnectionId, DISCARD_TIMEOUT, End, Notice, Outcome, Read, Received, RequestNumber,
+    Action, ClientBatch, ConnectionAccount, ConnectionId, DISCARD_TIMEOUT, End, Notice, Outcome, Read,
+    Received, RequestNumber,
 };
 use quorate_store::Users;
 use quorate_wire::resp::Bounds;
 
 use self::stalls::Stalls;
 use self::targets::Target;
-use super::client::{Client, Permit, bounds};
-use super::client_memory::ClientMemory;
+use super::client::{Client, bounds};
+use super::client_memory::{ClientMemory, Usage};
 use super::other_nodes::{Need, Redirected};
-use super::permits::PermitSize;
 use super::push_queue::{Frame, WaitingBytes};
+use super::reservations::{Reservation, Reservations};
 use super::session::Session;
 use super::shared_replies::SharedReplies;
 
@@ -45,7 +47,15 @@ pub(super) struct Clients {
     connections: IdMap<ConnectionId, Box<Client>>,
     /// The largest number of connections.
     pub(super) limit: usize,
+    account: ConnectionAccount,
+    /// See [`restricted`].
+    restricted: Vec<ConnectionId>,
     memory: ClientMemory,
+    reservations: Reservations,
+    /// When the present turn began.
+    turn_began: Instant,
+    /// What the I/O threads buffer, in bytes.
+    pub(super) io_bytes: usize,
     stalls: Stalls,
     soft_deadlines: output_limits::SoftDeadlines,
     shared_replies: SharedReplies,
@@ -108,7 +118,12 @@ impl Clients {
         Clients {
             connections: IdMap::default(),
             limit,
-            memory: ClientMemory::new(bounds.bulk_bytes_max + REQUEST_ROOM_BYTES),
+            account: ConnectionAccount::default(),
+            restricted: Vec::new(),
+            memory: ClientMemory::default(),
+            reservations: Reservations::default(),
+            turn_began: Instant(0),
+            io_bytes: 0,
             stalls: Stalls::default(),
             soft_deadlines: BTreeMap::new(),
             shared_replies: SharedReplies::default(),
@@ -209,7 +224,7 @@ impl Clients {
 
     /// A connection has ended. Returns its request in progress, if there is one.
     pub(super) fn remove(&mut self, connection: ConnectionId) -> Option<RequestNumber> {
-        let client = self.connections.remove(&connection)?;
+        let mut client = self.connections.remove(&connection)?;
         if client.state().is_subscriber() {
             self.subscriptions.borrow_mut().remove_client(client.state().id);
         }
@@ -220,7 +235,9 @@ impl Clients {
             self.modes.monitors.borrow_mut().remove(&client.state().id);
         }
         self.delayed.retain(|delayed| *delayed != connection);
-        self.memory.forget(connection, client.accounted);
+        self.restricted.retain(|restricted| *restricted != connection);
+        self.memory.account(&mut client.accounted, Usage::default());
+        self.reservations.set((client.reserved_at, connection), Reservation::default());
         self.stalls.forget(connection, &client);
         if client.is_queued {
             self.busy.retain(|busy| *busy != connection);
@@ -228,21 +245,21 @@ impl Clients {
         client.in_progress
     }
 
-    /// Assigns free permits, and decides how much to read from each connection.
+    /// Grants reservations, and decides how much to read from each connection.
     pub(super) fn reads(&mut self, now: Instant, reads: &mut Vec<Read>) {
+        self.turn_began = now;
         self.handle_stalls(now);
         self.enforce_ceiling();
         self.target_reads(reads);
-        self.assign_permits(now);
+        self.grant_claims(now);
         let (share, mut room) = (self.memory.share(self.busy.len()), self.unread_room());
-        let reserve = self.stall_reserve();
+        let lacking = (self.used_bytes() + room).saturating_sub(self.memory.room).min(room);
+        room -= lacking;
+        let reserve = self.stall_reserve().saturating_sub(lacking);
         for connection in &self.busy {
             let Some(client) = self.connections.get_mut(connection) else { continue };
-            client.share = share;
-            if let Some(size) = client.missing_permit() {
-                let is_assigned = self.memory.permits[size as usize].ask(now, *connection);
-                client.permits[size as usize] = if is_assigned { Permit::Assigned } else { Permit::Awaited };
-            }
+            client.share =
+                if client.has_closed() { self.memory.share_after_close(self.busy.len()) } else { share };
             let budget = client.prepare_read(&mut room, reserve);
             if budget > 0 {
                 reads.push(Read { connection: *connection, budget });
@@ -287,6 +304,10 @@ impl Clients {
             }
             if client.discards_input() && !had_protocol_error {
                 self.paused.insert((now.monotonic + DISCARD_TIMEOUT, *connection));
+            }
+            if client.must_postpone(&batch) {
+                client.postpone(batch);
+                continue;
             }
             if client.is_too_late(&batch, node.status.last.index) {
                 self.killed.push(*connection);
@@ -503,12 +524,9 @@ impl Clients {
         for (command, error) in client.session.errors.replies.drain(..) {
             self.statistics.borrow_mut().record_error(command, &error);
         }
-        for size in PermitSize::ALL {
-            if client.is_done_with(size) {
-                client.permits[size as usize] = Permit::None;
-                self.memory.permits[size as usize].release(connection);
-            }
-        }
+        client.update_reservation(self.turn_began, connection, &mut self.reservations);
+        // A claim may wait for the memory of the output that was sent.
+        self.reservations.has_changed |= client.stall.is_parked && !client.is_stalled();
         client.free_unused(self.memory.is_scarce());
         self.stalls.update(connection, client);
         let usage = client.usage();
@@ -543,17 +561,14 @@ impl Clients {
         !self.busy.is_empty()
     }
 
-    /// The next time at which a permit must be assigned or withdrawn, a pause is over, or the search for idle
-    /// clients is due.
+    /// The next time at which a claim may fit, a pause is over, or the search for idle clients is due.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let paused = self.paused.first().map(|(until, _)| *until);
         let pause_end = self.modes.pause.get().map_or(now, |pause| pause.until);
         let delayed = self.delayed.first().map(|_| pause_end);
         let idle = Some(self.next_idle_search).filter(|_| self.modes.timeout.get() > Span(0));
-        self.memory
-            .permits
-            .iter()
-            .filter_map(|permits| permits.deadline(now))
+        self.claim_deadline(now)
+            .into_iter()
             .chain(paused)
             .chain(delayed)
             .chain(idle)

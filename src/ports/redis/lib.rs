@@ -14,15 +14,14 @@ mod invalidation;
 mod login;
 mod long_replies;
 mod membership_commands;
-mod memory_limits;
 mod migration;
 mod monitors;
 mod other_nodes;
-mod permits;
 mod port;
 mod push_queue;
 mod rdb_transfer;
 mod replica_wait;
+mod reservations;
 mod session;
 #[cfg(test)]
 mod session_tests;

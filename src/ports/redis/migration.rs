@@ -67,7 +67,7 @@ enum Step {
 pub(super) enum Next {
     /// This batch is submitted.
     Submit(ClientBatch),
-    /// The same, but its first reply needs a permit.
+    /// The same, but its first reply needs a reservation.
     SubmitLarge(ClientBatch),
     /// The output is sent to the other server, until it has replied.
     Exchange,
@@ -152,10 +152,10 @@ impl Migration {
             self.check_deletions(&values);
             return rest.map_or_else(|| self.read(), Next::Submit);
         };
-        let needs_permit = values.is_empty();
+        let needs_room = values.is_empty();
         read.extend(values);
         match rest.filter(|_| read.len() < READS) {
-            Some(rest) if needs_permit => Next::SubmitLarge(rest),
+            Some(rest) if needs_room => Next::SubmitLarge(rest),
             Some(rest) => Next::Submit(rest),
             None => {
                 let read = std::mem::take(read);

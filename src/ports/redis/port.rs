@@ -7,7 +7,7 @@ use quorate_base::time::{Instant, Now};
 use quorate_commands::{COMMANDS, ClientsInfo, DenialLog, ListenerRole, Rejection};
 use quorate_group::{
     Action, Caller, Changes, ClientPort, ClientsState, ClusterView, ConnectionId, ConnectionKind, End,
-    Notice, Outcome, Port, Read, Received, RequestNumber,
+    Outcome, Port, Read, Received, RequestNumber,
 };
 use quorate_raft::{Index, NodeId};
 use quorate_store::shards::Shard;
@@ -15,6 +15,7 @@ use quorate_store::{PasswordHash, Value};
 
 use crate::client::Client;
 use crate::clients::Clients;
+use crate::clients::restricted::NO_MEMORY;
 use crate::login::{LACKS_USERS, PROTECTED};
 use crate::long_replies::LongReplies;
 use crate::other_nodes::OtherNodes;
@@ -154,8 +155,12 @@ impl RedisPort {
         }
         let (actions, unsent) = cluster.sockets();
         self.clients.end_turn(actions, unsent);
-        let room = cluster.account_buffers(ConnectionKind::Client, self.clients.used_bytes());
-        self.clients.set_budget(cluster.budget(), room);
+        self.clients.fit_into(cluster.pool());
+    }
+
+    /// Records how many bytes the I/O threads buffer.
+    pub fn set_io_bytes(&mut self, bytes: usize) {
+        self.clients.io_bytes = bytes;
     }
 
     /// Closes a connection after this output.
@@ -222,8 +227,13 @@ impl Port for RedisPort {
             cluster.close(id, reply);
         } else if !self.clients.accept(now, id, caller.address) {
             cluster.close(id, TOO_MANY_CLIENTS.to_vec());
-        } else if awaits_password && let Some(client) = self.clients.get_mut(id) {
-            client.session.await_password(self.first_password, needs_protection);
+        } else {
+            if awaits_password && let Some(client) = self.clients.get_mut(id) {
+                client.session.await_password(self.first_password, needs_protection);
+            }
+            if let Some(replaced) = self.clients.restrict_if_full(id, cluster.pool()) {
+                self.close(replaced, format!("-{NO_MEMORY}\r\n").as_bytes(), cluster);
+            }
         }
     }
 
@@ -303,11 +313,6 @@ impl ClientPort for RedisPort {
     }
 
     fn handle_requests(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
-        while let Some(id) = self.clients.find_expired_permit(now.monotonic) {
-            let address = self.clients.get(id).map(|client| client.state().address.clone());
-            cluster.notify(Notice::SlowClient { address: address.unwrap_or_default() });
-            self.close(id, &[], cluster);
-        }
         self.clients.resume(now.monotonic);
         self.clients.remove_idle(now.monotonic);
         if self.clients.has_work() {

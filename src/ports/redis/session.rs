@@ -27,6 +27,7 @@ use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::{ReplyWriter, Request};
 
 use crate::client_commands::ClientsRequest;
+use crate::clients::restricted;
 use crate::encoding::write_value;
 use crate::login::Login;
 use crate::migration::{Migration, Next};
@@ -45,6 +46,10 @@ pub(super) struct Session {
     state: ClientState,
     local_login: Option<Box<LocalLogin>>,
     is_closing: bool,
+    /// See [`restricted`].
+    pub(super) is_restricted: bool,
+    /// Whether many clients may get the reply to the batch in progress at once.
+    pub(super) expects_equal_replies: bool,
     last_command: Option<&'static Command>,
     /// How often each command was sent since the last batch ended, for the statistics.
     pub(super) counts: CommandCounts,
@@ -102,6 +107,8 @@ impl Session {
             state: ClientState::new(id, address),
             local_login: None,
             is_closing: false,
+            is_restricted: false,
+            expects_equal_replies: false,
             last_command: None,
             counts: CommandCounts::default(),
             errors: Errors::default(),
@@ -463,6 +470,9 @@ impl Session {
     /// Whether the client may send this command. For commands that the store executes, the store checks the
     /// permissions of the user.
     fn check(&self, command: &'static Command, words: &[&[u8]], node: &NodeInfo) -> Result<(), CommandError> {
+        if self.is_restricted && !restricted::is_for_administrators(command) {
+            return Err(CommandError(restricted::NO_MEMORY.into()));
+        }
         self.state.role.check(command, node)?;
         self.state.check_subscriptions(command)?;
         // The usual case, in which no permission is needed.
@@ -590,7 +600,9 @@ impl Session {
         let (state, questions) = (self.state.reset(), std::mem::take(&mut self.questions));
         let mut local_login = self.local_login.take();
         local_login.iter_mut().for_each(|login| login.reset());
-        *self = Session { state, local_login, counts, errors, questions, ..Session::new(0, "") };
+        let is_restricted = self.is_restricted;
+        *self =
+            Session { state, local_login, is_restricted, counts, errors, questions, ..Session::new(0, "") };
         self.admit(node);
         if was_subscriber {
             self.ask_other_nodes(node, || ClientsQuestion::Confirm);

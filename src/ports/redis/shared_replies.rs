@@ -14,6 +14,10 @@ use quorate_store::Bytes;
 /// Replies from this size on are shared, in bytes. Smaller ones are not worth a system call of their own.
 pub(super) const SHARED_BYTES_MIN: usize = 256 << 10;
 
+/// The size from which the reply to a blocking command is shared, in bytes. One entry of a stream can wake
+/// thousands of readers.
+pub(super) const EQUAL_BYTES_MIN: usize = 1 << 10;
+
 /// An encoded reply, or the content of a bulk string. Longer ones are greater, so most comparisons need not
 /// look at the bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -120,7 +124,7 @@ enum Part {
 
 impl ReplyQueue {
     pub(super) fn new(table: &SharedReplies) -> ReplyQueue {
-        let (table, parts) = (table.clone(), VecDeque::new());
+        let (table, parts) = (table.clone(), VecDeque::with_capacity(1));
         ReplyQueue { table, parts, sent: 0, own_bytes: 0, shared_bytes: 0, is_parked: false }
     }
 
@@ -195,14 +199,6 @@ impl ReplyQueue {
         self.parts.iter().filter_map(|part| if let Part::Shared(reply) = part { Some(reply) } else { None })
     }
 
-    /// What parking the connection would add to [`SharedReplies::parked_bytes`]: in all, and the largest
-    /// reply.
-    pub(super) fn bytes_to_park(&self) -> (usize, usize) {
-        let table = self.table.0.borrow();
-        let added = self.shared().filter(|reply| table.replies[*reply].parked == 0);
-        added.fold((0, 0), |(sum, largest), reply| (sum + reply.0.len(), largest.max(reply.0.len())))
-    }
-
     /// About how much of [`ReplyQueue::shared_bytes`] belongs to others, if each reply is divided among its
     /// readers.
     pub(super) fn bytes_of_others(&self) -> usize {
@@ -238,7 +234,7 @@ mod tests {
         other.push(b"", "equal".into());
         other.push(b"\r\n", "another".into());
         one.set_parked(true);
-        assert_eq!((table.bytes(), table.parked_bytes(), other.bytes_to_park()), (12, (5, 5), (7, 7)));
+        assert_eq!((table.bytes(), table.parked_bytes()), (12, (5, 5)));
         let mut sent = Vec::new();
         while let Some(&byte) = one.next().first() {
             sent.push(byte);

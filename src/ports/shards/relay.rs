@@ -11,7 +11,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_base::budget::Consumer;
 use quorate_base::limits::{SHARED_REQUEST_BYTES, VALUE_BYTES_MAX};
 use quorate_group::ClusterView;
 use quorate_store::shards::{Operation, RelayPosition, RelayedMessage, Shard, ShardId};
@@ -26,8 +25,8 @@ const IN_FLIGHT_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 /// The size from which a request is full if there is room for it among those, in bytes.
 const LARGE_REQUEST_BYTES: usize = 1 << 20;
 
-/// On a small node, that size is its share for replication divided by this.
-const SHARE_DIVISOR: usize = 8;
+/// On a small node, that size is the spare memory divided by this.
+const SPARE_DIVISOR: usize = 24;
 
 /// Publishers do not wait for a shard whose request has taken longer than this, in milliseconds.
 const REPLY_MILLISECONDS_MAX: u64 = 2_000;
@@ -100,7 +99,7 @@ impl Relay {
         let sizes = self.0.values().map(|it| if let Receiver::Busy { bytes, .. } = it { *bytes } else { 0 });
         let mut in_flight: usize = sizes.sum();
         let in_flight_max =
-            IN_FLIGHT_BYTES_MAX.min(cluster.budget().share(Consumer::Replication) / SHARE_DIVISOR);
+            (cluster.pool().spare() / SPARE_DIVISOR).clamp(SHARED_REQUEST_BYTES, IN_FLIGHT_BYTES_MAX);
         for (to, _) in shard.directory.shards().filter(|(id, _)| *id != shard.id) {
             let messages = match self.0.get(&to) {
                 Some(&Receiver::At(position)) if store.has_messages_after(position, now) => {

@@ -16,10 +16,6 @@ use quorate_node::ConnectionId;
 
 use super::{IO_SHARE_DIVISOR, IO_SHARED_BYTES, IO_WINDOW_BYTES_MAX, IO_WINDOW_BYTES_MIN};
 
-/// Used bytes are confirmed when there are this many, so that most requests and replies need no confirmation.
-/// It is less than any window, so an end that waits for room gets a confirmation.
-const CONFIRMED_BYTES_MIN: usize = IO_WINDOW_BYTES_MIN / 2;
-
 /// The maximum size of a [`Message::Data`]. The receiver does not join large pieces: a buffer that grows
 /// needs several times the memory of its window.
 const PIECE_BYTES_MAX: usize = IO_WINDOW_BYTES_MAX.div_ceil(4);
@@ -38,8 +34,10 @@ pub(crate) enum Message<Control> {
 pub(crate) type Batch<Control> = Vec<(ConnectionId, Message<Control>)>;
 
 /// The state of one connection at one end.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Flow {
+    /// The window without the shared room, in bytes. It is equal at both ends.
+    own_window: usize,
     /// The number of bytes that were sent, and not confirmed yet.
     in_flight: usize,
     /// The oldest piece that was received. It is only empty if there is no other one.
@@ -51,7 +49,17 @@ pub(super) struct Flow {
     used: usize,
 }
 
+impl Default for Flow {
+    fn default() -> Flow {
+        Flow::new(IO_WINDOW_BYTES_MIN)
+    }
+}
+
 impl Flow {
+    pub(super) fn new(own_window: usize) -> Flow {
+        Flow { own_window, in_flight: 0, piece: Vec::new(), start: 0, later_pieces: VecDeque::new(), used: 0 }
+    }
+
     /// Handles [`Message::Data`].
     pub(super) fn receive(&mut self, bytes: Vec<u8>) {
         let last = self.later_pieces.back_mut().unwrap_or(&mut self.piece);
@@ -88,7 +96,7 @@ impl Flow {
 
     /// How much of the shared room this connection takes, in bytes.
     fn shared_bytes(&self) -> usize {
-        self.in_flight.saturating_sub(IO_WINDOW_BYTES_MIN)
+        self.in_flight.saturating_sub(self.own_window)
     }
 }
 
@@ -97,7 +105,7 @@ impl Flow {
 pub(super) struct Link<Control> {
     batch: Batch<Control>,
     /// How much of the shared room the connections take, in bytes.
-    shared_bytes: usize,
+    pub(super) shared_bytes: usize,
     /// The size of the shared room, in bytes. It follows the memory of the node.
     pub(super) shared_bytes_max: usize,
 }
@@ -113,7 +121,9 @@ impl<Control> Link<Control> {
     /// end has used the earlier bytes.
     pub(super) fn room(&self, flow: &Flow) -> usize {
         let left_by_others = self.shared_bytes_max.saturating_sub(self.shared_bytes - flow.shared_bytes());
-        let window = IO_WINDOW_BYTES_MIN + left_by_others / IO_SHARE_DIVISOR;
+        // On a small node, the usual part would make a single large transfer slow.
+        let least = (left_by_others / 4).min(IO_WINDOW_BYTES_MAX / 8);
+        let window = flow.own_window + least.max(left_by_others / IO_SHARE_DIVISOR);
         window.min(IO_WINDOW_BYTES_MAX).saturating_sub(flow.in_flight)
     }
 
@@ -143,7 +153,8 @@ impl<Control> Link<Control> {
             };
             flow.used += mem::take(&mut flow.start);
         }
-        if flow.used >= CONFIRMED_BYTES_MIN {
+        // Most requests and replies need no confirmation, but an end that waits for room gets one.
+        if flow.used >= flow.own_window / 2 {
             self.batch.push((id, Message::Used(mem::take(&mut flow.used))));
         }
     }

@@ -35,6 +35,7 @@ use worker::{Order, Orders, WAKE, Worker};
 use super::event_loop::{EventLoop, RETRY};
 use super::host::Host;
 use super::report::Report;
+use super::socket_buffers;
 
 /// How long a client has to read the rest of its output after the node has closed its connection.
 const LINGER_TIMEOUT: Span = Span::milliseconds(30_000);
@@ -51,6 +52,10 @@ pub(super) struct IoThreads {
     lingering: BTreeSet<(Instant, ConnectionId)>,
     /// The number of connections that the node has not closed.
     open_count: usize,
+    /// The input that the node has not taken, in bytes.
+    input_bytes: usize,
+    /// The spare memory of the node after the last turn, in bytes.
+    spare: usize,
     /// How many file descriptors there are for clients.
     sockets_max: usize,
     /// `None` without threads.
@@ -92,6 +97,8 @@ impl IoThreads {
             proxies: IdMap::default(),
             lingering: BTreeSet::new(),
             open_count: 0,
+            input_bytes: 0,
+            spare: usize::MAX,
             sockets_max,
             departures: (count > 0).then(Departures::new).transpose()?,
         };
@@ -115,13 +122,14 @@ impl IoThreads {
         if self.departures.as_ref().is_none_or(|departures| departures.watch(id, &stream).is_err()) {
             return Some(stream);
         }
-        let (flow, host) = (Flow::default(), stream.remote_machine());
+        let window = socket_buffers::own_window(self.spare, self.open_count);
+        let (flow, host) = (Flow::new(window), stream.remote_machine());
         let proxy =
             Proxy { thread: number, flow, is_full: false, has_ended: false, closed_until: None, host };
         self.proxies.insert(id, proxy);
         self.open_count += 1;
         thread.connections += 1;
-        thread.link.control(id, Order::Add(Box::new(stream)));
+        thread.link.control(id, Order::Add(Box::new(stream), window));
         None
     }
 
@@ -146,6 +154,7 @@ impl IoThreads {
     pub(super) fn read(&mut self, id: ConnectionId, mut budget: usize, node: &mut Node) {
         let Some((proxy, link)) = self.open(id) else { return };
         let mut waiting = proxy.flow.unused_bytes();
+        let taken = waiting.min(budget);
         loop {
             let input = proxy.flow.unused();
             let count = input.len().min(budget);
@@ -160,6 +169,7 @@ impl IoThreads {
         if proxy.has_ended && budget > 0 {
             node.receive(id, &[], Received::End);
         }
+        self.input_bytes -= taken;
     }
 
     /// Takes as much of the node's output for a connection as its window has room for.
@@ -188,6 +198,7 @@ impl IoThreads {
     pub(super) fn close(&mut self, now: Instant, id: ConnectionId, last_reply: &[u8]) {
         let Some((proxy, link)) = self.open(id) else { return };
         proxy.closed_until = Some(now + LINGER_TIMEOUT);
+        let discarded = proxy.flow.unused_bytes();
         proxy.flow.discard();
         if proxy.is_full || link.send(id, &mut proxy.flow, last_reply) < last_reply.len() {
             link.control(id, Order::Abort);
@@ -196,11 +207,16 @@ impl IoThreads {
             self.lingering.insert((now + LINGER_TIMEOUT, id));
         }
         self.open_count -= 1;
+        self.input_bytes -= discarded;
     }
 
-    /// Divides the memory that the node has for the threads among both directions of their links.
-    pub(super) fn set_budget(&mut self, node: &Node) {
+    /// Divides the memory that the node has for the threads among both directions of their links, and tells
+    /// the node what they use. Output in a connection's own window is left out: usually it was sent long ago.
+    pub(super) fn set_budget(&mut self, node: &mut Node) {
         if !self.threads.is_empty() {
+            let output_bytes: usize = self.threads.iter().map(|thread| thread.link.shared_bytes).sum();
+            node.ports.redis.set_io_bytes(self.input_bytes + output_bytes);
+            self.spare = node.group.pool().spare();
             let bytes = IO_SHARED_BYTES.min(node.group.io_bytes_max() / (2 * self.threads.len()));
             self.threads.iter_mut().for_each(|thread| thread.link.shared_bytes_max = bytes);
         }
@@ -252,6 +268,7 @@ impl IoThreads {
             None => self.open_count -= 1,
         }
         let thread = &mut self.threads[proxy.thread];
+        self.input_bytes -= proxy.flow.unused_bytes();
         thread.link.forget(&mut proxy.flow);
         thread.connections -= 1;
     }
@@ -287,7 +304,9 @@ impl EventLoop {
         };
         match message {
             Message::Data(bytes) => {
+                let count = bytes.len();
                 proxy.flow.receive(bytes);
+                self.io.input_bytes += count;
                 self.node.mark_readable(id);
             }
             Message::Used(count) => {

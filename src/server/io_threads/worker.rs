@@ -34,8 +34,8 @@ pub(super) struct Orders {
 /// What the node thread tells an I/O thread about a connection.
 #[derive(Debug)]
 pub(super) enum Order {
-    /// Take over this connection.
-    Add(Box<Stream>),
+    /// Take over this connection, which has this window of its own.
+    Add(Box<Stream>, usize),
     /// Close the write direction after all output.
     EndOutput,
     /// Close the connection after all output.
@@ -181,8 +181,8 @@ impl Worker {
 
     /// Handles a message of the node thread.
     fn receive(&mut self, id: ConnectionId, message: Message<Order>) {
-        if let Message::Control(Order::Add(stream)) = message {
-            return self.add(id, *stream);
+        if let Message::Control(Order::Add(stream, window)) = message {
+            return self.add(id, *stream, Flow::new(window));
         }
         // The connection may have failed meanwhile.
         let Some(client) = self.clients.get_mut(&id) else { return };
@@ -198,13 +198,12 @@ impl Worker {
         }
     }
 
-    fn add(&mut self, id: ConnectionId, stream: Stream) {
+    fn add(&mut self, id: ConnectionId, stream: Stream, flow: Flow) {
         let mut socket = match Socket::new(stream, self.poll.registry(), Token(id.0)) {
             Ok(socket) => socket,
             Err(error) => return self.link.control(id, Change::Closed(Some(error))),
         };
         configure_accepted(&mut socket, id.kind());
-        let flow = Flow::default();
         let client =
             Client { socket, flow, is_busy: false, is_ending: false, has_ended: false, after_output: None };
         self.clients.insert(id, client);

@@ -1,93 +1,139 @@
-//! Keeps the connections within the memory that the node has for them, and assigns the permits.
+//! Keeps the connections within the memory that the pool of the node has for them.
 
-use quorate_base::budget::{Budget, Consumer};
-use quorate_base::time::Instant;
+use quorate_base::limits::CLIENTS_BYTES_MAX;
+use quorate_base::pool::{Account, Pool};
+use quorate_base::time::{Instant, Span};
 use quorate_group::{ConnectionId, Notice};
 
+use super::stalls::CHECK_INTERVAL;
 use super::{Clients, enqueue};
-use crate::client::{Permit, bounds};
-use crate::memory_limits::MemoryLimits;
-use crate::permits::{PERMIT_TIMEOUT, PermitSize};
+use crate::client::bounds;
+use crate::reservations::Supply;
+
+/// How long a client may take for a large request or reply while others wait for the memory.
+pub(super) const TRANSFER_TIMEOUT: Span = Span::milliseconds(30_000);
+
+/// How long a claim waits for memory that the node can free. Caches make room only when the memory is taken.
+const FREEING_TIME: Span = Span::milliseconds(500);
 
 /// Closing a connection with fewer bytes is not worth it.
 const CLOSED_BYTES_MIN: usize = 4 << 10;
 
 impl Clients {
-    /// The memory of all connections, in bytes.
-    pub(crate) fn used_bytes(&self) -> usize {
-        let connections = self.memory.used.unpermitted + self.memory.used.permitted + self.stalls.bytes;
+    /// The memory of the buffers outside of reservations, in bytes.
+    fn unreserved_bytes(&self) -> usize {
+        let connections = self.memory.used.allocated + self.stalls.bytes + self.io_bytes;
         connections + self.shared_replies.bytes() + self.waiting.get()
     }
 
-    /// Adapts all limits to the budget of the node, of which the connections may use `room` bytes.
-    pub(crate) fn set_budget(&mut self, budget: Budget, room: usize) {
-        let limits = MemoryLimits::new(room, self.used_bytes(), budget.spare());
-        self.memory.set_limits(limits);
-        self.bounds.request_bytes_max =
-            bounds(self.bounds.bulk_bytes_max).request_bytes_max.min(limits.request);
-        self.modes.request_bytes_max.set(Some(limits.request));
-        // Subscriptions cannot be taken back, so the tracked keys make room for them.
-        let (share, mut subscriptions) = (budget.share(Consumer::Tracking), self.subscriptions.borrow_mut());
-        subscriptions.set_memory_max(share - share / 8);
-        self.tracking
-            .borrow_mut()
-            .set_memory_max(share.saturating_sub(subscriptions.memory()).max(share / 8));
+    /// The memory of all buffers, in bytes. The room for replies is left out, because few replies fill it.
+    pub(crate) fn used_bytes(&self) -> usize {
+        self.unreserved_bytes() + self.reservations.request_bytes
+    }
+
+    /// Updates the accounts, and adapts all limits to the pool.
+    pub(crate) fn fit_into(&mut self, pool: &Pool) {
+        pool.hold(Account::RedisBuffers, self.used_bytes());
+        self.modes.buffer_bytes[0].set(self.used_bytes());
+        self.account_connections(pool);
+        let (mut subscriptions, mut tracking) = (self.subscriptions.borrow_mut(), self.tracking.borrow_mut());
+        quorate_commands::share_pool(pool, &mut subscriptions, &mut tracking);
+        self.memory.set_pool(pool);
+        let request_max = self.memory.request_max();
+        self.bounds.request_bytes_max = bounds(self.bounds.bulk_bytes_max).request_bytes_max.min(request_max);
+        self.modes.request_bytes_max.set(Some(request_max));
     }
 
     /// The limit for the messages that wait for all subscribers, in bytes.
     pub(crate) fn messages_bytes_max(&self) -> usize {
-        self.memory.limits.messages
+        self.memory.spare / 4
     }
 
-    /// Passes the free permits to the connections that wait for them.
-    pub(super) fn assign_permits(&mut self, now: Instant) {
-        for size in PermitSize::ALL {
-            while let Some(connection) = self.memory.permits[size as usize].assign_next(now) {
-                if let Some(client) = self.connections.get_mut(&connection) {
-                    client.permits[size as usize] = Permit::Assigned;
-                    enqueue(&mut self.busy, connection, client);
-                }
-            }
+    /// What the reservations can have after the node has freed all that it can.
+    pub(super) fn supply(&self) -> Supply {
+        let (spare, unread_max) = (self.memory.spare, self.memory.unread_max());
+        let (shared, largest) = self.shared_replies.parked_bytes();
+        let (mut parked, mut stalled) = (shared, shared);
+        for client in self.stalled() {
+            parked += if client.stall.is_parked { client.held_bytes() } else { 0 };
+            stalled += client.stall.accounted;
+        }
+        let by_settings = self.modes.unread_limit().0.saturating_add(CLIENTS_BYTES_MAX);
+        let allows_short = parked - largest < unread_max.min(by_settings);
+        Supply {
+            bytes: spare.saturating_sub(self.unreserved_bytes()),
+            spare,
+            reply_max: self.memory.reply_max(),
+            allows_short,
+            allows_long: allows_short && parked < unread_max,
+            awaits_readers: !allows_short || stalled > spare / 8,
         }
     }
 
-    /// A client to disconnect, because it has kept its permit for too long while others wait for one. The
-    /// time does not count against a client that waits for this node.
-    pub(crate) fn find_expired_permit(&mut self, now: Instant) -> Option<ConnectionId> {
-        for permits in &mut self.memory.permits {
-            while let Some((_, connection)) = permits.next_expiry().filter(|(at, _)| *at <= now) {
-                let client = self.connections.get(&connection)?;
-                let has_long_command = client.in_progress.is_some()
-                    && client.began_at().is_some_and(|began| now - began >= PERMIT_TIMEOUT.divided(2));
-                if !has_long_command && !client.permits.contains(&Permit::Awaited) {
-                    return Some(connection);
-                }
-                permits.renew(now, connection);
-            }
+    /// Lets the connections continue for which there is memory now.
+    pub(super) fn grant_claims(&mut self, now: Instant) {
+        let Some((since, _)) = self.reservations.first_waiting() else { return };
+        let mut supply = self.supply();
+        self.close_overdue_request(now, &supply);
+        if now - since < FREEING_TIME {
+            // The elements of a reply can use the memory that the pool keeps free for the execution.
+            let free = (self.memory.room + supply.spare / 4).saturating_sub(self.unreserved_bytes());
+            supply.bytes = supply.bytes.min(free);
         }
-        None
+        for ((_, connection), reservation) in self.reservations.grant(&supply) {
+            let client = self.connections.get_mut(&connection).expect("a closed connection has no claim");
+            client.waited = client.waited + (now - client.claimed_at);
+            client.reservation = reservation;
+            enqueue(&mut self.busy, connection, client);
+        }
     }
 
-    /// The last resort, for memory that no permit can hold back: replies to writes, and the minimum shares of
-    /// very many connections. Above the ceiling, closes the connections that use most.
+    /// When [`Clients::grant_claims`] must be called. The pool changes without an event.
+    pub(super) fn claim_deadline(&self, now: Instant) -> Option<Instant> {
+        let pause = if self.reservations.has_changed { Span(0) } else { CHECK_INTERVAL };
+        self.reservations.first_waiting().map(|_| now + pause)
+    }
+
+    /// Disconnects a client that has not finished its request in time, if others wait for the memory. The
+    /// time in which it has waited for this node does not count.
+    fn close_overdue_request(&mut self, now: Instant, supply: &Supply) {
+        let old = self.reservations.holders().take_while(|(since, _)| now - *since >= TRANSFER_TIMEOUT);
+        let overdue = old.map(|(_, connection)| connection).find(|connection| {
+            let client = &self.connections[connection];
+            !client.waits_for_node() && client.reserved_at + client.waited + TRANSFER_TIMEOUT <= now
+        });
+        if let Some(connection) = overdue
+            && !supply.awaits_readers
+            && self.reservations.is_starved(supply)
+        {
+            self.close_slow(connection);
+        }
+    }
+
+    /// The last resort, for memory that no reservation can hold back: replies to writes, and the minimum
+    /// shares of very many connections. Closes the connections that use most before the kernel kills the
+    /// node. Elements that have moved from the keys into replies raise the ceiling.
     pub(super) fn enforce_ceiling(&mut self) {
         let (parked, largest) = self.shared_replies.parked_bytes();
-        let used = self.memory.used.unpermitted + self.stalls.bytes + parked - largest;
-        let mut excess = used.saturating_sub(self.memory.limits.ceiling);
+        let used = self.memory.used.allocated + self.stalls.bytes + parked - largest;
+        let mut excess = used.saturating_sub(self.memory.spare - self.memory.spare / 8);
         if excess == 0 {
             return;
         }
-        let closable = self.iter().filter(|(_, client)| client.permit().is_none());
-        let mut sizes: Vec<_> =
-            closable.map(|(connection, client)| (client.total_bytes(), connection)).collect();
+        let sizes = self.iter().map(|(id, client)| (!client.has_unsent_result(), client.own_bytes(), id));
+        let mut sizes: Vec<_> = sizes.filter(|(_, bytes, _)| *bytes >= CLOSED_BYTES_MIN).collect();
         sizes.sort_unstable();
         while excess > 0
-            && let Some((bytes @ CLOSED_BYTES_MIN.., connection)) = sizes.pop()
+            && let Some((_, bytes, connection)) = sizes.pop()
         {
-            let address = self.connections[&connection].state().address.clone();
-            self.notices.push(Notice::SlowClient { address });
-            self.killed.push(connection);
+            self.close_slow(connection);
             excess = excess.saturating_sub(bytes);
         }
+    }
+
+    fn close_slow(&mut self, connection: ConnectionId) {
+        let address = self.connections[&connection].state().address.clone();
+        self.notices.push(Notice::SlowClient { address });
+        self.killed.push(connection);
     }
 }

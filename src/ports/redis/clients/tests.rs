@@ -1,7 +1,7 @@
 //! Tests of the client connections without a node.
 
-use quorate_base::budget::Budget;
 use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_OPERATIONS_PER_TURN};
+use quorate_base::pool::{Account, Pool, Unaccounted};
 use quorate_base::time::WallClock;
 use quorate_group::Received;
 use quorate_store::{ClusterVersion, DEFAULT_USER, User, Value};
@@ -509,7 +509,7 @@ fn a_pipeline_beyond_the_limit_ends_with_an_error_after_the_replies() {
     let now = run_for(&mut all, Instant(0), Span(stalls::STALL_TIMEOUT.0 - stalls::CHECK_INTERVAL.0), None);
     assert!(!all.1[0].unsent.is_empty() && all.0.stalls.bytes > 700_000 && all.0.unread_room() == 0);
     let now = run_for(&mut all, now, stalls::CHECK_INTERVAL.times(3), None);
-    assert!(all.1[0].unsent.is_empty() && all.0.stalls.bytes == 0);
+    assert!(all.1[0].unsent.is_empty() && all.0.stalls.bytes < 300, "only the error remains");
     run_for(&mut all, now, Span(0), Some(0));
     let replies = String::from_utf8_lossy(&all.1[0].replies);
     let (values, error) = replies.split_once("-ERR").expect("an error");
@@ -522,14 +522,14 @@ fn clients_that_do_not_read_delay_others_only_beyond_the_limit() {
     let mut all = senders(&[1; 41]);
     run_for(&mut all, Instant(0), Span(0), Some(40));
     assert_eq!((all.1[40].replies.len(), all.0.len()), (300_011, 41));
-    let mut all = senders(&[1; 21]);
+    let mut all = senders(&[1; 65]);
     all.0.modes.unread_bytes_max.set(1 << 20);
     let now =
-        run_for(&mut all, Instant(0), Span(stalls::STALL_TIMEOUT.0 - stalls::CHECK_INTERVAL.0), Some(20));
-    assert!(all.1[20].replies.is_empty() && all.0.stalls.bytes <= 1 << 20);
-    run_for(&mut all, now, stalls::CHECK_INTERVAL.times(9), Some(20));
-    assert_eq!(all.1[20].replies.len(), 300_011);
-    assert_eq!(all.0.len(), 19, "two clients had to make room");
+        run_for(&mut all, Instant(0), Span(stalls::STALL_TIMEOUT.0 - stalls::CHECK_INTERVAL.0), Some(64));
+    assert!(all.1[64].replies.is_empty() && all.0.used_bytes() <= 24 << 20);
+    run_for(&mut all, now, stalls::CHECK_INTERVAL.times(9), Some(64));
+    assert_eq!(all.1[64].replies.len(), 300_011);
+    assert_eq!(all.0.len(), 61, "four clients had to make room");
 }
 
 #[test]
@@ -539,50 +539,140 @@ fn one_batch_creates_many_users_but_ends_after_a_change_of_the_own_one() {
     assert_eq!((batch.request.batch.len(), batch.changes_users), (3, true));
 }
 
-/// Clients of a node with this much memory, of which they may use a quarter.
+/// A pool with this much spare memory.
+fn pool(mebibytes: usize) -> Pool {
+    let pool = Pool::new(256 << 20);
+    pool.hold(Account::Keys, pool.spare() - (mebibytes << 20));
+    pool
+}
+
+/// Clients of a node with this much spare memory.
 fn on_small_node(counts: &[usize], mebibytes: usize) -> (Clients, Vec<Sender>) {
     let mut all = senders(counts);
-    all.0.set_budget(Budget::new((mebibytes as u64 + 24) << 20), mebibytes << 18);
+    all.0.fit_into(&pool(mebibytes));
     all
 }
 
-#[test]
-fn a_small_node_receives_one_large_request_at_a_time_beside_medium_ones() {
-    let mut all = on_small_node(&[0; 3], 256);
-    let request = |bytes| format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${bytes}\r\n{}\r\n", "v".repeat(bytes));
-    all.1[0].unsent = request(1_000_000).into_bytes();
-    let rest = all.1[0].unsent.split_off(900_000);
-    let now = run_for(&mut all, Instant(0), Span(0), None);
-    for (number, bytes) in [(1, 1_000_000), (2, 400_000)] {
-        all.1[number].unsent = request(bytes).into_bytes();
-        all.0.mark_readable(ConnectionId(number));
-    }
-    run_for(&mut all, now, Span(0), None);
-    assert!(all.1[1].unsent.len() > 700_000 && all.1[2].unsent.is_empty());
-    all.1[0].unsent = rest;
-    all.0.mark_readable(ConnectionId(0));
-    run_for(&mut all, now, Span(0), Some(0));
-    assert!(all.1[1].unsent.is_empty());
+/// Lets a client send 900 kB of a value of 1 MB.
+fn begin_upload((clients, senders): &mut (Clients, Vec<Sender>), number: usize) {
+    senders[number].unsent = [&b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1000000\r\n"[..], &[b'v'; 900_000]].concat();
+    clients.mark_readable(ConnectionId(number));
 }
 
 #[test]
-fn different_replies_to_writes_cannot_exceed_the_ceiling() {
-    let (mut clients, _) = on_small_node(&[0; 40], 32);
-    for number in 0..40 {
-        clients.receive(ConnectionId(number), b"RPOP list\r\n", Received::All);
+fn a_slow_upload_is_ended_only_if_another_one_lacks_the_spare_memory() {
+    let mut all = on_small_node(&[0; 6], 9);
+    let received = |senders: &[Sender]| senders.iter().filter(|it| it.unsent.is_empty()).count();
+    (0..4).for_each(|number| begin_upload(&mut all, number));
+    let now = run_for(&mut all, Instant(0), budget::TRANSFER_TIMEOUT, None);
+    let mut dipped = pool(9);
+    dipped.set_measured(dipped.total(), Unaccounted { excess: 9 << 20, ..Unaccounted::default() });
+    all.0.fit_into(&dipped);
+    begin_upload(&mut all, 4);
+    run_for(&mut all, now, Span(0), None);
+    assert_eq!(received(&all.1[..5]), 4);
+    let now = run_for(&mut all, now, stalls::STALL_TIMEOUT, None);
+    assert_eq!((received(&all.1), all.0.len()), (6, 6));
+    begin_upload(&mut all, 5);
+    run_for(&mut all, now, stalls::STALL_TIMEOUT, None);
+    assert_eq!((received(&all.1), all.0.len()), (6, 5));
+}
+
+#[test]
+fn a_read_is_refused_only_with_the_highest_limit() {
+    let mut all = on_small_node(&[0; 8], 15);
+    (2..8).for_each(|number| begin_upload(&mut all, number));
+    run_for(&mut all, Instant(0), Span(0), None);
+    let (clients, mut limits) = (&mut all.0, Vec::new());
+    clients.mark_readable(CLIENT);
+    clients.receive(CLIENT, b"LRANGE list 0 -1\r\n", Received::All);
+    let output = loop {
+        clients.reads(Instant(0), &mut Vec::new());
+        let Some(batch) = batches(clients).pop() else {
+            (2..8).for_each(|number| _ = clients.remove(ConnectionId(number)));
+            continue;
+        };
+        limits.push(batch.request.reply_bytes_max / 1_000_000);
+        let outcome = match limits.last() {
+            Some(0) => Outcome::Partial(Vec::new(), Box::new(batch)),
+            _ => Outcome::Done(vec![Value::Error("OOM too long".into())]),
+        };
+        clients.reply(NOW, CLIENT, outcome);
+        if let Some(output) = Some(end_turn(clients).0).filter(|output| !output.is_empty()) {
+            break output;
+        }
+    };
+    assert_eq!((&limits[..], &output[..]), (&[0, 0, 4, 5][..], "-OOM too long\r\n"));
+}
+
+#[test]
+fn replies_to_writes_are_kept_until_the_memory_is_used_up() {
+    for (spare, kept) in [(48, 40), (32, 29)] {
+        let mut all = on_small_node(&[0; 40], spare);
+        (0..40).for_each(|number| all.0.receive(ConnectionId(number), b"RPOP list\r\n", Received::All));
+        assert_eq!(batches(&mut all.0).len(), 40);
+        for number in 0..40_u8 {
+            let value = Value::bytes(&vec![number; if number == 0 { 10 } else { 1 << 20 }]);
+            all.0.reply(NOW, ConnectionId(number.into()), Outcome::Done(vec![value]));
+        }
+        run_for(&mut all, Instant(0), budget::TRANSFER_TIMEOUT.times(2), None);
+        assert_eq!(all.0.len(), kept);
+        assert!(all.0.used_bytes() < spare << 20 && all.0.get(ConnectionId(0)).is_some());
     }
-    assert_eq!(batches(&mut clients).len(), 40);
-    for number in 0..40_u8 {
-        let value = Value::bytes(&vec![number; if number == 0 { 10 } else { 1 << 20 }]);
-        clients.reply(NOW, ConnectionId(number.into()), Outcome::Done(vec![value]));
+}
+
+#[test]
+fn blocked_readers_share_one_copy_of_an_entry() {
+    for bytes in [3_000, 100_000] {
+        let mut all = on_small_node(&[0; 100], 4);
+        let readers = || (0..100).map(ConnectionId);
+        readers().for_each(|id| all.0.receive(id, b"XREAD BLOCK 0 STREAMS s $\r\n", Received::All));
+        assert_eq!(batches(&mut all.0).len(), 100);
+        let entry = Value::Array(vec![Value::bytes(&vec![0; bytes])]);
+        readers().for_each(|id| all.0.reply(NOW, id, Outcome::Done(vec![entry.clone()])));
+        run_for(&mut all, Instant(0), stalls::STALL_TIMEOUT.times(2), None);
+        assert!(all.0.len() == 100 && all.0.used_bytes() < 2 * bytes);
     }
-    clients.end_turn(&mut Vec::new(), &mut Vec::new());
-    clients.reads(Instant(0), &mut Vec::new());
-    for connection in std::mem::take(&mut clients.killed) {
-        clients.remove(connection);
-    }
-    assert!((15 << 20..18 << 20).contains(&clients.used_bytes()), "{}", clients.used_bytes());
-    assert!(clients.get(ConnectionId(0)).is_some());
+}
+
+#[test]
+fn many_pipelines_have_no_more_commands_in_progress_than_fifty() {
+    let in_progress = |count: usize, are_closed: bool| {
+        let (mut clients, mut sizes) = (Clients::new(count, 1 << 20, 1 << 20, 0), vec![0; count]);
+        (0..count).for_each(|number| assert!(clients.accept(Instant(0), ConnectionId(number), "")));
+        for number in (0..count).chain(0..count) {
+            let id = ConnectionId(number);
+            if are_closed {
+                clients.closed(id);
+            }
+            clients.reply(NOW, id, Outcome::Done(vec![Value::Nil; sizes[number]]));
+            clients.reads(Instant(0), &mut Vec::new());
+            clients.receive(id, &b"DEL a\r\n".repeat(1_024), Received::All);
+            sizes[number] = batches(&mut clients)[0].request.batch.len();
+            clients.end_turn(&mut Vec::new(), &mut Vec::new());
+        }
+        sizes
+    };
+    assert_eq!(in_progress(50, false), [1_024; 50]);
+    assert_eq!(in_progress(200, false), [264; 200]);
+    assert_eq!(in_progress(100, true), [16; 100]);
+}
+
+#[test]
+fn a_node_without_memory_for_connections_serves_an_administrator() {
+    let (mut clients, pool) = (Clients::new(1_000, 1 << 20, 1 << 20, 0), pool(0));
+    let connect = |clients: &mut Clients, id| {
+        clients.accept(Instant(0), id, "");
+        clients.restrict_if_full(id, &pool).map(|replaced| clients.remove(replaced));
+    };
+    (2..400).chain([1]).for_each(|number| connect(&mut clients, ConnectionId(number)));
+    assert!(ask(&mut clients, "RESET\r\nSUBSCRIBE a").contains(restricted::NO_MEMORY));
+    assert_eq!(ask(&mut clients, "CLIENT KILL ID 9999"), ":0\r\n");
+    (400..800).for_each(|number| connect(&mut clients, ConnectionId(number)));
+    assert!((200..300).contains(&clients.len()));
+    pool.hold(Account::Keys, 0);
+    clients.fit_into(&pool);
+    assert!(ask(&mut clients, "SUBSCRIBE a").starts_with("*3"));
 }
 
 #[test]
@@ -600,21 +690,20 @@ fn idle_connections_of_a_small_node_keep_no_buffers() {
 }
 
 #[test]
-fn a_blocked_client_gives_up_the_only_large_permit() {
+fn a_blocked_client_gives_up_its_reservation() {
     let (mut clients, _) = on_small_node(&[0; 2], 64);
     let mut receive = |bytes: &[u8]| {
         clients.receive(CLIENT, bytes, Received::All);
-        let count = batches(&mut clients).len();
+        assert!(batches(&mut clients).is_empty());
+        end_turn(&mut clients);
         clients.reads(Instant(0), &mut Vec::new());
-        count
     };
-    assert_eq!(receive(b"*3\r\n$5\r\nLPUSH\r\n$1\r\nq\r\n$1000000\r\n"), 0);
-    assert_eq!(receive(("v".repeat(1_000_000) + "\r\nBLPOP result 0\r\n").as_bytes()), 1);
-    let permit = |clients: &Clients| clients.get(CLIENT).and_then(Client::permit);
-    assert_eq!(permit(&clients), Some(PermitSize::Large));
+    receive(b"*3\r\n$5\r\nLPUSH\r\n$1\r\nq\r\n$1000000\r\n");
+    receive(("v".repeat(1_000_000) + "\r\nBLPOP result 0\r\n").as_bytes());
+    assert!(batches(&mut clients).len() == 1 && clients.reservations.request_bytes > 1_000_000);
     clients.reply(NOW, CLIENT, Outcome::Done(vec![Value::Integer(1)]));
     assert_eq!(batches(&mut clients).len(), 1);
     clients.reply(NOW, CLIENT, Outcome::Blocked);
     end_turn(&mut clients);
-    assert_eq!(permit(&clients), None);
+    assert_eq!(clients.reservations.holders().count(), 0);
 }

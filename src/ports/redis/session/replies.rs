@@ -11,7 +11,7 @@ use crate::encoding::{encode, write_value};
 use crate::login::Login;
 use crate::session::Session;
 use crate::session::transaction::PendingWatch;
-use crate::shared_replies::SHARED_BYTES_MIN;
+use crate::shared_replies::{EQUAL_BYTES_MIN, SHARED_BYTES_MIN};
 
 /// A reply that waits until all earlier replies are written.
 #[derive(Debug)]
@@ -218,7 +218,12 @@ impl Session {
     fn write_reply(&mut self, value: Value, output: &mut Vec<u8>) {
         let (protocol, size) = (self.state.protocol, value.size());
         let mut writer = ReplyWriter::new(output, protocol);
-        if size < lower_limits::for_large(SHARED_BYTES_MIN) {
+        let shared_min = lower_limits::for_large(if self.expects_equal_replies {
+            EQUAL_BYTES_MIN
+        } else {
+            SHARED_BYTES_MIN
+        });
+        if size < shared_min {
             return write_value(&mut writer, &value);
         }
         self.large_replies.push(match value {
@@ -226,7 +231,7 @@ impl Session {
             Value::Encoded(bytes) => (output.len(), bytes.into()),
             value => match encode(&value, size, protocol) {
                 // Short elements are much larger in memory than in the protocol.
-                bytes if bytes.len() < lower_limits::for_large(SHARED_BYTES_MIN) => {
+                bytes if bytes.len() < shared_min => {
                     return writer.encoded(&bytes);
                 }
                 bytes => (output.len(), bytes.into()),

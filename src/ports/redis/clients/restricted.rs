@@ -1,0 +1,58 @@
+//! New connections of a node that has no memory for them.
+//!
+//! The node cannot tell an administrator from an application before the first command. So it accepts a few
+//! *restricted* connections, which can inspect the node and free memory. Further ones replace them.
+
+use quorate_base::pool::Pool;
+use quorate_commands::{Categories, Command, Rejection};
+use quorate_group::ConnectionId;
+
+use super::Clients;
+use crate::client::Client;
+
+/// The error for the other commands of a restricted connection, and for a connection that is replaced.
+pub(crate) const NO_MEMORY: &str = "OOM nothing was done: this node has no memory for another connection";
+
+/// The largest number of restricted connections.
+const RESTRICTED_MAX: usize = 64;
+
+/// Whether a restricted connection may send this command.
+pub(crate) fn is_for_administrators(command: &Command) -> bool {
+    let allowed = [Categories::ADMIN, Categories::DANGEROUS, Categories::CONNECTION, Categories::KEYSPACE];
+    allowed.into_iter().any(|category| command.categories().has(category))
+}
+
+impl Clients {
+    /// Updates the account of the connections. Ends the restrictions if there is memory again.
+    pub(super) fn account_connections(&mut self, pool: &Pool) {
+        self.account.update(pool, self.connections.len(), size_of::<Client>());
+        if !self.restricted.is_empty() && self.account.fits(pool) {
+            for connection in std::mem::take(&mut self.restricted) {
+                self.get_mut(connection).expect("it is open").session.is_restricted = false;
+            }
+        }
+    }
+
+    /// Restricts a new connection if the pool has no memory for it. Returns a connection that must be closed
+    /// to make room.
+    pub(crate) fn restrict_if_full(&mut self, connection: ConnectionId, pool: &Pool) -> Option<ConnectionId> {
+        self.account_connections(pool);
+        if self.account.fits(pool) {
+            return None;
+        }
+        self.get_mut(connection)?.session.is_restricted = true;
+        self.restricted.push(connection);
+        if self.restricted.len() <= RESTRICTED_MAX {
+            return None;
+        }
+        self.statistics.borrow_mut().reject(Rejection::ClientLimit);
+        let others = self.restricted[..RESTRICTED_MAX].iter().map(|id| (*id, &self.connections[id]));
+        let idle = others.filter(|(_, client)| client.may_be_idle() && !client.has_output());
+        let replaced = idle.min_by_key(|(_, client)| {
+            // Applications send PING and AUTH, too.
+            let is_rare = |command: &Command| command.categories().has(Categories::DANGEROUS);
+            (client.session.last_command().is_some_and(is_rare), client.last_active())
+        });
+        Some(replaced.map_or(connection, |(id, _)| id))
+    }
+}

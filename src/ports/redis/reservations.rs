@@ -1,0 +1,257 @@
+//! Reserves memory for requests and replies that are larger than the share of their connection.
+//!
+//! A request reserves the bytes that it has announced, and asks again when it grows. The requests leave room
+//! for the largest one to reach any size, so partly received requests cannot deadlock.
+//!
+//! The size of a reply is unknown in advance. So a command is tried with each [`ReplySize`] in turn, and
+//! keeps that reservation only while it is executed. Unsent replies count in `clients::stalls`.
+//!
+//! The oldest claim is granted first. Later ones can pass it only as long as they do not cause its wait.
+
+use std::collections::BTreeMap;
+
+use quorate_base::limits::{CLIENT_PERMITS_MAX, LARGE_REQUESTS_BYTES_MAX, READ_REPLY_BYTES, REPLY_BYTES_MAX};
+use quorate_base::time::Instant;
+use quorate_group::ConnectionId;
+
+/// A reply needs up to this many times its size: for its elements, and for their encoding.
+const REPLY_COPIES: usize = 2;
+
+/// The room with which a command is tried.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ReplySize {
+    /// So little that [`CLIENT_PERMITS_MAX`] commands can have it at once.
+    Short,
+    /// What is available. A string of any length is returned.
+    Long,
+    /// The limit for a reply.
+    Longest,
+}
+
+/// What a connection waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Claim {
+    /// Room for a request or a transaction of this size, in bytes.
+    Request(usize),
+    Reply(ReplySize),
+}
+
+/// The reservation of one connection. Nothing is read from the connection while it has a claim.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(super) struct Reservation {
+    pub(super) request_bytes: usize,
+    /// The limit for the reply to the next batch, or to that in progress.
+    pub(super) reply_bytes: Option<usize>,
+    pub(super) claim: Option<Claim>,
+}
+
+/// The memory from which claims are granted, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Supply {
+    /// For all reservations together.
+    pub(super) bytes: usize,
+    /// See [`Pool::spare`](quorate_base::pool::Pool::spare).
+    pub(super) spare: usize,
+    /// The limit for one reply.
+    pub(super) reply_max: usize,
+    /// Whether the unread replies leave room for a short reply.
+    pub(super) allows_short: bool,
+    /// Whether they leave room for a reply of any size.
+    pub(super) allows_long: bool,
+    /// Whether much memory will become free when clients read, or are disconnected because they do not.
+    pub(super) awaits_readers: bool,
+}
+
+/// The sum of some reservations.
+#[derive(Clone, Copy, Default, Debug)]
+struct Reserved {
+    request_bytes: usize,
+    largest_request: usize,
+    /// The part of `request_bytes` whose connections wait, and so cannot give it back.
+    waiting_bytes: usize,
+    reply_bytes: usize,
+    replies: usize,
+    has_long_reply: bool,
+}
+
+impl Reserved {
+    fn add(mut self, reservation: Reservation) -> Reserved {
+        self.request_bytes += reservation.request_bytes;
+        self.largest_request = self.largest_request.max(reservation.request_bytes);
+        self.waiting_bytes += reservation.claim.map_or(0, |_| reservation.request_bytes);
+        if let Some(bytes) = reservation.reply_bytes {
+            self.reply_bytes = self.reply_bytes.saturating_add(REPLY_COPIES * bytes);
+            self.replies += 1;
+            self.has_long_reply |= bytes > READ_REPLY_BYTES;
+        }
+        self
+    }
+
+    /// One of these reservations after its claim was granted. `None` if that does not fit.
+    fn grant(&self, own: Reservation, supply: &Supply) -> Option<Reservation> {
+        let granted = Reservation { claim: None, ..own };
+        match own.claim? {
+            Claim::Request(bytes) => {
+                let room = (supply.bytes.saturating_sub(self.reply_bytes) / 2).min(LARGE_REQUESTS_BYTES_MAX);
+                let all = self.request_bytes - own.request_bytes + bytes;
+                let is_largest = own.request_bytes == self.largest_request;
+                (is_largest || all - self.largest_request.max(bytes) <= room)
+                    .then_some(Reservation { request_bytes: bytes, ..granted })
+            }
+            Claim::Reply(size) => {
+                Some(Reservation { reply_bytes: Some(self.reply_limit(size, supply)?), ..granted })
+            }
+        }
+    }
+
+    fn reply_limit(&self, size: ReplySize, supply: &Supply) -> Option<usize> {
+        let (part, longest) = (supply.spare / (2 * REPLY_COPIES * CLIENT_PERMITS_MAX), supply.reply_max);
+        let short = part.min(if part < REPLY_BYTES_MAX { READ_REPLY_BYTES - 1 } else { longest });
+        let (least, most, is_allowed) = match size {
+            ReplySize::Short => (short, short, supply.allows_short),
+            // A string can exceed the limit, so only one reply at a time gets less than the longest.
+            ReplySize::Long if !self.has_long_reply => {
+                ((longest / 3).max(READ_REPLY_BYTES + 1), longest, supply.allows_long)
+            }
+            _ => (longest, longest, supply.allows_long),
+        };
+        let left = supply.bytes.saturating_sub(self.request_bytes).saturating_sub(self.reply_bytes);
+        let can_get_more = self.replies > 0
+            || supply.awaits_readers
+            || self.request_bytes - self.waiting_bytes > supply.spare / 8;
+        let fits = least <= left / REPLY_COPIES || !can_get_more;
+        (fits && is_allowed && self.replies < CLIENT_PERMITS_MAX)
+            .then(|| (left / REPLY_COPIES).clamp(least, most))
+    }
+}
+
+/// A position in the order of the reservations: when one has begun, and its connection.
+pub(super) type Ticket = (Instant, ConnectionId);
+
+/// The reservations of all connections.
+#[derive(Debug, Default)]
+pub(super) struct Reservations {
+    /// Those with bytes.
+    holders: BTreeMap<Ticket, Reservation>,
+    /// Those with a claim.
+    waiting: BTreeMap<Ticket, Reservation>,
+    /// The sum of [`Reservation::request_bytes`].
+    pub(super) request_bytes: usize,
+    /// Whether one has changed since the last [`Reservations::grant`].
+    pub(super) has_changed: bool,
+}
+
+impl Reservations {
+    /// Replaces a reservation. The default removes it.
+    pub(super) fn set(&mut self, ticket: Ticket, new: Reservation) {
+        self.request_bytes -= self.holders.remove(&ticket).map_or(0, |old| old.request_bytes);
+        self.request_bytes += new.request_bytes;
+        self.holders.extend((new.request_bytes > 0 || new.reply_bytes.is_some()).then_some((ticket, new)));
+        self.waiting.remove(&ticket);
+        self.waiting.extend(new.claim.map(|_| (ticket, new)));
+        self.has_changed = true;
+    }
+
+    /// The oldest reservation with a claim.
+    pub(super) fn first_waiting(&self) -> Option<Ticket> {
+        self.waiting.keys().next().copied()
+    }
+
+    /// The reservations with bytes, oldest first.
+    pub(super) fn holders(&self) -> impl Iterator<Item = Ticket> {
+        self.holders.keys().copied()
+    }
+
+    fn sum(&self, counts: impl Fn(Ticket, &Reservation) -> bool) -> Reserved {
+        let counted = self.holders.iter().filter(|(ticket, it)| counts(**ticket, it));
+        counted.map(|(_, it)| *it).fold(Reserved::default(), Reserved::add)
+    }
+
+    /// Whether the oldest claim would fit if only the selected reservations existed.
+    fn would_fit(&self, supply: &Supply, counts: impl Fn(Ticket, &Reservation) -> bool) -> bool {
+        self.waiting.values().next().is_none_or(|first| self.sum(counts).grant(*first, supply).is_some())
+    }
+
+    /// Whether the oldest claim waits for other clients, and not only for the execution of commands.
+    pub(super) fn is_starved(&self, supply: &Supply) -> bool {
+        !self.would_fit(supply, |_, it| it.reply_bytes.is_none())
+    }
+
+    /// Grants the claims that fit, and returns the changed reservations.
+    pub(super) fn grant(&mut self, supply: &Supply) -> Vec<(Ticket, Reservation)> {
+        let Some(first) = self.first_waiting() else { return Vec::new() };
+        let (mut reserved, mut granted) = (self.sum(|_, _| true), Vec::new());
+        let is_waiting = reserved.grant(self.waiting[&first], supply).is_none();
+        let stops_requests = is_waiting && self.would_fit(supply, |ticket, _| ticket <= first);
+        let stops_replies =
+            is_waiting && self.would_fit(supply, |ticket, it| ticket <= first || it.reply_bytes.is_none());
+        for (ticket, old) in &self.waiting {
+            // A request that has begun frees its memory only if it can continue.
+            let is_stopped = match old.claim {
+                Some(Claim::Request(_)) => stops_requests && old.request_bytes == 0,
+                _ => stops_replies,
+            };
+            if !is_stopped && let Some(new) = reserved.grant(*old, supply) {
+                reserved.request_bytes -= old.request_bytes;
+                reserved.waiting_bytes -= old.request_bytes;
+                reserved = reserved.add(new);
+                granted.push((*ticket, new));
+            }
+        }
+        granted.iter().for_each(|(ticket, new)| self.set(*ticket, *new));
+        self.has_changed = false;
+        granted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+    const SUPPLY: Supply = Supply {
+        bytes: 15 * MIB,
+        spare: 15 * MIB,
+        reply_max: 5 * MIB,
+        allows_short: true,
+        allows_long: true,
+        awaits_readers: false,
+    };
+
+    /// Sets the claim of a connection, or removes its reservation. Returns the connections that can continue.
+    fn change(all: &mut Reservations, number: usize, claim: Option<Claim>) -> Vec<usize> {
+        let ticket = (Instant(0), ConnectionId(number));
+        let held = claim.and(all.holders.get(&ticket).copied()).unwrap_or_default();
+        all.set(ticket, Reservation { claim, ..held });
+        all.grant(&SUPPLY).into_iter().map(|((_, connection), _)| connection.0).collect()
+    }
+
+    #[test]
+    fn what_fits_passes_an_upload_that_waits_for_older_ones() {
+        let (all, upload) = (&mut Reservations::default(), Some(Claim::Request(3 * MIB)));
+        assert_eq!([0, 1, 2, 3].map(|number| change(all, number, upload).len()), [1, 1, 1, 0]);
+        assert_eq!(change(all, 4, Some(Claim::Request(MIB))), [4]);
+        assert_eq!(change(all, 5, Some(Claim::Reply(ReplySize::Long))), [5]);
+        assert!(all.is_starved(&SUPPLY));
+        assert!(change(all, 0, None).is_empty() && !all.is_starved(&SUPPLY));
+        assert_eq!(change(all, 6, Some(Claim::Request(1_000))), [0; 0], "it would prolong the wait");
+        assert_eq!(change(all, 5, None), [3, 6]);
+    }
+
+    #[test]
+    fn requests_that_grow_together_all_end_within_the_supply() {
+        let (all, mut steps) = (&mut Reservations::default(), [0; 100]);
+        let mut ready: std::collections::VecDeque<usize> = (0..steps.len()).collect();
+        while let Some(number) = ready.pop_front() {
+            steps[number] += 1;
+            let claim = match steps[number] {
+                step @ ..=10 => Some(Claim::Request(step * (200_000 + 1_500 * number))),
+                11 => Some(Claim::Reply(ReplySize::Longest)),
+                _ => None,
+            };
+            ready.extend(change(all, number, claim));
+            assert!(all.request_bytes <= SUPPLY.bytes / 4 * 3);
+        }
+        assert_eq!((steps, all.request_bytes), ([12; 100], 0));
+    }
+}

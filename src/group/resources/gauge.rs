@@ -38,7 +38,7 @@ pub type MeasureMemory = fn(bool) -> Measurement;
 /// Work that frees memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Task {
-    /// A snapshot writes old values. No value can be moved before it ends.
+    /// A snapshot writes old values.
     Snapshot,
     /// Deleted keys are freed in steps.
     Deletion,
@@ -273,7 +273,7 @@ mod tests {
 
     #[test]
     fn a_task_that_hangs_pauses_the_execution_only_until_the_deadline() {
-        for (task, old_values) in [(Task::Snapshot, 75), (Task::Snapshot, 0), (Task::LargeCommand, 0)] {
+        for (task, old_values) in [(Task::Snapshot, 75), (Task::Deletion, 0), (Task::LargeCommand, 0)] {
             let mut node = Node { running: Some(task), ..Node::default() };
             node.pool.hold(Account::OldValues, old_values * MIB);
             let pauses = (0..60).filter(|_| node.turn(170, 250) == (Pressure::PausesExecution, Some(task)));

@@ -190,7 +190,6 @@ impl Group {
         let is_steady = arriving.is_none() && replica.condition() == Condition::Serving;
         let running = || {
             (replica.free_garbage().then_some(Task::Deletion))
-                .or(replica.store().is_taking_snapshot().then_some(Task::Snapshot))
                 .or(replica.large.has_job().then_some(Task::LargeCommand))
         };
         let (pressure, report) = if is_steady {

@@ -180,6 +180,7 @@ impl Replica {
         // The store collects messages and changed keys only if clients of this node need them.
         let needs_keys = self.has_caches || self.large.is_listing_keys();
         self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
+        self.store.blocked_mut().keep_replies_of(self.raft.id().0);
         let had_job = !self.store.precomputed().is_empty();
         let memory_before = self.resources.window.is_active().then(|| self.store.databases().memory());
         let (mut values, rest) = execute_entry(&mut self.store, update)?;

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::bytes::Bytes;
+use super::equal_replies::EqualReplies;
 use super::key::Key;
 use super::types::Database;
 use super::value::Value;
@@ -83,6 +84,10 @@ pub struct BlockedClients {
     digest: u64,
     /// What the latest log entry has done with requests.
     events: Vec<(BlockedId, BlockingEvent)>,
+    /// See [`BlockedClients::keep_replies_of`].
+    own_node: Option<u16>,
+    /// The replies in `events` that further clients can share.
+    replies: EqualReplies,
     /// Keys for which clients wait, and to which commands may have added elements.
     ready: VecDeque<(Database, Key)>,
 }
@@ -280,9 +285,20 @@ impl BlockedClients {
         }
     }
 
+    /// From now on, [`BlockingEvent::Served`] has [`Value::Nil`] for the clients of other nodes, and the
+    /// clients of this node share equal replies ([`Value::Shared`]).
+    pub fn keep_replies_of(&mut self, node: u16) {
+        self.own_node = Some(node);
+    }
+
     /// Removes the client at a place in the queue, and records the reply that it gets.
     pub fn serve(&mut self, place: u64, reply: Value) {
         let id = self.take(place).id;
+        let reply = match self.own_node {
+            Some(node) if node == id.node => self.replies.share(reply),
+            Some(_) => Value::Nil,
+            None => reply,
+        };
         self.events.push((id, BlockingEvent::Served(reply)));
     }
 
@@ -317,11 +333,14 @@ impl BlockedClients {
 
     /// Removes the events of earlier log entries. Called before an entry is executed.
     pub fn clear_events(&mut self) {
-        self.events.clear();
+        self.take_events();
     }
 
     /// Returns and removes the events of the latest log entry.
     pub fn take_events(&mut self) -> Vec<(BlockedId, BlockingEvent)> {
+        if !self.events.is_empty() {
+            self.replies = EqualReplies::default();
+        }
         std::mem::take(&mut self.events)
     }
 

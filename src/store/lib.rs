@@ -38,6 +38,7 @@ mod deleted;
 mod dense_set;
 mod earlier_methods;
 mod entry;
+mod equal_replies;
 pub mod etcd;
 mod event_classes;
 mod eviction;

@@ -1,5 +1,7 @@
 //! Replies of commands, independent of the protocol.
 
+use std::sync::Arc;
+
 use quorate_base::portable::counted_size;
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +40,9 @@ pub enum Value {
     /// A long reply in the protocol of its client. It only exists on the node of that client.
     #[serde(skip)]
     Encoded(Vec<u8>),
+    /// A reply that several blocked clients may get. It only exists on the node of these clients.
+    #[serde(skip)]
+    Shared(Arc<Value>),
 }
 
 impl Value {
@@ -67,6 +72,7 @@ impl Value {
             | Value::Set(values)
             | Value::Pairs(values)
             | Value::PairedMap(values) => Some(values),
+            Value::Shared(value) => value.elements(),
             _ => None,
         }
     }
@@ -77,6 +83,7 @@ impl Value {
             Value::Okay | Value::Nil | Value::NilArray | Value::Integer(_) | Value::Double(_) => 0,
             Value::Bytes(bytes) => bytes.len(),
             Value::Encoded(bytes) => bytes.len(),
+            Value::Shared(value) => return size_of_all(std::slice::from_ref(value)),
             Value::Text(text) | Value::Error(text) => text.len(),
             Value::Array(values)
             | Value::Map(values)

@@ -274,3 +274,29 @@ fn the_work_of_a_command_does_not_depend_on_the_clients_that_it_does_not_serve()
         assert_eq!(lookups_with(10, waiting, command), lookups_with(100, waiting, command), "{command}");
     }
 }
+
+#[test]
+fn a_node_keeps_one_reply_for_all_its_readers_and_none_for_those_of_others() {
+    use super::fullness::request;
+    for adds in [format!("xadd s * f {}", "x".repeat(9_000)), ["xadd s * f v"; 30].join("; ")] {
+        let mut shell = Shell::new();
+        shell.store.blocked_mut().keep_replies_of(1);
+        for number in 0..12_u16 {
+            shell.execute(&format!("xgroup create s {number} 0 mkstream"));
+            let of_group = format!("xreadgroup group {number} c block 0 streams s >");
+            let read = request(if number < 6 { "xread block 0 streams s $" } else { &of_group });
+            shell.apply(&crate::blocking(BlockedId { node: number % 3, request: number.into() }, &read));
+        }
+        shell.apply(&request(&adds));
+        let (events, expected) = (shell.store.blocked_mut().take_events(), shell.read("xread streams s 0"));
+        assert_eq!(events.len(), 12);
+        for (id, event) in &events {
+            match event {
+                BlockingEvent::Served(Value::Shared(reply)) => {
+                    assert!(id.node == 1 && **reply == expected && std::sync::Arc::strong_count(reply) == 4);
+                }
+                _ => assert!(id.node != 1 && *event == BlockingEvent::Served(Value::Nil)),
+            }
+        }
+    }
+}

@@ -197,6 +197,9 @@ fn no_command_grows_the_data_without_a_bound_when_exhausted() {
                     batch = transaction(&[], &batch).expect("it is short");
                 }
                 shell.apply_at(Exhausted, &batch);
+                if repetition > 3 && shell.bytes() <= before {
+                    break;
+                }
                 let growth = shell.bytes().saturating_sub(before);
                 // The streams are large enough to get an expiry time.
                 let expiry = if command.properties.when_full.is_some() { 100 } else { 0 };

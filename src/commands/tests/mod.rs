@@ -135,6 +135,7 @@ fn format_reply(value: &Value) -> String {
     match value {
         Value::Okay => "OK".into(),
         Value::Encoded(_) => unreachable!("no command returns an encoded reply"),
+        Value::Shared(value) => format_reply(value),
         Value::Nil => "nil".into(),
         Value::Integer(number) => number.to_string(),
         Value::Bytes(bytes) => format!("{bytes:?}"),

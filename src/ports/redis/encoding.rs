@@ -59,5 +59,6 @@ pub fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
         Value::Double(number) => writer.double(number.get()),
         Value::NilArray => writer.null_array(),
         Value::Encoded(bytes) => writer.encoded(bytes),
+        Value::Shared(value) => write_value(writer, value),
     }
 }

@@ -338,7 +338,7 @@ impl Block {
                 self.bytes.push(VALUE_DOUBLE);
                 self.bytes.extend(number.to_bytes());
             }
-            Value::Encoded(_) => unreachable!("stored replies are not encoded"),
+            Value::Encoded(_) | Value::Shared(_) => unreachable!("only the replies of commands are stored"),
             Value::NilArray => self.bytes.push(VALUE_NIL_ARRAY),
             Value::PairedMap(values) => self.add_values(VALUE_PAIRED_MAP, values),
         }

@@ -89,7 +89,7 @@ fn convert(machine: &mut Machine, reply: &Value, is_resp3: bool) -> lua::Value {
             machine.heap.set(error, Name::IgnoreErrorStatsUpdate.into(), lua::Value::Boolean(true));
             lua::Value::Table(error)
         }
-        Value::Encoded(_) => unreachable!("no command returns an encoded reply"),
+        Value::Encoded(_) | Value::Shared(_) => unreachable!("no command returns such a reply"),
         Value::Array(values) => list(machine, values, is_resp3),
         Value::Map(values) | Value::PairedMap(values) if is_resp3 => {
             let fields = machine.heap.table(0, values.len() / 2);

@@ -305,7 +305,10 @@ impl<'a> StreamRead<'a> {
     fn delivery_room(&self, store: &Keyspace) -> DeliveryRoom {
         // The next command of a transaction or a script may rely on having got all entries.
         let is_partial = store.version().has(Rule::PartialDeliveries) && !store.may_be_undone();
-        DeliveryRoom { bytes: self.reply_bytes_max, is_partial, first_bytes: store.value_bytes_max() }
+        let (limit, first_bytes) = (self.reply_bytes_max, store.value_bytes_max());
+        // A lower limit follows from the memory, which must also hold the pending entries.
+        let bytes = if is_partial && limit < first_bytes { limit / 2 } else { limit };
+        DeliveryRoom { bytes, is_partial, first_bytes }
     }
 
     /// The existing streams of XREADGROUP with their groups, and whether it makes new entries pending there.

@@ -13,7 +13,7 @@ use quorate_store::{BlockedId, BlockingEvent, Rule, Value};
 use super::collections::{
     Effect, {self},
 };
-use super::model::{ReferenceModel, as_sent, is_denial};
+use super::model::{lacks_margin, ReferenceModel, as_sent, is_denial};
 use super::streams;
 use super::violation::{Checked, fail};
 use crate::requests::{NUMBER_DIGITS, words};
@@ -86,7 +86,8 @@ impl ReferenceModel {
         if self.is_forbidden(request) != is_denial(value) {
             return fail("C12", format!("request {request} in entry {index} has the reply {value:?}"));
         }
-        let denial = is_denial(value).then(|| Effect { changes: Vec::new(), reply: as_sent(value) });
+        let is_refused = is_denial(value) || lacks_margin(&inner, value);
+        let denial = is_refused.then(|| Effect { changes: Vec::new(), reply: as_sent(value) });
         let effect = denial.or_else(|| self.take(self.state, &inner, false));
         match (effect, events.next()) {
             (Some(effect), Some((_, BlockingEvent::Executed))) => {

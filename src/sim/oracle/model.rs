@@ -323,7 +323,7 @@ impl ReferenceModel {
             });
         }
         // If the memory is full, a function is refused before it reaches a forbidden command.
-        let is_refused = invocation.is_memory_full && invocation.command.name == "fcall" && !is_denial(value);
+        let is_refused = invocation.is_memory_full && invocation.command.name == "fcall" && !is_denial(value) || lacks_margin(invocation, value);
         let needs_no_key = is_random_call(invocation) && !is_denial(value);
         let is_allowed = is_refused || needs_no_key || self.is_allowed(&request, self.state);
         if is_allowed == is_denial(value) {
@@ -369,7 +369,7 @@ impl ReferenceModel {
                 format!("entry {index} executes request {number}, which was reported as not executed"),
             );
         }
-        if ExpiringFields::knows(invocation) {
+        if ExpiringFields::knows(invocation) && !lacks_margin(invocation, value) {
             self.fields.execute(&self.store, invocation, value)?;
             return self.set_effect(number, Some(value.clone()));
         }
@@ -548,7 +548,7 @@ impl ReferenceModel {
         let args = invocation.arguments();
         match invocation.command.name {
             // The model does not know the sizes of keys. Later replies show whether anything has remained.
-            _ if matches!(actual, Value::Error(text) if lacks_room(text)) => {
+            _ if matches!(actual, Value::Error(text) if lacks_room(text)) || lacks_margin(invocation, actual) => {
                 self.note_scripts_of_undone(invocation);
                 Some(actual.clone())
             }
@@ -608,6 +608,11 @@ impl ReferenceModel {
                 .or_else(|| Some(self.script_effect(state, invocation, &Value::Nil)?.reply)),
         }
     }
+}
+
+/// Whether a command was refused during its execution, because the keys exceed the capacity.
+pub(super) fn lacks_margin(invocation: &Invocation<'_>, reply: &Value) -> bool {
+    invocation.is_above_capacity() && matches!(reply, Value::Error(text) if text.contains("OOM command not"))
 }
 
 /// A reply as clients of RESP2 get it. Some errors have a second line for ACL LOG, which is not sent.

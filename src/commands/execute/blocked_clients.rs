@@ -79,11 +79,11 @@ fn take_or_wait(
     Ok(None)
 }
 
-/// Keeps the reply and the pending entries of XREADGROUP within the room of the log entry. One entry can serve
-/// thousands of groups, so each gets a single stream entry once the keys have filled the room.
+/// Keeps the reply and the pending entries of a read of streams within the room of the log entry. That entry
+/// can serve thousands of groups, so each gets a single stream entry once the keys have filled the room.
 fn limit_deliveries(store: &Store, invocation: &mut Invocation<'_>) {
-    if invocation.command.delivers() && store.version().has(Rule::PartialDeliveries) {
-        let is_filled = store.growth_bytes() == 0;
+    if matches!(invocation.command.keys, Keys::Streams(..)) && store.version().has(Rule::PartialDeliveries) {
+        let is_filled = invocation.command.delivers() && store.growth_bytes() == 0;
         invocation.reply_bytes_max = if is_filled { 0 } else { room::reply_bytes_max(store) };
     }
 }

@@ -141,6 +141,7 @@ fn a_long_stream_is_delivered_in_parts() {
     }
     let reply = run(&mut full.clone(), "xreadgroup group g c streams s >; del s");
     assert!(matches!(reply, Value::Error(_)), "the transaction would delete entries that nobody has got");
+    assert!(matches!(run(&mut full.clone(), "wait xread block 0 streams s 0"), Value::Error(_)));
 }
 
 #[test]

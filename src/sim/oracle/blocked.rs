@@ -13,7 +13,7 @@ use quorate_store::{BlockedId, BlockingEvent, Rule, Value};
 use super::collections::{
     Effect, {self},
 };
-use super::model::{lacks_margin, ReferenceModel, as_sent, is_denial};
+use super::model::{ReferenceModel, as_sent, is_denial, lacks_margin};
 use super::streams;
 use super::violation::{Checked, fail};
 use crate::requests::{NUMBER_DIGITS, words};

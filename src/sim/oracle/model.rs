@@ -323,7 +323,8 @@ impl ReferenceModel {
             });
         }
         // If the memory is full, a function is refused before it reaches a forbidden command.
-        let is_refused = invocation.is_memory_full && invocation.command.name == "fcall" && !is_denial(value) || lacks_margin(invocation, value);
+        let is_refused = invocation.is_memory_full && invocation.command.name == "fcall" && !is_denial(value)
+            || lacks_margin(invocation, value);
         let needs_no_key = is_random_call(invocation) && !is_denial(value);
         let is_allowed = is_refused || needs_no_key || self.is_allowed(&request, self.state);
         if is_allowed == is_denial(value) {
@@ -548,7 +549,9 @@ impl ReferenceModel {
         let args = invocation.arguments();
         match invocation.command.name {
             // The model does not know the sizes of keys. Later replies show whether anything has remained.
-            _ if matches!(actual, Value::Error(text) if lacks_room(text)) || lacks_margin(invocation, actual) => {
+            _ if matches!(actual, Value::Error(text) if lacks_room(text))
+                || lacks_margin(invocation, actual) =>
+            {
                 self.note_scripts_of_undone(invocation);
                 Some(actual.clone())
             }

@@ -191,7 +191,8 @@ fn subscribe(call: &mut Call<'_, '_>, kind: Kind) {
         return call.reply.error(&error);
     }
     if !call.node.subscriptions.borrow().has_room_for(names) {
-        let error = "ERR the clients of this node have too many subscriptions; connect to another node";
+        let error = "ERR the clients of this node have too many subscriptions for its memory (setting \
+                     memory-budget); connect to another node";
         return call.reply.error(error);
     }
     for name in names {

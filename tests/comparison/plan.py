@@ -179,7 +179,7 @@ def draw(seed: int, mebibytes: Optional[int] = None) -> Plan:
     maxmemory = memory * dice.pick("maxmemory sixths", (2, 3, 4)) // 6
     growth = sum(load.data * load.parameters.get("growth_percent", 0) // 100 for load in loads)
     disk = dice.pick("disk", list(Disk))
-    # By limits.md, the data can have a quarter of a disk.
+    # With release 0.5.0, the data can have a quarter of a disk.
     small = 128 * MIB + min(data + growth, memory) * dice.pick("disk factor", (4, 6))
     return Plan(
         seed=seed, memory=mebibytes * MIB or None, nodes=nodes,

@@ -10,15 +10,15 @@ const PAUSE_MAX: Span = Span::milliseconds(30_000);
 
 pub(super) const TOO_MANY_CLIENTS: &str = "max number of clients reached";
 
-/// The label of each kind, and a part of its errors. The first match counts.
-const KINDS: [(&str, &str); 7] = [
-    ("connections", TOO_MANY_CLIENTS),
-    ("subscriptions", "too many subscriptions"),
-    ("blocked_clients", "too many clients wait"),
-    ("once_tokens", "once-bytes-max"),
-    ("writes", "OOM command not allowed"),
-    ("scripts", "OOM allow-oom flag"),
-    ("large_requests", "OOM "),
+/// The label of each kind, and parts of its errors. The first match counts.
+const KINDS: [(&str, &[&str]); 7] = [
+    ("connections", &[TOO_MANY_CLIENTS, "no memory for another connection"]),
+    ("subscriptions", &["too many subscriptions"]),
+    ("blocked_clients", &["too many clients wait"]),
+    ("once_tokens", &["once-bytes-max"]),
+    ("writes", &["OOM command not allowed"]),
+    ("scripts", &["OOM allow-oom flag"]),
+    ("large_requests", &["OOM "]),
 ];
 
 /// Refusals of one kind without a long pause.
@@ -44,7 +44,9 @@ pub struct Refusals {
 impl Refusals {
     /// Counts an error reply, if it is a refusal.
     pub fn record(&mut self, error: &str) {
-        let Some(kind) = KINDS.iter().position(|(_, part)| error.contains(part)) else { return };
+        let Some(kind) = KINDS.iter().position(|(_, parts)| parts.iter().any(|it| error.contains(it))) else {
+            return;
+        };
         self.counts[kind] += 1;
         let first = self.present(kind, self.now).map_or(self.now, |series| series.first);
         self.series[kind] = Some(Series { first, last: self.now });

@@ -18,6 +18,9 @@ const FULL: [&str; 2] = [
 /// How they say that one request needs too much.
 const TOO_LARGE: &str = "more memory than is left";
 
+/// The errors for blocked clients and tokens, which also have fixed limits.
+const SESSIONS_FULL: [&str; 2] = ["too many clients wait for elements", "(setting once-bytes-max)"];
+
 const MORE_MEMORY: &str = "raise its memory-budget or the memory of its container or machine";
 
 impl Group {
@@ -58,17 +61,25 @@ fn cause(resource: Resource) -> String {
 }
 
 fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
+    let tightest = bottleneck.tightest.0;
+    if error.starts_with("OOM nothing was done: this node has memory for a reply") {
+        return Some(format!("{error}, or {MORE_MEMORY}"));
+    }
+    if SESSIONS_FULL.iter().any(|text| error.contains(text)) && bottleneck.limits_sessions {
+        return Some(format!("{error}; the memory of node {tightest} is full, so {MORE_MEMORY}"));
+    }
     if !error.contains("OOM ") {
         return None;
     }
     if error.contains(TOO_LARGE) {
-        let node = bottleneck.tightest.0;
         let text = match bottleneck.keys? {
             resource if bottleneck.is_full => format!("{TOO_LARGE}, and {}", cause(resource)),
             Resource::Maxmemory => {
-                format!("{TOO_LARGE} below maxmemory or on node {node}; raise maxmemory, or {MORE_MEMORY}")
+                format!(
+                    "{TOO_LARGE} below maxmemory or on node {tightest}; raise maxmemory, or {MORE_MEMORY}"
+                )
             }
-            _ => format!("{TOO_LARGE} on node {node}; divide it, or {MORE_MEMORY}"),
+            _ => format!("{TOO_LARGE} on node {tightest}; divide it, or {MORE_MEMORY}"),
         };
         return Some(error.replacen(TOO_LARGE, &text, 1));
     }
@@ -107,6 +118,7 @@ mod tests {
             let limits = Bottleneck {
                 keys: Some(keys),
                 is_full: false,
+                limits_sessions: false,
                 smallest: node,
                 tightest: NodeId(3),
                 disk: node,

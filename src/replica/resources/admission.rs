@@ -80,7 +80,7 @@ impl Gate<'_> {
         let padding = Some(padding_of(self.store, batch))
             .filter(|bytes| *bytes > 0 && (!is_near || batch.len() == 1 || has_transaction()))
             .unwrap_or(0);
-        if disk_bytes.is_some_and(|bytes| padding > bytes || has_larger_command(batch, bytes / 2)) {
+        if disk_bytes.is_some_and(|bytes| padding > bytes || has_larger_command(batch, bytes)) {
             return Some((Fullness::Full, true));
         }
         padding_max.is_some_and(|bytes| padding > bytes).then_some((Fullness::Full, false))

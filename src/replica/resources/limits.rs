@@ -68,7 +68,7 @@ pub(crate) struct Limits {
     pub(crate) memory_capacity: Option<Bound>,
     /// How much one request may add by padding strings, because of the memory.
     pub(crate) padding: Option<usize>,
-    /// How much one command may add to the log and a snapshot together.
+    /// How much one command may add, because of the disks.
     pub(crate) disk_bytes: Option<usize>,
     /// Up to which size a script or a transaction may raise the keys, beside its own size.
     pub(crate) script_keys: Option<usize>,

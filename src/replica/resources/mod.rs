@@ -51,6 +51,8 @@ pub struct Bottleneck {
     pub keys: Option<Resource>,
     /// Whether it does so now.
     pub is_full: bool,
+    /// Whether the memory has hardly any room for more tokens or blocked clients.
+    pub limits_sessions: bool,
     /// The node from which [`Replica::memory_capacity`] follows.
     pub smallest: NodeId,
     /// The node with the least memory for a request.
@@ -181,6 +183,7 @@ impl Replica {
         Bottleneck {
             keys: limits.keys.map(|limit| limit.resource),
             is_full: limits.fullness.is_some(),
+            limits_sessions: limits.entry_growth < 1 << 20,
             smallest: limits.memory_capacity.map_or(own, |bound| bound.node),
             disk: self.resources.bounds.disk.map_or(own, |bound| bound.node),
             tightest: limits.entry_bytes.map_or(own, |bound| bound.node),

@@ -11,7 +11,8 @@ use super::Clients;
 use crate::client::Client;
 
 /// The error for the other commands of a restricted connection, and for a connection that is replaced.
-pub(crate) const NO_MEMORY: &str = "OOM nothing was done: this node has no memory for another connection";
+pub(crate) const NO_MEMORY: &str =
+    "OOM nothing was done: this node has no memory for another connection (setting memory-budget)";
 
 /// The largest number of restricted connections.
 const RESTRICTED_MAX: usize = 64;

@@ -84,7 +84,8 @@ impl Session {
         let error = match oversized {
             Oversized::Request(bytes) if bytes <= client::bounds(bounds.bulk_bytes_max).request_bytes_max => {
                 let error = format!(
-                    "OOM nothing was done: this node has no memory for a request of at least {bytes} bytes"
+                    "OOM nothing was done: this node has no memory for a request of at least {bytes} bytes \
+                     (setting memory-budget)"
                 );
                 return self.reject(&CommandError(error.into()), output);
             }

@@ -135,7 +135,10 @@ impl Session {
             too_large(format!("{} bytes, and depends on the setting value-bytes-max", transaction.bytes_max))
         } else if transaction.bytes > transaction.memory_max {
             let limit = transaction.memory_max;
-            format!("OOM this node has memory for a transaction of {limit} bytes; no command is executed")
+            format!(
+                "OOM this node has memory for a transaction of {limit} bytes (setting memory-budget); no \
+                 command is executed"
+            )
         } else {
             return self.reply(output, |writer| writer.simple("QUEUED"));
         };

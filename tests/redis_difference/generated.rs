@@ -146,6 +146,6 @@ fn shown(reply: &Value) -> String {
         Value::Pairs(values) => {
             shown(&Value::Array(values.chunks(2).map(|it| Value::Array(it.into())).collect()))
         }
-        Value::Encoded(_) => unreachable!("only a port encodes replies"),
+        Value::Encoded(_) | Value::Shared(_) => unreachable!("no command returns such a reply"),
     }
 }

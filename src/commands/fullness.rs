@@ -16,7 +16,7 @@ use crate::properties::WhenFull;
 use crate::spec::{Categories, Command, Flags, Run};
 use crate::table::find_name;
 
-/// The arguments with which a worker reports its status have at most this size, in bytes.
+/// The arguments with which a worker reports its status or takes a lock have at most this size, in bytes.
 const STATUS_BYTES_MAX: usize = 256;
 
 /// How full the memory or the disks are.
@@ -63,7 +63,9 @@ pub fn refuse_growth(
         let is_refused = match (has_margin, is_exhausted) {
             (false, false) => invocation.contains(|it| it.may_grow()),
             (false, true) => invocation.contains(|it| it.may_grow() || it.grows_in_margin()),
-            (true, false) => is_producer(&invocation) && !may_report_status(&invocation),
+            (true, false) => {
+                is_producer(&invocation) && !may_report_status(&invocation) && !invocation.takes_lock()
+            }
             (true, true) => is_producer(&invocation) || crate::etcd::grants_lease(&invocation),
         };
         let pushed = if is_refused && is_selected(&invocation) {
@@ -103,18 +105,18 @@ pub(crate) fn is_producer(request: &Invocation<'_>) -> bool {
         && !reserves_job(request)
 }
 
-/// Whether a transaction adds to a hash and to a sorted set, and to nothing else. In this way, Celery and RQ
-/// record a job and its deadline after they have taken it from its list. A refusal would lose the job.
+/// Whether a transaction adds to a hash and to a sorted set, and otherwise only to sets. In this way, Celery
+/// and RQ record a job and its deadline after they have taken it from its list. A refusal would lose the job.
 fn reserves_job(request: &Invocation<'_>) -> bool {
-    let types = [Categories::HASH, Categories::SORTEDSET];
-    types.iter().all(|category| request.contains(|it| it.adds_to(*category)))
+    let types = [Categories::HASH, Categories::SORTEDSET, Categories::SET];
+    request.contains(|it| it.adds_to(Categories::HASH))
+        && request.contains(|it| it.adds_to(Categories::SORTEDSET))
         && !request.contains(|it| it.adds_data() && !types.iter().any(|category| it.adds_to(*category)))
 }
 
 /// Whether a request adds only a few bytes to hashes, like the heartbeat of a worker.
 fn may_report_status(request: &Invocation<'_>) -> bool {
-    let bytes = |it: &Invocation<'_>| it.words.iter().map(|word| word.len()).sum::<usize>();
-    !request.contains(|it| it.adds_data() && (!it.adds_to(Categories::HASH) || bytes(it) > STATUS_BYTES_MAX))
+    !request.contains(|it| it.adds_data() && (!it.adds_to(Categories::HASH) || !it.is_short()))
 }
 
 impl Invocation<'_> {
@@ -134,6 +136,15 @@ impl Invocation<'_> {
     /// Whether it may need more memory, and is not allowed in the margin by itself.
     pub(crate) fn adds_data(&self) -> bool {
         self.may_grow() && self.command.properties.when_full.is_none()
+    }
+
+    /// Whether it takes a lock that expires. A worker of RQ ends if that fails with an error.
+    pub(crate) fn takes_lock(&self) -> bool {
+        self.command.properties.takes_lock.is_some_and(|takes| takes(&self.words)) && self.is_short()
+    }
+
+    fn is_short(&self) -> bool {
+        self.words.iter().map(|word| word.len()).sum::<usize>() <= STATUS_BYTES_MAX
     }
 
     /// Whether it adds its arguments to a collection of this type.

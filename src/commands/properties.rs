@@ -42,6 +42,8 @@ properties! {
     padding: OfWords<Option<usize>>,
     /// Why it may run when the memory is full, although it can need more; see `fullness`.
     when_full: WhenFull,
+    /// Whether its options are those of a lock that expires; see `fullness`.
+    takes_lock: OfWords<bool>,
     /// About how many bytes it adds besides its arguments; see `growth`.
     growth: OfKeys<usize>,
     /// Its reply if it would not change its existing key, so that it needs no log entry.

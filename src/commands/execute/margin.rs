@@ -4,7 +4,8 @@
 //! |---|---|---|
 //! | a script | is undone if it adds data and consumes none | is undone if it adds data |
 //! | a transaction of a consumer; EXPIRE, RENAME | runs | is undone if it adds data |
-//! | a short write to a hash | runs if the hash is small and expires | the leader refuses it |
+//! | a short write to an existing hash | may only add data if the hash is small and expires | is refused |
+//! | a short SET with NX and a time to live | runs | is refused |
 //! | LMOVE, XREADGROUP, XCLAIM | runs | runs within a bound |
 //!
 //! This file decides results, so a change needs a new rule.
@@ -55,10 +56,12 @@ impl Trial {
             }
         };
         let has_script = request.contains(|it| matches!(it.command.run, Run::Script { is_readonly: false }));
-        (has_script || shortage.is_exhausted && may_grow()).then(|| {
-            MAY_USE_MARGIN.set(false);
-            Trial { shortage, bytes_before: store.databases().counted_bytes() }
-        })
+        let is_status = |bytes, expires| expires && bytes <= STATUS_HASH_BYTES_MAX;
+        (has_script || produces_outside(store, request, is_status) || shortage.is_exhausted && may_grow())
+            .then(|| {
+                MAY_USE_MARGIN.set(false);
+                Trial { shortage, bytes_before: store.databases().counted_bytes() }
+            })
     }
 
     /// Returns the error with which the request must be undone, if it has added too much.
@@ -105,17 +108,21 @@ pub(super) fn execute(
 /// Refuses a request if the present data show that it would add too much.
 pub(super) fn check(store: &Store, request: &Invocation<'_>) -> Result<(), CommandError> {
     let Some(shortage) = request.shortage else { return Ok(()) };
-    let is_status = |bytes, expires| expires && bytes <= STATUS_HASH_BYTES_MAX;
     let is_allowed = match request.command.properties.when_full.filter(|_| shortage.is_exhausted) {
         Some(WhenFull::Moves) => request.words[1].len() <= DESTINATION_BYTES_MAX,
         Some(WhenFull::Delivers(is_bounded)) => {
             is_bounded(store.databases().get(request.database), &request.arguments())
         }
-        _ => {
-            !is_producer(request) || !request.contains(|it| it.adds_data() && !has_key(store, it, is_status))
-        }
+        _ => !produces_outside(store, request, |_, _| true),
     };
     if is_allowed { Ok(()) } else { Err(refusal_of(request, shortage)) }
+}
+
+/// Whether a request is that of a producer, and adds to a key for which [`has_key`] is false.
+fn produces_outside(store: &Store, request: &Invocation<'_>, accepts: fn(usize, bool) -> bool) -> bool {
+    is_producer(request)
+        && !request.takes_lock()
+        && request.contains(|it| it.adds_data() && !has_key(store, it, accepts))
 }
 
 /// Whether the key in the first argument exists, and `accepts` its size in bytes and whether it expires.

@@ -32,7 +32,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Write(set),
         unchanged: |store, args| needs_missing_key(store, args).then_some(Value::Nil),
         checks_first: |args| args.iter().skip(2).any(|option| option.eq_ignore_ascii_case(b"nx")),
-        key_use: |args| if reads_value(args) { usage::RW_ACCESS_UPDATE } else { usage::OW_UPDATE };
+        key_use: |args| if reads_value(args) { usage::RW_ACCESS_UPDATE } else { usage::OW_UPDATE },
+        takes_lock: has_lock_options;
     "getex" -2 [WRITE FAST RETURNS_OLD_VALUE] [STRING] Keys::One(usage::RW_ACCESS_UPDATE),
         "string" "6.2.0" "O(1)"
         "Returns the value of a key and may change its expiry time."
@@ -385,6 +386,12 @@ fn incrbyfloat(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let text = Bytes::from(sum.to_string());
     events::update(store, &key, text.clone().into(), "incrbyfloat");
     Ok(Value::Bytes(text))
+}
+
+/// Whether SET only creates a key, and gives it a time to live.
+fn has_lock_options(args: &[&[u8]]) -> bool {
+    let has = |option: &[u8]| args[2..].iter().any(|word| word.eq_ignore_ascii_case(option));
+    has(b"nx") && (has(b"ex") || has(b"px"))
 }
 
 /// `APPEND key value`

@@ -37,7 +37,8 @@ impl Shell {
 fn with_queues(mut shell: Shell, entries: usize) -> Shell {
     (1..=entries).for_each(|id| drop(shell.execute(&format!("xadd s {id}-0 f v"))));
     shell.apply(&request(&format!(
-        "rpush q a b c; hset job data {}; hset worker state idle; expire worker 99; set k v; set lock 1 ex 9; \
+        "rpush q a b c; hset job data {}; hset worker state idle; expire worker 99; set k v; \
+         set lock 1 ex 9; \
          xgroup create s g 0; xgroup create s busy 0; xreadgroup group busy c count 1 streams s >",
         "x".repeat(2_000)
     )));
@@ -49,14 +50,19 @@ fn each_level_refuses_its_requests() {
     // Whether it runs at `maxmemory`, when full, and when exhausted.
     for (text, expected) in [
         ("set a 1", "---"),
+        ("set a 1 ex 9", "---"),
+        ("set a 1 nx ex 9", "-+-"),
         ("xadd s * f v", "---"),
         ("hset job more 1", "---"),
         ("sadd queues q; lpush q d", "---"),
         ("lua incr id; hset new data x; lpush q new", "---"),
         ("lua del missing; lpush q new", "+--"),
+        ("hset new data 1", "---"),
+        ("hset job data 1", "-+-"),
         ("hset worker job 123456789", "-+-"),
         ("expire worker 99; hset worker job 123456789", "-+-"),
         ("zadd deadlines 1 a; hset unacked a message", "-+-"),
+        ("hset run at 1; zadd started 1 a; sadd runs a", "-+-"),
         ("lua set new-lock 1; rpoplpush q active", "-+-"),
         ("lua incr done; del job", "-++"),
         ("incr done; del job", "-++"),

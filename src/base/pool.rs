@@ -5,7 +5,7 @@
 //!
 //! The pool differs between nodes, so no result of a log entry may depend on it.
 
-use std::cell::Cell;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The least that a node needs for the heaps and stacks of its threads, in bytes.
 pub const PROGRAM_BYTES: usize = 4 << 20;
@@ -76,10 +76,11 @@ impl Default for Unaccounted {
 }
 
 /// The memory of a node. All sizes are in bytes. The default has no limit.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Pool {
     total: usize,
-    held: [Cell<usize>; Account::COUNT],
+    /// Only one thread uses them, but the released types that contain a pool are `Sync`.
+    held: [AtomicUsize; Account::COUNT],
     unaccounted: Unaccounted,
 }
 
@@ -91,6 +92,7 @@ impl Default for Pool {
 
 impl Pool {
     /// The pool of an empty node that may use `total` bytes.
+    #[inline]
     pub fn new(total: usize) -> Pool {
         Pool { total: total.min(UNLIMITED), held: Default::default(), unaccounted: Unaccounted::default() }
     }
@@ -104,13 +106,13 @@ impl Pool {
     /// [`Pool::limit`].
     #[inline]
     pub fn hold(&self, account: Account, bytes: usize) {
-        self.held[account as usize].set(bytes.min(UNLIMITED));
+        self.held[account as usize].store(bytes.min(UNLIMITED), Ordering::Relaxed);
     }
 
     /// What an account holds.
     #[inline]
     pub fn held(&self, account: Account) -> usize {
-        self.held[account as usize].get()
+        self.held[account as usize].load(Ordering::Relaxed)
     }
 
     /// What an account may hold at present. Below [`Pool::held`], its owner must give bytes back.
@@ -128,27 +130,32 @@ impl Pool {
     }
 
     /// What the node may use; [`UNLIMITED`] if it knows no limit.
+    #[inline]
     pub fn total(&self) -> usize {
         self.total
     }
 
     /// What is never handed out: for the code, the cache of files, and growth between two measurements.
+    #[inline]
     pub fn reserve(&self) -> usize {
         ((3 << 20) + self.total / 32).min(64 << 20)
     }
 
     /// The total without the reserve.
+    #[inline]
     pub fn usable(&self) -> usize {
         self.total.saturating_sub(self.reserve())
     }
 
     /// What the keys may use unless `maxmemory` says otherwise. Beside them, the largest value can still be
     /// read, written to a snapshot and sent to a follower.
+    #[inline]
     pub fn planned_keys(&self) -> usize {
         self.total / 4 * 3 - (self.total / 16 * 3).min(10 << 20)
     }
 
     /// What the lasting accounts leave free, so that requests can drain a full node.
+    #[inline]
     pub fn working_bytes(&self) -> usize {
         (self.total / 16).min(64 << 20)
     }
@@ -164,27 +171,32 @@ impl Pool {
     }
 
     /// What all accounts hold.
+    #[inline]
     pub fn accounted(&self) -> usize {
-        self.held.iter().map(Cell::get).sum()
+        self.held.iter().map(|held| held.load(Ordering::Relaxed)).sum()
     }
 
     /// What the node uses.
+    #[inline]
     pub fn used(&self) -> usize {
         self.accounted() + self.unaccounted.overhead + self.unaccounted.excess
     }
 
     /// What it would still use after it has dropped or drained all that it can.
+    #[inline]
     pub fn lasting(&self) -> usize {
         Account::LASTING.iter().map(|account| self.held(*account)).sum::<usize>() + self.unaccounted.overhead
     }
 
     /// What is free above the reserve.
+    #[inline]
     pub fn free(&self) -> usize {
         self.usable().saturating_sub(self.used() + self.unaccounted.foreign)
     }
 
     /// What can become free above the reserve. A request that needs less can wait; one that needs more is
     /// refused.
+    #[inline]
     pub fn spare(&self) -> usize {
         self.usable().saturating_sub(self.lasting() + self.unaccounted.foreign)
     }

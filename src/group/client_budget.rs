@@ -2,7 +2,7 @@
 
 use quorate_base::pool::{Account, Pool};
 
-use crate::{ClusterView, Group};
+use crate::{ClusterView, ConnectionKind, Group};
 
 /// The I/O threads can use the spare memory divided by this, beside the minimum of each connection.
 const IO_DIVISOR: usize = 32;
@@ -45,9 +45,16 @@ impl Group {
 }
 
 impl ClusterView<'_> {
-    /// Records that the buffers of the etcd port use this many bytes.
-    pub fn account_etcd_buffers(&self, used: usize) {
-        self.shared.clients.modes.buffer_bytes[1].set(used);
-        self.pool().hold(Account::EtcdBuffers, used);
+    /// Records that the buffers of the Redis port or the etcd port use this many bytes. Returns how many they
+    /// may use at present.
+    pub fn account_buffers(&self, port: ConnectionKind, used: usize) -> usize {
+        let [redis, etcd] = &self.shared.clients.modes.buffer_bytes;
+        let (shown, account) = match port {
+            ConnectionKind::Etcd => (etcd, Account::EtcdBuffers),
+            _ => (redis, Account::RedisBuffers),
+        };
+        shown.set(used);
+        self.pool().hold(account, used);
+        self.pool().limit(account)
     }
 }

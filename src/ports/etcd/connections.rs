@@ -9,7 +9,8 @@ use quorate_base::limits::{ETCD_BUFFERS_BYTES_MAX, READ_BYTES_PER_TURN};
 use quorate_base::pool::{Account, Pool};
 use quorate_base::time::Instant;
 use quorate_group::{
-    Action, Buffers, ClusterView, ConnectionAccount, ConnectionId, Read, Received, RequestNumber,
+    Action, Buffers, ClusterView, ConnectionAccount, ConnectionId, ConnectionKind, Read, Received,
+    RequestNumber,
 };
 use quorate_wire::http::{PartialBody, Status, last_response};
 use quorate_wire::http2::{PREFACE, StreamId};
@@ -303,7 +304,7 @@ impl EtcdConnections {
     /// Updates the accounts, and adapts the limits to the pool.
     pub(super) fn fit_into(&mut self, cluster: &ClusterView<'_>) {
         let pool = cluster.pool();
-        cluster.account_etcd_buffers(self.used());
+        cluster.account_buffers(ConnectionKind::Etcd, self.used());
         self.account.update(pool, self.connections.len(), size_of::<Connection>());
         // A buffer can need twice the size of its content.
         let ceiling = (pool.spare() / 2).max(CEILING_BYTES_MIN);

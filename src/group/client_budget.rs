@@ -7,11 +7,14 @@ use crate::{ClusterView, ConnectionKind, Group};
 /// The I/O threads can use the spare memory divided by this, beside the minimum of each connection.
 const IO_DIVISOR: usize = 32;
 
-/// What an open socket needs in the kernel at most, in bytes.
-const SOCKET_BYTES: usize = 4 << 10;
+/// What the kernel charges to a control group for an accepted socket, in bytes. More is only measured.
+const SOCKET_BYTES: usize = 1_536;
 
 /// What a connection needs in the tables of the node and for a request in progress, in bytes.
 const TABLE_BYTES: usize = 768;
+
+/// The connections of a port can always have this many bytes, whatever those of the other port use.
+const PORT_BYTES_MIN: usize = 512 << 10;
 
 /// The part of [`Account::Connections`] that belongs to one port. The state of TLS is left to the
 /// measurement.
@@ -33,7 +36,7 @@ impl ConnectionAccount {
     pub fn fits(&self, pool: &Pool) -> bool {
         pool.spare() >= pool.working_bytes() / 2
             || pool.held(Account::Connections) <= pool.limit(Account::Connections)
-            || self.bytes <= 16 * SOCKET_BYTES
+            || self.bytes <= PORT_BYTES_MIN
     }
 }
 

@@ -195,6 +195,7 @@ impl StreamSearch {
 
 #[cfg(test)]
 mod tests {
+    use quorate_store::Collection;
     use quorate_store::stream::StreamId;
     use quorate_store::{Expiry, Object};
 

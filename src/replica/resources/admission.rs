@@ -80,10 +80,11 @@ impl Gate<'_> {
         let padding = Some(padding_of(self.store, batch))
             .filter(|bytes| *bytes > 0 && (!is_near || batch.len() == 1 || has_transaction()))
             .unwrap_or(0);
+        // The margin for consumers is too small for such a request.
         if disk_bytes.is_some_and(|bytes| padding > bytes || has_larger_command(batch, bytes)) {
-            return Some((Fullness::Full, true));
+            return Some((Fullness::Maxmemory, true));
         }
-        padding_max.is_some_and(|bytes| padding > bytes).then_some((Fullness::Full, false))
+        padding_max.is_some_and(|bytes| padding > bytes).then_some((Fullness::Maxmemory, false))
     }
 
     /// A client must learn that a slot has moved, even if this shard is still full.

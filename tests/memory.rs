@@ -80,7 +80,7 @@ fn small_values_need_less_memory_than_in_valkey_and_the_store_knows_how_much() {
         let reported = store.databases().memory() as u64;
         assert_eq!(restored.databases().memory() as u64, reported, "{name}");
         for bytes in [loaded, after_restart].map(i64::unsigned_abs) {
-            assert!(bytes <= bytes_max * ITEMS, "{name}: {} bytes", bytes / ITEMS);
+            assert!(bytes <= bytes_max * ITEMS, "{name}: {bytes} bytes for {ITEMS} items");
             assert!(reported.abs_diff(bytes) < bytes * 15 / 100, "{name}: {reported} instead of {bytes}");
         }
     }

@@ -273,7 +273,8 @@ fn loading(number: u64) -> Batch {
 
 #[test]
 fn each_part_of_the_sessions_can_take_all_growth() {
-    let parts: [(usize, fn(u64) -> Batch); 5] = [
+    type Part = (usize, fn(u64) -> Batch);
+    let parts: [Part; 5] = [
         (2 * MIB, with_token),
         (2 * MIB, subscription),
         (3 * MIB, |number| worker(number, 0)),

@@ -90,6 +90,8 @@ impl Replay {
     ) -> Result<Replay, ReadError> {
         let (commands, entries) = (Vec::new(), Vec::new());
         let mut replay = Replay { state, applied: plan.snapshot, commands, entries, bytes: 0, failure: None };
+        // No client waits for these entries. With any id, blocked readers do not get a reply each.
+        replay.state.store.blocked_mut().keep_replies_of(u16::MAX);
         let mut next = plan.snapshot.index.next();
         let (mut gauge, mut pool) = (Gauge::default(), Pool::default());
         while next <= plan.last && replay.failure.is_none() {

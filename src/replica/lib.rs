@@ -602,13 +602,7 @@ impl Replica {
     }
 
     /// Like [`Replica::request`], for a request that may have waited in the queue.
-    fn request_after(
-        &mut self,
-        now: Now,
-        reply_to: ReplyTo,
-        mut request: Request,
-        waited: Option<WaitReason>,
-    ) {
+    fn request_after(&mut self, now: Now, reply_to: ReplyTo, request: Request, waited: Option<WaitReason>) {
         if let ReplyTo::ByRequestId(id) = &reply_to
             && self.pending_ids.contains(id)
         {
@@ -629,10 +623,9 @@ impl Replica {
         if self.pending_writes.len() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {
             return self.reply(reply_to, Response::Busy);
         }
-        let is_write = !request.batch.is_read_only();
         // The first writes of a new cluster must not follow the rules of the oldest version.
         let is_early = self.supports_later_version && self.version() == ClusterVersion::default();
-        if request.batch.version() > self.version() || is_early && is_write {
+        if request.batch.version() > self.version() || is_early && !request.batch.is_read_only() {
             // A new leader may not have applied the entry that activated the version. With `NotLeader`, the
             // request is sent again.
             let response = if !is_early && self.has_applied_term() && self.can_propose_writes(now) {
@@ -642,6 +635,18 @@ impl Replica {
             };
             return self.reply(reply_to, response);
         }
+        self.read_or_write(now, reply_to, request, waited);
+    }
+
+    /// Starts a read for a valid request, proposes a log entry, or lets the request wait.
+    fn read_or_write(
+        &mut self,
+        now: Now,
+        reply_to: ReplyTo,
+        mut request: Request,
+        waited: Option<WaitReason>,
+    ) {
+        let is_write = !request.batch.is_read_only();
         let admission = is_write.then(|| self.admit(&mut request.batch, waited));
         if let Some(Admission::Wait(reason @ WaitReason::Log)) = admission {
             return self.wait(now, reason, reply_to, request);

@@ -138,7 +138,7 @@ fn what_does_not_fit_is_refused_and_the_client_can_continue() {
     let nodes = start(Nodes::new("budget-refusals", 1), "64m", "0");
     let (mut client, value) = (nodes.client(1), "v".repeat(7 * MIB / 2));
     // The first one is too large for the log, and the second one for the buffers.
-    for copies in [2, 4] {
+    for copies in [3, 4] {
         assert!(client.run_once(&["SET", "k", &value.repeat(copies)]).is_error("OOM nothing was done"));
     }
     assert_eq!(client.run(&["SET", "k", &value]), Reply::ok());

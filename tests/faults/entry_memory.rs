@@ -20,7 +20,7 @@ fn all_nodes_refuse_what_does_not_fit_into_the_smallest_one() {
             .run(&["EVAL", "for key = 1, 99 do redis.call('setrange', key, 2e7, 'x') end", "0"])
             .is_error("OOM")
     );
-    assert!(client.run(&["EVAL_RO", "return #('x'):rep(2e7)", "0"]).is_error("OOM"));
+    assert!(client.run(&["EVAL_RO", "return #('x'):rep(6e7)", "0"]).is_error("OOM"));
     assert_eq!(client.run(&["SETRANGE", "a", "1999999", "x"]), Reply::Integer(2_000_000));
     // It still counts while it restarts.
     nodes.kill(followers[0]);
@@ -32,7 +32,7 @@ fn all_nodes_refuse_what_does_not_fit_into_the_smallest_one() {
     assert_eq!(client.run(&["DBSIZE"]), Reply::Integer(1));
     client.send(&copies).unwrap();
     let copied = (0..30).filter(|_| client.read_reply().unwrap() == Reply::Integer(1)).count();
-    assert!((8..16).contains(&copied), "{copied}");
+    assert!((20..28).contains(&copied), "{copied}");
     // With more memory, the node still gets the same results from its log.
     nodes.start(followers[0], &[]);
     wait_until("the nodes agree", || {

@@ -54,6 +54,24 @@ fn three_nodes_in_one_control_group_refuse_writes_and_evict_nothing() {
 }
 
 #[test]
+fn a_node_restarts_after_it_has_served_many_blocked_readers() {
+    let Some(group) = ControlGroup::new("readers", 64 << 20) else { return };
+    let mut nodes = start("replayed-readers", 1, &group, &[]);
+    let mut readers: Vec<Client> = (0..200).map(|_| nodes.client(1)).collect();
+    let read = command(&["XREAD", "BLOCK", "0", "STREAMS", "news", "0"]);
+    readers.iter_mut().for_each(|reader| reader.send(&read).unwrap());
+    wait_until("all wait", || nodes.info(1, "blocked_clients") == "200");
+    let mut client = nodes.client(1);
+    assert_eq!(client.run(&["XADD", "news", "1-1", "text", &"x".repeat(500_000)]), Reply::bulk("1-1"));
+    assert!(readers.iter_mut().all(|reader| matches!(reader.read_reply(), Ok(Reply::Array(_)))));
+    // The next entry records that the first one is committed, so the replay executes it.
+    assert_eq!(client.run(&["SET", "a", "1"]), Reply::ok());
+    nodes.kill(1);
+    nodes.restart(1);
+    assert_eq!(nodes.client(1).run(&["XLEN", "news"]), Reply::Integer(1));
+}
+
+#[test]
 fn a_cache_whose_values_grow_survives_and_refuses_nothing() {
     // Two thirds of the memory, and more than it has.
     for maxmemory in ["42m", "100m"] {

@@ -19,11 +19,13 @@ use super::tracking::Tracking;
 /// The subscriptions of a node, shared by the commands that change them and the code that delivers messages.
 pub type SharedSubscriptions = Rc<RefCell<Subscriptions>>;
 
+type ClientsByName = BTreeMap<Rc<[u8]>, Rc<BTreeSet<u64>>>;
+
 /// The subscriptions of all clients of a node.
 #[derive(Debug, Default)]
 pub struct Subscriptions {
     /// The clients of each channel or pattern, by [`Kind`].
-    clients: [BTreeMap<Rc<[u8]>, Rc<BTreeSet<u64>>>; 3],
+    clients: [ClientsByName; 3],
     /// What each client has subscribed to. Clients without subscriptions are missing.
     names: BTreeMap<u64, Subscriber>,
     /// The approximate size of all subscriptions, in bytes.

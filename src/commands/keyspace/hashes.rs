@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_store::{Hash, Key, Keyspace, LISTED_MAX, Name, Rule, Value};
+use quorate_store::{EntryRef, Hash, Key, Keyspace, LISTED_MAX, Name, Rule, Value};
 use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
 
 use super::collections::{Scan, random_positions, reply, to_random_options};
@@ -185,7 +185,7 @@ pub(super) fn delete_fields(
 ) -> Result<usize, CommandError> {
     let mut deleted = Vec::new();
     if store.records_fields()
-        && let Some(hash) = store.peek(key).and_then(|entry| entry.collection::<Hash>())
+        && let Some(hash) = store.peek(key).and_then(EntryRef::collection::<Hash>)
     {
         let mut seen = BTreeSet::new();
         deleted.extend(fields.iter().filter(|field| hash.contains(field) && seen.insert(**field)));

@@ -1,8 +1,8 @@
 //! The last defence: compares the measured memory with the accounts of the pool.
 //!
-//! What the accounts miss is at first *excess*, which a [`Task`] may free. If little is free meanwhile, writes
-//! wait, and then the execution. What remains when the tasks have ended is *overhead*. It lowers the capacity
-//! that this node reports, so the leader refuses growth or evicts keys.
+//! What the accounts miss is at first *excess*, which a [`Task`] may free. If little is free meanwhile,
+//! writes wait, and then the execution. What remains when the tasks have ended is *overhead*. It lowers the
+//! capacity that this node reports, so the leader refuses growth or evicts keys.
 
 use quorate_base::pool::{Account, PROGRAM_BYTES, Pool, Unaccounted};
 use quorate_base::time::{Instant, Span};

@@ -48,7 +48,8 @@ fn cause(resource: Resource) -> String {
             format!("the memory of node {} is full; delete keys, or {MORE_MEMORY}", node.0)
         }
         Resource::SharedMemory(node) => format!(
-            "other programs use the memory of node {}; delete keys, or free memory in its container or machine",
+            "other programs use the memory of node {}; delete keys, or free memory in its container or \
+             machine",
             node.0
         ),
         Resource::Disk(node) => {

@@ -46,6 +46,8 @@ impl State {
         if !entry.bytes.is_empty() && !skipped.contains(&entry.position.index) {
             // A malformed entry has no effect (R27).
             let update = Update::decode(entry.bytes).unwrap_or_default();
+            // With any id, blocked readers do not get a reply each.
+            self.store.blocked_mut().keep_replies_of(u16::MAX);
             contain(|| quorate_commands::apply(&mut self.store, &update)).map_err(|cause| {
                 let index = entry.position.index.0;
                 let message = format!("position {index} cannot be executed: {cause}. Use --skip {index}");

@@ -3,7 +3,7 @@
 mod budget;
 mod output_limits;
 mod requests;
-pub(crate) mod restricted;
+mod restricted;
 mod stalls;
 mod targets;
 

@@ -22,6 +22,7 @@ mod push_queue;
 mod rdb_transfer;
 mod replica_wait;
 mod reservations;
+mod restriction;
 mod session;
 #[cfg(test)]
 mod session_tests;

@@ -15,10 +15,10 @@ use quorate_store::{PasswordHash, Value};
 
 use crate::client::Client;
 use crate::clients::Clients;
-use crate::clients::restricted::NO_MEMORY;
 use crate::login::{LACKS_USERS, PROTECTED};
 use crate::long_replies::LongReplies;
 use crate::other_nodes::OtherNodes;
+use crate::restriction::NO_MEMORY;
 use crate::shard_logins::ShardLogins;
 use crate::shard_subscribers::KnownShard;
 use crate::subscriber_reports::SubscriberReports;

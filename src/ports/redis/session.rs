@@ -27,12 +27,12 @@ use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::{ReplyWriter, Request};
 
 use crate::client_commands::ClientsRequest;
-use crate::clients::restricted;
 use crate::encoding::write_value;
 use crate::login::Login;
 use crate::migration::{Migration, Next};
 use crate::rdb_transfer::RdbTransfer;
 use crate::replica_wait::ReplicaWait;
+use crate::restriction;
 use crate::session::errors::Errors;
 use crate::session::local_login::LocalLogin;
 use crate::session::replies::{QueuedReply, write_selected};
@@ -470,8 +470,8 @@ impl Session {
     /// Whether the client may send this command. For commands that the store executes, the store checks the
     /// permissions of the user.
     fn check(&self, command: &'static Command, words: &[&[u8]], node: &NodeInfo) -> Result<(), CommandError> {
-        if self.is_restricted && !restricted::is_for_administrators(command) {
-            return Err(CommandError(restricted::NO_MEMORY.into()));
+        if self.is_restricted && !restriction::is_for_administrators(command) {
+            return Err(CommandError(restriction::NO_MEMORY.into()));
         }
         self.state.role.check(command, node)?;
         self.state.check_subscriptions(command)?;

@@ -122,7 +122,7 @@ impl<Control> Link<Control> {
     pub(super) fn room(&self, flow: &Flow) -> usize {
         let left_by_others = self.shared_bytes_max.saturating_sub(self.shared_bytes - flow.shared_bytes());
         // On a small node, the usual part would make a single large transfer slow.
-        let least = (left_by_others / 4).min(IO_WINDOW_BYTES_MAX / 8);
+        let least = (left_by_others / 4).min(IO_WINDOW_BYTES_MAX.div_ceil(8));
         let window = flow.own_window + least.max(left_by_others / IO_SHARE_DIVISOR);
         window.min(IO_WINDOW_BYTES_MAX).saturating_sub(flow.in_flight)
     }

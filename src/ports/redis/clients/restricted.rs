@@ -4,24 +4,14 @@
 //! *restricted* connections, which can inspect the node and free memory. Further ones replace them.
 
 use quorate_base::pool::Pool;
-use quorate_commands::{Categories, Command, Rejection};
+use quorate_commands::Rejection;
 use quorate_group::ConnectionId;
 
 use super::Clients;
 use crate::client::Client;
 
-/// The error for the other commands of a restricted connection, and for a connection that is replaced.
-pub(crate) const NO_MEMORY: &str =
-    "OOM nothing was done: this node has no memory for another connection (setting memory-budget)";
-
 /// The largest number of restricted connections.
 const RESTRICTED_MAX: usize = 64;
-
-/// Whether a restricted connection may send this command.
-pub(crate) fn is_for_administrators(command: &Command) -> bool {
-    let allowed = [Categories::ADMIN, Categories::DANGEROUS, Categories::CONNECTION, Categories::KEYSPACE];
-    allowed.into_iter().any(|category| command.categories().has(category))
-}
 
 impl Clients {
     /// Updates the account of the connections. Ends the restrictions if there is memory again.

@@ -666,7 +666,7 @@ fn a_node_without_memory_for_connections_serves_an_administrator() {
         clients.restrict_if_full(id, &pool).map(|replaced| clients.remove(replaced));
     };
     (2..400).chain([1]).for_each(|number| connect(&mut clients, ConnectionId(number)));
-    assert!(ask(&mut clients, "RESET\r\nSUBSCRIBE a").contains(restricted::NO_MEMORY));
+    assert!(ask(&mut clients, "RESET\r\nSUBSCRIBE a").contains(crate::restriction::NO_MEMORY));
     assert_eq!(ask(&mut clients, "CLIENT KILL ID 9999"), ":0\r\n");
     (400..800).for_each(|number| connect(&mut clients, ConnectionId(number)));
     assert!((200..300).contains(&clients.len()));

@@ -17,7 +17,8 @@ const ROWS: [Row; 7] = [
     ("words", 161, |at| format!("sadd key:{at:08}{}", join(10, |n| format!(" member:{n}")))),
     ("integers", 98, |at| format!("sadd key:{at:08}{}", join(10, |n| format!(" {}", at + n * 500_000)))),
     ("sorted set", 209, |at| format!("zadd key:{at:08}{}", join(10, |n| format!(" {} member:{n}", at + n)))),
-    ("element of a list", 23, |at| format!("rpush list {at:020}")),
+    // A list that grows leaves one empty record of each size. That is no cost of its elements.
+    ("five elements of a list", 5 * 23, |at| format!("rpush list{}", join(5, |_| format!(" {at:020}")))),
 ];
 
 /// A collection: the command, the number of elements, each element, and the results of MEMORY USAGE in Valkey

@@ -8,6 +8,8 @@
 //!
 //! * A producer that also removes something looks like a consumer, and can use up the margin.
 
+#![expect(clippy::redundant_closure_for_method_calls, reason = "a method would accept only one lifetime")]
+
 use quorate_store::{ClusterVersion, Rule};
 
 use crate::batch::Batch;
@@ -61,7 +63,7 @@ pub fn refuse_growth(
         }
         altered.select(invocation.database);
         let is_refused = match (has_margin, is_exhausted) {
-            (false, false) => invocation.contains(Invocation::may_grow),
+            (false, false) => invocation.contains(|it| it.may_grow()),
             (false, true) => invocation.contains(|it| it.may_grow() || it.grows_in_margin()),
             (true, false) => {
                 is_producer(&invocation) && !may_report_status(&invocation) && !invocation.takes_lock()
@@ -100,7 +102,7 @@ pub fn without_growth_on_disk(batch: &Batch, is_selected: impl Fn(&Invocation<'_
 
 /// Whether a command or a transaction adds data, and is not known as that of a consumer.
 pub(crate) fn is_producer(request: &Invocation<'_>) -> bool {
-    request.contains(Invocation::adds_data)
+    request.contains(|it| it.adds_data())
         && !request.contains(|it| it.command.consumes())
         && !reserves_job(request)
 }
@@ -119,9 +121,9 @@ fn may_report_status(request: &Invocation<'_>) -> bool {
     !request.contains(|it| it.adds_data() && (!it.adds_to(Categories::HASH) || !it.is_short()))
 }
 
-impl<'a> Invocation<'a> {
+impl Invocation<'_> {
     /// Whether this command has a property. For a transaction or `_block`, whether one of its commands does.
-    pub(crate) fn contains(&self, has_property: impl Fn(&Invocation<'a>) -> bool) -> bool {
+    pub(crate) fn contains(&self, has_property: impl Fn(&Invocation<'_>) -> bool) -> bool {
         match self.transaction().or_else(|| self.blocking()) {
             Some(mut commands) => commands.any(|inner| has_property(&inner)),
             None => has_property(self),

@@ -195,7 +195,7 @@ fn data_that_a_small_disk_cannot_hold_is_refused_until_some_is_deleted() {
     assert_eq!(nodes.info(1, "evicted_keys"), "0");
     assert_eq!(client.run(&["FLUSHALL"]), Reply::ok());
     let newest = || nodes.files(1, "snapshots", ".snapshot").pop().and_then(|file| file.metadata().ok());
-    wait_until("a snapshot has no keys", || newest().is_some_and(|file| file.len() < 10_000));
+    wait_until("a snapshot has no keys", || newest().is_some_and(|file| file.len() < VALUE_BYTES as u64));
     let keys = load_until_refused(&mut client);
     wait_until("no snapshot is in progress", || nodes.info(1, "rdb_bgsave_in_progress") == "0");
     for _ in 0..2 {

@@ -204,14 +204,14 @@ fn the_first_script_after_an_upgrade_counts_the_earlier_subscribers() {
 fn channels_for_which_the_smallest_voter_has_no_room_count_too() {
     let mut nodes = Nodes::new("counts-small-voter", 2).with_long_timeouts();
     nodes.start(1, &[]);
-    nodes.start(2, &["--memory-budget", "64m"]);
+    nodes.start(2, &["--memory-budget", "32m"]);
     (1..=2).for_each(|id| nodes.await_ready(id));
     assert_eq!(receivers(&nodes, 1, "unused"), Reply::Integer(0));
     let _kept = subscriber(nodes.client(1), &["SUBSCRIBE", "c"]);
-    let names: Vec<String> = (100..200).map(|number| number.to_string().repeat(10_000)).collect();
+    let names: Vec<String> = (100..600).map(|number| number.to_string().repeat(20_000)).collect();
     let listener =
         names.iter().fold(nodes.client(1), |client, name| subscriber(client, &["SUBSCRIBE", name]));
-    for channel in [&*names[99], "unused"] {
+    for channel in [&*names[499], "unused"] {
         assert_eq!(receivers(&nodes, 2, channel), Reply::Integer(1));
     }
     drop(listener);

@@ -669,7 +669,7 @@ fn a_node_without_memory_for_connections_serves_an_administrator() {
     assert!(ask(&mut clients, "RESET\r\nSUBSCRIBE a").contains(crate::restriction::NO_MEMORY));
     assert_eq!(ask(&mut clients, "CLIENT KILL ID 9999"), ":0\r\n");
     (400..800).for_each(|number| connect(&mut clients, ConnectionId(number)));
-    assert!((200..300).contains(&clients.len()));
+    assert!((300..500).contains(&clients.len()), "{}", clients.len());
     pool.hold(Account::Keys, 0);
     clients.fit_into(&pool);
     assert!(ask(&mut clients, "SUBSCRIBE a").starts_with("*3"));

@@ -4,7 +4,7 @@
 //! *restricted* connections, which can inspect the node and free memory. Further ones replace them.
 
 use quorate_base::pool::Pool;
-use quorate_commands::Rejection;
+use quorate_commands::{Categories, Command, Rejection};
 use quorate_group::ConnectionId;
 
 use super::Clients;

@@ -91,7 +91,8 @@ impl World {
         let bytes_max = if self.settings.clients.has_large_values { 16 * VALUE_BYTES_MAX_V3 } else { 0 };
         let timeout = self.settings.request_timeout + additional_timeout(bytes_max);
         // While a request waits for a large command or for memory, its timeout begins again.
-        let may_be_delayed = self.settings.work_max.is_some() || self.settings.limits_data();
+        let may_be_delayed =
+            self.settings.work_max.is_some() || self.settings.limits_data() || self.settings.has_memory_gaps;
         for (number, request) in pending.requests().iter().filter(|(_, request)| can_time_out(request)) {
             let since = machine.requests.entry(*number).or_insert(time);
             let is_behind = request.may_take_effect() && was_behind;

@@ -87,6 +87,7 @@ impl Settings {
             self.small_machine = Some(prng.place(self.nodes.into()));
         }
         let is_free = is_free && options.faults.is_none() && !self.is_fast && !self.hides_failures;
+        self.has_memory_gaps = is_free && self.small_machine.is_some();
         let breaks = |fault: &Fault| (Fault::ChangeState..=Fault::DieAtEntry).contains(fault);
         if matches!(options.bug, Some(Bug::ForgetExecution | Bug::TrustJournalAfterPowerCut)) {
             self.limit_to(&[Fault::DieAtRestart]);

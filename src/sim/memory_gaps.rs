@@ -46,8 +46,8 @@ impl World {
     /// Before a turn: sets what the node measures, and moves its values if it asks for that.
     pub(crate) fn select_memory(&mut self, at: usize) {
         let settings = &self.settings;
-        let has_faults = !self.faults_stopped && settings.tested_bug.is_none() && !settings.is_fast;
-        let has_gaps = has_faults && !settings.hides_failures && settings.small_machine == Some(at);
+        let has_faults = !self.faults_stopped && settings.tested_bug.is_none();
+        let has_gaps = has_faults && settings.has_memory_gaps && settings.small_machine == Some(at);
         let used = || Prng::new(mix(self.injection_seed, self.now.0 / PERIOD.0)).pick(&USED_MEBIBYTES) << 20;
         USED.set(if has_gaps { used() } else { 0 });
         if let Some(process) = &mut self.machines[at].process

@@ -146,6 +146,8 @@ pub(super) struct Settings {
     pub(super) has_deaths: bool,
     /// The only machine whose memory has a limit.
     pub(super) small_machine: Option<usize>,
+    /// Whether gaps fill its memory at times.
+    pub(super) has_memory_gaps: bool,
     /// The maximum time between two faults.
     pub(super) fault_gap: Span,
     /// After this many faults without progress, the next one waits; see `pacing`.
@@ -312,6 +314,7 @@ impl Settings {
             panicking_nodes: Vec::new(),
             has_deaths: false,
             small_machine: None,
+            has_memory_gaps: false,
             config,
         }
     }

@@ -143,7 +143,7 @@ fn what_does_not_fit_is_refused_and_the_client_can_continue() {
     }
     assert_eq!(client.run(&["SET", "k", &value]), Reply::ok());
     assert!(client.run(&["MGET", "k", "k"]) == Reply::Array(vec![Reply::bulk(&value); 2]));
-    assert!(client.run_once(&["MGET", "k", "k", "k", "k", "k", "k"]).is_error("OOM nothing was done"));
+    assert!(client.run_once(&["MGET", "k", "k", "k", "k", "k", "k", "k"]).is_error("OOM nothing was done"));
     assert_eq!(client.run(&["SADD", "set", "member"]), Reply::Integer(1));
     assert!(client.run_once(&["SRANDMEMBER", "set", "-1000000"]).is_error("OOM nothing was done"));
     assert_eq!(client.run(&["MULTI"]), Reply::ok());

@@ -30,7 +30,7 @@ const OTHER_ROWS: [&str; 5] = [
 
 /// A command that exceeds a limit.
 struct Limit {
-    /// The row in limits.md, or the column of its table about memory.
+    /// The row in limits.md, or the column of the table in memory.md.
     row: &'static str,
     words: Words,
 }
@@ -43,7 +43,7 @@ fn eval(script: &str) -> Words {
     ["eval", script, "0"].map(str::to_owned).to_vec()
 }
 
-/// The limits of a node with the keys `string` and `list`, of 1 MB and 30 MB. A small node has 128 MiB.
+/// The limits of a node with the keys `string` and `list`, of 1 MB and 30 MB. A small node has 96 MiB.
 fn limits(is_small: bool) -> Vec<Limit> {
     let (long, line) = (|bytes: usize| "x".repeat(bytes), |text: String| words(&text));
     let rules: String = (0..1_200).map(|number| format!(" ~{number:01000}")).collect();
@@ -67,7 +67,7 @@ fn limits(is_small: bool) -> Vec<Limit> {
         ("steps of a script", eval("redis.call('flushall') while true do end")),
         ("levels of tables in its reply", eval("local t = {} for i = 1, 40 do t = {t} end return t")),
         ("length of a script or library", eval(&format!("--{}", long(SCRIPT_BYTES_MAX)))),
-        ("values of a script", eval("redis.call('del', 'list') return #('x'):rep(2e8)")),
+        ("one script", eval("redis.call('del', 'list') return #('x'):rep(2e8)")),
         ("rules of all users", line(format!("acl setuser new{rules}"))),
     ];
     if is_small {
@@ -140,7 +140,7 @@ fn fill(client: &mut Client) {
 
 fn try_all_positions(name: &str, is_small: bool) {
     let _turn = heavy_test();
-    let (nodes, ids) = start(name, if is_small { "128m" } else { "4g" });
+    let (nodes, ids) = start(name, if is_small { "96m" } else { "4g" });
     fill(&mut nodes.client(ids[0]));
     for (number, limit) in limits(is_small).iter().enumerate() {
         for position in 0..=COUNTERS.len() {
@@ -191,14 +191,14 @@ fn every_documented_limit_of_the_redis_protocol_is_tried() {
 fn commands_that_exceed_a_limit_together_abort_their_transaction() {
     let _turn = heavy_test();
     let copies = (0..80).map(|number| words(&format!("copy string {number}")));
-    let small = vec![copies.chain([eval("return 1")]).collect(), vec![words("get string"); 20]];
+    let small = vec![copies.chain([eval("return 1")]).collect(), vec![words("get string"); 30]];
     let large = vec![
         vec![words("lrange list 0 -1"); 3],
         vec![eval("for i = 1, 1e7 do end"); 4],
         vec![words(&format!("echo {}", "x".repeat(600_000))); 3],
         vec![words("del a"); TRANSACTION_COMMANDS_MAX],
     ];
-    for (budget, cases) in [("128m", small), ("4g", large)] {
+    for (budget, cases) in [("96m", small), ("4g", large)] {
         let (nodes, ids) = start("limits-together", budget);
         fill(&mut nodes.client(ids[0]));
         for (others, position) in cases.iter().flat_map(|it| (0..=COUNTERS.len()).map(move |at| (it, at))) {

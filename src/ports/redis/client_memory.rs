@@ -91,9 +91,9 @@ impl ClientMemory {
         (self.spare / REQUEST_COPIES).max(SINGLE_BYTES_MIN)
     }
 
-    /// The limit for the reply to one read. With its encoding, it leaves a third of the spare memory.
+    /// The limit for the reply to one read. With its encoding, it leaves a fifth of the spare memory.
     pub(super) fn reply_max(&self) -> usize {
-        (self.spare / 3).clamp(SINGLE_BYTES_MIN, LOCAL_REPLY_BYTES_MAX)
+        (self.spare / 5 * 2).clamp(SINGLE_BYTES_MIN, LOCAL_REPLY_BYTES_MAX)
     }
 
     /// The limit for clients that do not read at present.

@@ -36,6 +36,7 @@ pub(crate) fn command() -> Command {
 }
 
 pub(crate) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    quorate_server::allocator::avoid_gaps();
     let (data, id) = (PathBuf::from(required::<String>(matches, "data")), NodeId(required(matches, "id")));
     let skipped = values(matches, "skip").into_iter().map(Index).collect();
     let old = recover_without(&data, id, &skipped, |description| {

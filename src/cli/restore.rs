@@ -78,6 +78,7 @@ impl Loaded {
 }
 
 pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    quorate_server::allocator::avoid_gaps();
     termination::end_on_signals()?;
     if matches.get_flag("if-empty") {
         return restore_if_empty(matches);

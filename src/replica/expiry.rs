@@ -119,9 +119,15 @@ impl Replica {
             }
         }
         let needs_entry = self.leader_states.iter().any(|state| state.needs_entry(&self.store));
-        if needs_entry || self.store.next_expiry().is_some_and(|expiry| expiry <= time) {
+        if needs_entry || self.next_deletion().is_some_and(|expiry| expiry <= time) {
             self.propose_internal(now, &Batch::one(&["_expire"]));
         }
+    }
+
+    /// When a key expires, or old tokens of `ONCE` can be freed. A node that they have filled gets no other
+    /// entries.
+    fn next_deletion(&self) -> Option<ClusterTime> {
+        self.store.next_expiry().into_iter().chain(self.store.tokens().next_release()).min()
     }
 
     /// When the leader searches for the next claim. `None` if nothing has changed since the last search.
@@ -143,7 +149,7 @@ impl Replica {
             // Check again soon whether writes are allowed.
             return Some(after(0));
         }
-        let expiry = self.store.next_expiry();
+        let expiry = self.next_deletion();
         let is_urgent = reads.is_some() || expiry.is_some_and(|expiry| expiry <= self.store.clock());
         if is_urgent && has_committed && !self.has_pending_internal() {
             return Some(now);

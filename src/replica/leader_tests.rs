@@ -94,6 +94,23 @@ fn a_pause_delays_committed_entries_and_later_requests_without_a_timeout() {
 }
 
 #[test]
+fn an_idle_leader_frees_old_tokens() {
+    let mut leader = Leader::new();
+    leader.execute(&["set", "a", &"x".repeat(500_000)]);
+    for token in 0..20 {
+        let (mut batch, command) = (Batch::default(), commands::find_name(b"getex").expect("it exists"));
+        let token = [token];
+        let mark = commands::Mark::Token(&token, quorate_store::Fingerprint([0; 4]));
+        batch.push_marked(Some(mark), command, &[b"a"]).expect("it is short");
+        leader.replica.on(leader.now, Event::Request(CLIENT, Request::new(batch)));
+    }
+    leader.work(59_000);
+    assert!(leader.replica.store().tokens().bytes() > 10_000_000);
+    leader.work(7_000);
+    assert!(leader.replica.store().tokens().bytes() <= quorate_base::limits::OLD_TOKENS_BYTES_MAX);
+}
+
+#[test]
 fn a_lease_that_ends_while_its_renewal_waits_is_reported_as_ended() {
     let mut leader = Leader::new();
     let send = |leader: &mut Leader, request| {

@@ -81,6 +81,12 @@ pub fn restart_with_small_pages() {
     }
 }
 
+/// For commands that load the data of a node. They must not need more memory for that than the node.
+pub fn avoid_gaps() {
+    Pages { is_managed: true, may_be_huge: true, ..Pages::unmanaged() }.save_memory();
+    mimalloc::option_set(mi_option_purge_delay, 0);
+}
+
 /// Returns memory that the calling thread has freed, and that it would otherwise keep for itself. Only a
 /// forced collection returns the empty page for each size through which a buffer has grown.
 pub(super) fn return_own_memory() {

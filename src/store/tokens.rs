@@ -125,6 +125,13 @@ impl Tokens {
         }
     }
 
+    /// From when on a log entry frees memory of old tokens. `None` if the table is small.
+    #[inline]
+    pub fn next_release(&self) -> Option<ClusterTime> {
+        let oldest = self.chunks.front().filter(|_| self.bytes > OLD_TOKENS_BYTES_MAX)?;
+        Some(ClusterTime(oldest.time.0.saturating_add(KEPT_MILLISECONDS + 1)))
+    }
+
     /// A hash that is equal on all nodes; 0 without tokens.
     pub(super) fn digest(&self) -> u64 {
         self.digest

@@ -40,6 +40,7 @@ class Observer:
     def note(self, info: Mapping[str, str]) -> None:
         previous, self._previous = self._previous or info, info
         used = max(int(info["used_memory"]), int(previous["used_memory"]))
+        self._site.recorder.outcome.memory_capacity = int(info.get("memory_capacity", 0))
         # Another process may have counted the earlier evictions, too.
         is_same = info["process_id"] == previous["process_id"]
         before = int(previous["evicted_keys"]) if is_same else self._evicted_max

@@ -38,6 +38,8 @@ class Symptom(NamedTuple):
 class Outcome:
     # For a stall, the longest wait in seconds. Otherwise a count.
     amounts: dict[Symptom, float] = field(default_factory=dict)
+    # From INFO. It shows that the node knows its control group.
+    memory_capacity: int = 0
 
     def amount_like(self, symptom: Symptom) -> float:
         """The sum over all details."""

@@ -72,6 +72,25 @@ fn a_node_restarts_after_it_has_served_many_blocked_readers() {
 }
 
 #[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_node_that_one_sorted_set_has_filled_loads_its_snapshot() {
+    let Some(group) = ControlGroup::new("sorted", 64 << 20) else { return };
+    let mut nodes = start("one-sorted-set", 1, &group, &[]);
+    let mut client = nodes.client(1);
+    for first in (0..880_000).step_by(2_000) {
+        let pairs = (first..first + 2_000).flat_map(|it: u32| [it / 3, it].map(|it| it.to_string()));
+        let words: Vec<String> = ["ZADD", "z"].map(str::to_owned).into_iter().chain(pairs).collect();
+        assert_eq!(client.run(&words), Reply::Integer(2_000));
+    }
+    super::backup::succeed(&nodes, &["backup", "--connect", "unix:c1", "copy"]);
+    nodes.kill(1);
+    nodes.restart(1);
+    for rank in (1..880_000).step_by(43_997).chain([879_999]) {
+        assert_eq!(nodes.client(1).run(&["ZRANK", "z", &rank.to_string()]), Reply::Integer(rank));
+    }
+}
+
+#[test]
 fn a_cache_whose_values_grow_survives_and_refuses_nothing() {
     // Two thirds of the memory, and more than it has.
     for maxmemory in ["42m", "100m"] {

@@ -115,6 +115,26 @@ pub(super) fn to_score(value: &[u8]) -> Score {
     Score::of_bytes(value.try_into().expect("a score has eight bytes"))
 }
 
+/// A stored score as a number with the same order. `None` if it is not valid.
+fn to_number(bytes: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(Score::decode(bytes.try_into().ok()?)?.to_bytes()))
+}
+
+/// Divides the order of a set into about equal parts. Sorting all members at once would need nearly as much
+/// memory as the set, so a full node could not load it. `None` if a score is not valid.
+fn ends_of_parts(scores: &LargeMap) -> Option<Vec<(u64, &[u8])>> {
+    const PART_MEMBERS_MIN: usize = 40_000;
+    const PARTS_MAX: usize = 10;
+    const SAMPLES_PER_PART: usize = 64;
+    let parts = (scores.tree.len() / PART_MEMBERS_MIN).min(PARTS_MAX);
+    // The order of the hashes makes the first members a random sample.
+    let first = scores.iter_from(0).take(parts * SAMPLES_PER_PART);
+    let mut sample: Vec<_> =
+        first.map(|(_, member, bytes)| Some((to_number(bytes)?, member))).collect::<Option<_>>()?;
+    sample.sort_unstable();
+    Some(sample.into_iter().step_by(SAMPLES_PER_PART).skip(1).collect())
+}
+
 impl LargeSortedSet {
     /// `None` if a member is repeated.
     pub(super) fn of_members<'a>(members: impl Iterator<Item = (&'a [u8], Score)>) -> Option<LargeSortedSet> {
@@ -137,22 +157,25 @@ impl LargeSortedSet {
 
     /// `None` if a score is not valid.
     fn of_scores(scores: LargeMap) -> Option<LargeSortedSet> {
-        // Each member with its score as a number, and whether it is abbreviated.
-        let mut members: Vec<(u64, &[u8], bool)> = Vec::with_capacity(scores.tree.len());
-        let mut last_hash = None;
-        for (hash, member, bytes) in scores.iter_from(0) {
-            let is_twin = last_hash.replace(hash) == Some(hash);
-            if let Some((.., is_abbreviated)) = members.last_mut() {
-                *is_abbreviated &= !is_twin;
-            }
-            let score = u64::from_be_bytes(Score::decode(bytes.try_into().ok()?)?.to_bytes());
-            members.push((score, member, member.len() > WHOLE_BYTES_MAX && !is_twin));
-        }
-        members.sort_unstable();
         let (mut order, mut order_bytes) = (TreeBuilder::default(), OrderBytes::default());
-        for (score, member, is_abbreviated) in members {
-            order_bytes.add(member);
-            with_element(Score::of_bytes(score.to_be_bytes()), member, is_abbreviated, |new| order.push(new));
+        let (mut members, mut start) = (Vec::new(), None);
+        for end in ends_of_parts(&scores)?.into_iter().map(Some).chain([None]) {
+            let (mut all, mut last_hash) = (scores.iter_from(0).peekable(), None);
+            while let Some((hash, member, bytes)) = all.next() {
+                let is_twin =
+                    last_hash.replace(hash) == Some(hash) || all.peek().is_some_and(|it| it.0 == hash);
+                let key = (to_number(bytes)?, member);
+                if start <= Some(key) && end.is_none_or(|end| key < end) {
+                    members.push((key, member.len() > WHOLE_BYTES_MAX && !is_twin));
+                }
+            }
+            members.sort_unstable();
+            for ((score, member), is_abbreviated) in members.drain(..) {
+                order_bytes.add(member);
+                let score = Score::of_bytes(score.to_be_bytes());
+                with_element(score, member, is_abbreviated, |new| order.push(new));
+            }
+            start = end;
         }
         Some(LargeSortedSet { scores, order: order.finish(), order_bytes })
     }

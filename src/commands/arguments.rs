@@ -9,7 +9,7 @@ use quorate_store::{Bytes, ClusterVersion, Database, Key, Rule};
 use quorate_wire::resp::number::parse_i64;
 
 use super::error::CommandError;
-use super::fullness::Shortage;
+use super::shortage::Shortage;
 
 /// Up to this number of words are stored without an allocation. Most requests have no more.
 const INLINE_WORDS: usize = 4;

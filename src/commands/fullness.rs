@@ -15,6 +15,7 @@ use quorate_store::{ClusterVersion, Rule};
 use crate::batch::Batch;
 use crate::invocation::Invocation;
 use crate::properties::WhenFull;
+use crate::shortage::Shortage;
 use crate::spec::{Categories, Command, Flags, Run};
 use crate::table::find_name;
 
@@ -30,13 +31,6 @@ pub enum Fullness {
     Full,
     /// The margin is used up, too. Nothing can grow without a bound.
     Exhausted,
-}
-
-/// What a batch says about the fullness when the leader appended it. Needs [`Rule::ConsumerMargin`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Shortage {
-    pub(crate) is_exhausted: bool,
-    pub(crate) is_disk: bool,
 }
 
 /// Copies a batch, and replaces the selected commands that must not run at this fullness by `_oom`. A

@@ -4,8 +4,8 @@ use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_store::{Database, Origin, UserId};
 
 use super::arguments::{Arguments, Words};
-use super::fullness::Shortage;
 use super::mark::Mark;
+use super::shortage::Shortage;
 use super::spec::Command;
 use crate::spec::{Flags, Run};
 

@@ -75,6 +75,7 @@ mod server;
 mod settings;
 mod shards;
 mod sharing;
+mod shortage;
 mod spec;
 mod subcommands;
 pub mod subscriber_counts;

@@ -109,6 +109,8 @@ impl World {
         let key = format!("test:panic:{nodes}:{}", "x".repeat(usize::try_from(number % 20).unwrap_or(0) + 1));
         let batch = ClientBatch::new(Batch::one(&[if is_read { "get" } else { "incr" }, &key]));
         node.group.request(now, Requester::Nobody, batch, &mut node.peers);
+        // The deferred commands of idle workers get their timestamps now, too.
+        self.machines[at].unwritten_since.get_or_insert(self.now);
         self.schedule_turn(at);
     }
 

@@ -206,6 +206,8 @@ impl World {
             }
             let batch = ClientBatch::new(Batch::one(&["incr", HUNGRY_KEY]));
             process.node.group.request(now, Requester::Nobody, batch, &mut process.node.peers);
+            // The deferred commands of idle workers get their timestamps now, too.
+            self.machines[at].unwritten_since.get_or_insert(self.now);
             self.schedule_turn(at);
         } else if store.databases().memory_of(Database::default(), &Key::from(HUNGRY_KEY)) > 0 {
             let loses_power = self.prng.chance(500) || self.bug == Some(Bug::TrustJournalAfterPowerCut);

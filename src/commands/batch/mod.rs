@@ -56,13 +56,13 @@ pub use update::{Attempt, Update};
 use super::acl;
 use super::arguments::Words;
 use super::error::CommandError;
-use super::fullness::Shortage;
 use super::invocation::Invocation;
 use super::keyspace::geo::{
     GEORADIUS_STORE, {self},
 };
 use super::keyspace::transactions;
 use super::mark::Mark;
+use super::shortage::Shortage;
 use super::spec::{Command, Flags, Run};
 use super::table::find_name;
 

@@ -12,6 +12,7 @@
 //! | `other_subscriptions` | the subscribers of the other nodes |
 //! | `statistics`, `slow_log`, `denials` | counters; commands that took long, or were denied |
 
+mod accounts;
 mod call;
 pub(super) mod denials;
 mod health;
@@ -28,6 +29,7 @@ pub(super) mod statistics;
 pub(super) mod subscriptions;
 pub(super) mod tracking;
 
+pub use accounts::share_pool;
 pub use call::{AuthenticatedUser, Call, ClientState, SyncOptions};
 pub use denials::{DenialLog, DenialSource};
 pub use health::{Condition, NodeHealth};
@@ -47,6 +49,6 @@ pub use statistics::{
     Statistics,
 };
 pub use subscriptions::{
-    Kind as SubscriptionKind, Scope, SharedSubscriptions, SubscriptionCounts, Subscriptions, share_pool,
+    Kind as SubscriptionKind, Scope, SharedSubscriptions, SubscriptionCounts, Subscriptions,
 };
 pub use tracking::{Invalidation, SharedTracking, Tracking, redirect_of};

@@ -6,7 +6,6 @@ use std::ops::Bound;
 use std::rc::Rc;
 
 use quorate_base::limits::SUBSCRIPTIONS_BYTES_MAX;
-use quorate_base::pool::{Account, Pool};
 use quorate_raft::NodeId;
 use quorate_store::Message;
 use quorate_store::subscribers::Count;
@@ -14,7 +13,6 @@ pub use quorate_store::subscribers::Kind;
 use quorate_wire::resp::number::matches;
 
 use super::other_subscriptions::OtherSubscriptions;
-use super::tracking::Tracking;
 
 /// The subscriptions of a node, shared by the commands that change them and the code that delivers messages.
 pub type SharedSubscriptions = Rc<RefCell<Subscriptions>>;
@@ -87,18 +85,6 @@ fn name_memory(name: &[u8], subscribers: usize) -> usize {
         1 => name.len() + 112,
         _ => name.len() + 208 + 56 * subscribers,
     }
-}
-
-/// Updates the accounts of subscriptions and tracked keys, and adapts their limits to the pool. The prefixes
-/// of CLIENT TRACKING count as subscriptions, because the node cannot take them back.
-pub fn share_pool(pool: &Pool, subscriptions: &mut Subscriptions, tracking: &mut Tracking) {
-    pool.hold(Account::Subscriptions, subscriptions.memory() + tracking.prefix_bytes);
-    let limit = pool.limit(Account::Subscriptions);
-    subscriptions.set_memory_max(limit.saturating_sub(tracking.prefix_bytes));
-    tracking.prefix_bytes_max = limit.saturating_sub(subscriptions.memory());
-    tracking.reader_bytes_max = pool.limit(Account::TrackedKeys);
-    tracking.enforce_limits();
-    pool.hold(Account::TrackedKeys, tracking.reader_bytes);
 }
 
 impl Subscriptions {

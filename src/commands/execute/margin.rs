@@ -16,10 +16,11 @@ use quorate_store::{Database, Store};
 
 use super::limits::aborts_transaction;
 use crate::error::{CommandError, DISCARDED};
-use crate::fullness::{Shortage, is_producer};
+use crate::fullness::is_producer;
 use crate::invocation::Invocation;
 use crate::memory_limit::refusal;
 use crate::properties::WhenFull;
+use crate::shortage::Shortage;
 use crate::spec::{Outcome, Run};
 
 /// The largest hash with the status of a worker, in bytes.

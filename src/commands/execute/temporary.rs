@@ -5,14 +5,14 @@
 //! decide results, and a change needs a new rule.
 //!
 //! In a room with shares, the estimates assume the largest result. Otherwise SORT and the combinations of
-//! sets need none, because they count their memory for their [`allowance`](crate::allowance).
+//! sets need none, because they count their memory for their [`allowance`].
 
 use std::collections::BTreeSet;
 
 use quorate_base::budget::Shares;
 use quorate_store::{Key, Keyspace, Store};
 
-use super::room;
+use crate::allowance;
 use crate::invocation::Invocation;
 use crate::keyspace::work;
 use crate::properties::Temporary;
@@ -29,8 +29,8 @@ const STEPS_PER_BYTE: usize = 2;
 pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
     invocation.command.properties.temporary.is_none_or(|kind| {
         let space = store.databases().get(invocation.database);
-        match room::free_bytes(store) {
-            Some(free) => known_bytes(space, invocation, kind) <= free,
+        match store.free_bytes() {
+            Some(free) => known_bytes(space, invocation, kind) <= free.saturating_sub(allowance::held()),
             None => worst_case(space, invocation, kind) <= store.room().temporary_bytes_max(),
         }
     })

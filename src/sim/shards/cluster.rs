@@ -28,6 +28,8 @@ impl World {
         let batch = ClientBatch::new(Batch::one(&["del", &format!("test:{}", "x".repeat(500))]));
         let (now, node) = (self.local_time(at), &mut self.running(at).node);
         node.group.request(now, Requester::Nobody, batch, &mut node.peers);
+        // The deferred commands of idle workers get their timestamps now, too.
+        self.machines[at].unwritten_since.get_or_insert(self.now);
         self.schedule_turn(at);
     }
 }

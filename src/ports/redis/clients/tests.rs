@@ -602,7 +602,7 @@ fn a_read_is_refused_only_with_the_highest_limit() {
             break output;
         }
     };
-    assert_eq!((&limits[..], &output[..]), (&[0, 0, 4, 5][..], "-OOM too long\r\n"));
+    assert_eq!((&limits[..], &output[..]), (&[0, 0, 4, 6][..], "-OOM too long\r\n"));
 }
 
 #[test]

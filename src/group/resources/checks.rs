@@ -1,0 +1,202 @@
+//! What a node does in each turn: it measures, passes the reports on, and warns.
+
+use quorate_base::budget::Budget;
+use quorate_base::pool::{Account, Pool, UNLIMITED, to_usize};
+use quorate_base::time::{Instant, Span};
+use quorate_commands::{Condition, ProcessInfo};
+use quorate_replica::{MemoryReport, NodeReport, Pressure, hold_store};
+use quorate_store::Rule;
+
+use super::{Exchange, Heard, MeasureMemory, Measured, Measurement, Resources, Task};
+use crate::peers::{PeerMessage, Peers};
+use crate::{Group, Notice};
+
+/// How often the disk is measured while little is written, and reports are checked for their age.
+const INTERVAL: Span = Span::milliseconds(1_000);
+
+/// How long the memory of a voter limits log entries after it has stopped reporting. It may only be busy, or
+/// restart.
+const SILENCE_MAX: Span = Span::milliseconds(120_000);
+
+/// A smaller change of the memory is not reported, in bytes.
+const REPORTED_CHANGE_BYTES_MIN: usize = 256 << 10;
+
+impl Group {
+    /// The memory of this node.
+    pub fn pool(&self) -> &Pool {
+        &self.resources.pool
+    }
+
+    /// The memory that this process may use, as cluster version 7 divides it.
+    pub fn budget(&self) -> Budget {
+        let total = Some(self.pool().total()).filter(|total| *total < UNLIMITED).unwrap_or(0);
+        Budget::new(total as u64).with_keys(self.replica.store().databases().memory() as u64)
+    }
+
+    /// Lets [`Group::check_capacity`] measure with this function, which knows more than a [`ProcessInfo`].
+    pub fn watch_memory(&mut self, measure: MeasureMemory) {
+        self.resources.source = Some(measure);
+    }
+
+    /// The task that must free memory. The caller runs a defragmentation.
+    pub fn memory_task(&self) -> Option<Task> {
+        self.resources.gauge.task()
+    }
+
+    /// Reports that a defragmentation has ended, or that there will be none.
+    pub fn end_defragmentation(&mut self) {
+        self.resources.gauge.end_defragmentation();
+    }
+
+    /// Measures the memory of this process if that is due, and updates the limits. To be called in each turn.
+    pub fn check_capacity(&mut self, now: Instant, read: fn() -> ProcessInfo, notices: &mut Vec<Notice>) {
+        self.measure_memory(now, read);
+        let planned = self.planned_keys();
+        if std::mem::replace(&mut self.resources.planned, planned) != planned {
+            (self.integrity.must_report, self.resources.has_news) = (true, true);
+        }
+        if self.resources.has_news || self.integrity.has_news {
+            self.pass_reports(now);
+        }
+        self.warn_of_limits(notices);
+    }
+
+    fn measure_memory(&mut self, now: Instant, read: fn() -> ProcessInfo) {
+        let (replica, resources) = (&mut self.replica, &mut self.resources);
+        let Resources { pool, gauge, source, arriving, .. } = resources;
+        hold_store(pool, replica.store());
+        gauge.measure(now, pool, |trims| source.map_or_else(|| measurement_of(read()), |it| it(trims)));
+        arriving.take_if(|last| *last <= replica.status().applied);
+        // A node that loads another store must not lower the limits of the others.
+        let is_steady = arriving.is_none() && replica.condition() == Condition::Serving;
+        let running = || {
+            (replica.free_garbage().then_some(Task::Deletion))
+                .or(replica.large.has_job().then_some(Task::LargeCommand))
+        };
+        let (pressure, report) = if is_steady {
+            (gauge.judge(now, pool, running), MemoryReport::of(pool))
+        } else {
+            gauge.cancel_tasks();
+            (Pressure::None, MemoryReport::nominal(pool.total()))
+        };
+        self.has_new_requests |= std::mem::replace(&mut resources.pressure, pressure) > pressure;
+        let tolerance = (pool.spare() / 16).max(REPORTED_CHANGE_BYTES_MIN);
+        if resources.own.memory.map_or(pool.total() < UNLIMITED, |last| last.differs(report, tolerance)) {
+            (resources.own.memory, resources.has_news) = (Some(report), true);
+        }
+    }
+
+    fn planned_keys(&self) -> Option<usize> {
+        let (version, report) = (self.replica.version(), self.resources.own.memory?);
+        if version.has(Rule::MemoryPool) {
+            return Some(self.pool().planned_keys());
+        }
+        let budget = self.budget();
+        let planned =
+            if version.has(Rule::LargerReserve) { budget.keys_max() } else { budget.earlier_keys_max() };
+        // A leader of an earlier release gets no other report.
+        Some(to_usize(planned).min(report.capacity()))
+    }
+
+    /// Passes the reports of all members to the replica.
+    fn pass_reports(&mut self, now: Instant) {
+        let (own, resources) = (self.id(), &mut self.resources);
+        let report_of = |node| {
+            if node == own {
+                let Measured { memory, disk } = resources.own;
+                return NodeReport { node, planned: resources.planned, memory, disk: disk.map(to_usize) };
+            }
+            let exchange = resources.exchanges.entry(node).or_default();
+            let planned = self.integrity.capacity_of(node);
+            exchange.heard = planned.map(|planned| Heard { at: now, planned }).or(exchange.heard);
+            let memory = exchange.heard.filter(|heard| now - heard.at < SILENCE_MAX).map(|heard| {
+                let of_earlier_release = || to_usize(Budget::for_keys_max(heard.planned).total());
+                exchange.received.memory.unwrap_or_else(|| MemoryReport::nominal(of_earlier_release()))
+            });
+            NodeReport {
+                node,
+                planned: planned.map(to_usize),
+                memory,
+                disk: exchange.received.disk.map(to_usize),
+            }
+        };
+        let members = self.replica.membership().members().iter().map(|member| member.id);
+        let reports: Vec<NodeReport> = members.map(report_of).collect();
+        self.replica.set_reports(&reports);
+    }
+
+    fn warn_of_limits(&mut self, notices: &mut Vec<Notice>) {
+        let (resources, replica) = (&mut self.resources, &self.replica);
+        let (data, planned) = (resources.pool.held(Account::Keys) as u64, resources.planned());
+        let excessive = Some(replica.memory_limit().bytes).filter(|limit| planned > 0 && *limit > planned);
+        if std::mem::replace(&mut resources.excessive_limit, excessive) != excessive {
+            notices.extend(excessive.map(|limit| Notice::LimitAboveBudget { limit, capacity: planned }));
+        }
+        let (memory, disk) = (replica.memory_capacity(), replica.disk_capacity());
+        if resources.memory_warning.update(data, memory) {
+            notices.push(Notice::MemoryLow { data, capacity: memory, node: replica.bottleneck().smallest });
+        }
+        if resources.disk_warning.update(data, disk) {
+            notices.push(Notice::DiskLow { data, capacity: disk });
+        }
+    }
+
+    /// Measures the disk if that is due, and sends new reports of memory and disk to the other nodes.
+    pub fn check_disk(&mut self, now: Instant, peers: &mut Peers, notices: &mut Vec<Notice>) {
+        let (disk, resources) = (&mut self.snapshots.disk, &mut self.resources);
+        let is_due = resources.disk_measured_at.is_none_or(|at| now - at >= INTERVAL);
+        if is_due {
+            disk.measure(self.replica.store().databases().memory() as u64);
+            disk.age_seconds += 1;
+            resources.disk_measured_at = Some(now);
+        }
+        let capacity = Some(disk.capacity()).filter(|bytes| *bytes > 0);
+        if std::mem::replace(&mut resources.own.disk, capacity) != capacity || is_due {
+            resources.has_news = true;
+            self.pass_reports(now);
+            self.warn_of_limits(notices);
+        }
+        if std::mem::take(&mut self.resources.has_news) {
+            self.send_reports(peers);
+        }
+    }
+
+    fn send_reports(&mut self, peers: &mut Peers) {
+        // The restart for an upgrade can lower the capacity, and a leader of release 0.5.0 would evict keys
+        // down to it. So that release keeps the last report, unless it only uses it to postpone its version.
+        let is_enforced = self.replica.version().has(Rule::DiskCapacities);
+        let disk_rule = if is_enforced { Rule::NoEvictionForDisks } else { Rule::DiskCapacities };
+        let own = self.resources.own;
+        for (peer, Exchange { sent, .. }) in &mut self.resources.exchanges {
+            let mut send = |rule, message| peers.supports(*peer, rule) && peers.send(*peer, &message);
+            let is_new = |bytes: &u64| sent.disk.is_none_or(|known| known.abs_diff(*bytes) > bytes / 64);
+            if let Some(bytes) = own.disk.filter(is_new)
+                && send(disk_rule, PeerMessage::DiskCapacity(bytes))
+            {
+                sent.disk = own.disk;
+            }
+            if let Some(report) = own.memory.filter(|_| sent.memory != own.memory)
+                && send(Rule::MemoryPool, PeerMessage::Memory(report))
+            {
+                sent.memory = own.memory;
+            }
+        }
+    }
+
+    /// Adapts the log and the output for other nodes to the pool. To be called at the end of each turn.
+    pub(crate) fn adapt_to_pool(&mut self, peers: &mut Peers) {
+        let Resources { pool, pressure, .. } = &self.resources;
+        let old_values = self.replica.store().old_values_bytes();
+        pool.hold(Account::Replication, self.replication_bytes(peers) - old_values);
+        self.replica.adapt_to(pool, *pressure);
+        peers.limit_output(self.replica.replication_limits().output_bytes);
+    }
+}
+
+fn measurement_of(process: ProcessInfo) -> Measurement {
+    let used = to_usize(process.resident.saturating_sub(process.resident_files));
+    match process.memory_max {
+        0 => Measurement { total: UNLIMITED, used, available: UNLIMITED },
+        total => Measurement { total: to_usize(total), used, available: to_usize(process.memory_available) },
+    }
+}

@@ -11,6 +11,8 @@ named! {
     OldClusterServesAfterRecovery = "old-cluster-serves-after-recovery",
     /// Old nodes of a shard acknowledge a write before they have asked the other shards.
     OldShardAcknowledgesWrites = "old-shard-acknowledges-writes",
+    /// Old nodes of a shard know that they were replaced, but keep sending clients to themselves.
+    OldShardRedirectsToItself = "old-shard-redirects-to-itself",
     /// An empty node creates a cluster while a member that it does not list calls it.
     CreationBesideUnlistedMembers = "creation-beside-unlisted-members",
     /// A node votes as if an older copy of its directory were the latest.

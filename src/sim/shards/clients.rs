@@ -259,6 +259,8 @@ impl ShardSet {
         {
             self.checker.counters.count(Situation::Redirected, true);
             client.routes.insert(request.tag, place);
+            let is_loop = place.0 == shard && self.checker.is_old(shard);
+            self.recoveries.redirects_to_itself = is_loop.then_some(shard);
         } else if workload::is_result(error) && !matches!(request.kind, Kind::Generated) {
             return Ok(());
         } else if error.contains("OOM ") {

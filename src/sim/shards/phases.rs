@@ -79,7 +79,9 @@ pub(crate) fn run(options: &RunOptions) -> (RunResult, Coverage) {
     }
     let cause = violation.as_ref().zip(set.culprit.get());
     if let Some((violation, at)) = cause {
-        coverage.known_failure = set.worlds[at].known_failure(violation);
+        let is_loop = violation.id == "L2" && set.recoveries.redirects_to_itself == Some(at);
+        let of_shards = is_loop.then_some(KnownFailure::OldShardRedirectsToItself);
+        coverage.known_failure = set.worlds[at].known_failure(violation).or(of_shards);
     }
     let large = set.settings.has_large_values.then_some(("setrange", Feature::LargeValues));
     for (command, feature) in FEATURES.into_iter().chain(large) {

@@ -36,6 +36,8 @@ pub(super) struct Recoveries {
     informed: BTreeMap<usize, Vec<usize>>,
     /// Describes a write that old nodes have acknowledged although they could reach such a shard.
     pub(super) lost_write: Option<String>,
+    /// The old cluster that has sent the latest `MOVED`, if that named the cluster itself.
+    pub(super) redirects_to_itself: Option<usize>,
 }
 
 struct RecoveredData {

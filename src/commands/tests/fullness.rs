@@ -146,7 +146,7 @@ fn a_long_stream_is_delivered_in_parts() {
         assert_eq!(count(&run(&mut store, "xreadgroup group g c streams s 0")), Some(parts[0]));
     }
     let reply = run(&mut full.clone(), "xreadgroup group g c streams s >; del s");
-    assert!(matches!(reply, Value::Error(_)), "the transaction would delete entries that nobody has got");
+    assert!(matches!(reply, Value::Error(_)), "the transaction would delete undelivered entries");
     assert!(matches!(run(&mut full.clone(), "wait xread block 0 streams s 0"), Value::Error(_)));
 }
 

@@ -32,7 +32,10 @@ fn may_have_several_keys(command: &Command) -> bool {
 fn examine(node: &NodeInfo, batch: &Batch) {
     let found = &mut node.statistics.borrow_mut().cross_slot;
     for invocation in batch.commands().filter(|it| may_have_several_keys(it.command)) {
-        let has_one_key = matches!(invocation.command.keys, Keys::All(_)) && invocation.words.len() < 2;
+        let has_one_key = match invocation.command.run {
+            Run::Script { .. } => matches!(invocation.words[1], b"0" | b"1"),
+            _ => matches!(invocation.command.keys, Keys::All(_)) && invocation.words.len() < 2,
+        };
         let name = name_for_users(&invocation);
         let is_due = !has_one_key && found.get(name).is_none_or(|last| *last + PAUSE <= node.now);
         if is_due && slots_of(&invocation) == Slots::Several {

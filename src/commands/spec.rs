@@ -84,6 +84,12 @@ impl Command {
         self.flags.has(Flags::LARGE) || matches!(self.run, Run::Transaction)
     }
 
+    /// The same with this number of arguments. A fast command such as LPOP is only large with a count.
+    #[inline]
+    pub(crate) fn may_be_large_with(&self, arguments: usize) -> bool {
+        self.may_be_large() && (arguments > 1 || !self.flags.has(Flags::FAST))
+    }
+
     /// Whether the command can fill a string with zeros up to an offset. Always true for a transaction.
     pub(crate) fn may_pad(&self) -> bool {
         self.properties.padding.is_some() || matches!(self.run, Run::Transaction)

@@ -176,7 +176,8 @@ impl<'a> EntryRef<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
+    #[allow(clippy::inline_always, reason = "most callers need only a part of the result")]
     pub(super) fn stored(self) -> StoredValue<'a> {
         match self.0 {
             Form::Packed(record, _) => record.value(),
@@ -355,7 +356,8 @@ impl<'a> EntryRef<'a> {
     pub(super) fn sizes(self, key: KeyRef<'_>) -> Sizes {
         let expires_at = self.expires_at();
         let (mut sizes, is_list) = match self.stored() {
-            StoredValue::Object(value) => (value.sizes(), matches!(value, ObjectRef::List(_))),
+            StoredValue::Object(ObjectRef::List(list)) => (list.view().sizes(), true),
+            StoredValue::Object(value) => (value.sizes(), false),
             StoredValue::ShortList(list) => (list.sizes(), true),
         };
         let record_size = match self.0 {

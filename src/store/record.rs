@@ -177,7 +177,8 @@ impl<'a> Record<'a> {
         &self.0[key_start(self.0[0])..][..usize::from(self.0[1])]
     }
 
-    #[inline]
+    #[inline(always)]
+    #[allow(clippy::inline_always, reason = "most callers need only a part of the result")]
     pub(super) fn value(self) -> StoredValue<'a> {
         let (flags, key_bytes) = (self.0[0], usize::from(self.0[1]));
         let bytes = &self.0[key_start(flags) + key_bytes..self.0.len() - usize::from(flags >> PADDING_SHIFT)];

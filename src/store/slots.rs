@@ -123,7 +123,8 @@ impl Slots {
     }
 
     /// The key and the entry in a slot.
-    #[inline]
+    #[inline(always)]
+    #[allow(clippy::inline_always, reason = "most callers need only a part of the result")]
     pub(super) fn get(&self, slot: Slot) -> (&[u8], EntryRef<'_>) {
         match slot.location() {
             Location::Record(chunk, at) => {

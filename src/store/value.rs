@@ -65,19 +65,21 @@ impl Value {
     }
 
     /// The replies in this one; `None` if it is not a list of them.
+    #[inline]
     pub fn elements(&self) -> Option<&[Value]> {
-        match self {
+        let value = if let Value::Shared(value) = self { value } else { self };
+        match value {
             Value::Array(values)
             | Value::Map(values)
             | Value::Set(values)
             | Value::Pairs(values)
             | Value::PairedMap(values) => Some(values),
-            Value::Shared(value) => value.elements(),
             _ => None,
         }
     }
 
     /// Approximate size in memory, in bytes. It is equal on all processors.
+    #[inline]
     pub fn size(&self) -> usize {
         let content_bytes = match self {
             Value::Okay | Value::Nil | Value::NilArray | Value::Integer(_) | Value::Double(_) => 0,

@@ -246,7 +246,7 @@ impl Batch {
         self.count += 1;
         self.has_writes |= command.is_write();
         self.usually_changes_data = self.usually_changes_data || command.usually_changes_data(arguments);
-        self.may_be_large |= command.may_be_large();
+        self.may_be_large |= command.may_be_large_with(arguments.len());
         self.may_pad |= command.may_pad();
         self.needs_room |= command.needs_room(self.database) || command.delivers();
         self.may_change_items |= command.properties.items.is_some();
@@ -257,6 +257,7 @@ impl Batch {
     }
 
     /// Notes the watched keys and the commands of a transaction.
+    #[inline(never)]
     fn note_transaction(&mut self, arguments: &[&[u8]]) {
         if transactions::watches_databases(arguments) {
             self.version = self.version.max(ClusterVersion::V4);
@@ -503,7 +504,7 @@ impl<'a> Commands<'a> {
     pub(super) fn visit_first_keys(mut self, visit: &mut impl FnMut(Database, &[u8])) -> bool {
         let mut may_be_large = false;
         while let Ok(Some((command, count))) = self.read_command() {
-            may_be_large |= command.may_be_large();
+            may_be_large |= command.may_be_large_with(count);
             let key_at = match command.run {
                 Run::Transaction => usize::MAX,
                 Run::Script { .. } => 2,
@@ -558,7 +559,24 @@ impl<'a> Commands<'a> {
 
     /// Finds the row of the next command in the command table, and reads the number of its arguments. `None`
     /// after the last command.
+    #[inline]
     fn read_command(&mut self) -> Result<Option<(&'static Command, usize)>, Malformed> {
+        if let (Some(last), [words @ 2..0x80, length @ ..0x80, rest @ ..]) = (self.last, self.bytes)
+            && let Some((name, rest)) = rest.split_at_checked(usize::from(*length))
+            && is_name_of(last, name)
+            && let count = usize::from(words - 1)
+            && last.accepts(last.name_words() + count)
+            && count <= rest.len()
+        {
+            self.bytes = rest;
+            return Ok(Some((last, count)));
+        }
+        self.read_any_command()
+    }
+
+    /// The part of `read_command` for all but a short repetition of the previous command.
+    #[inline(never)]
+    fn read_any_command(&mut self) -> Result<Option<(&'static Command, usize)>, Malformed> {
         if self.bytes.is_empty() {
             return Ok(None);
         }
@@ -571,13 +589,7 @@ impl<'a> Commands<'a> {
         }
         let count = count.checked_sub(1).ok_or(Malformed)?;
         let command = match self.last {
-            // Names are so short that a call of `memcmp` would take longer.
-            Some(last)
-                if last.name.len() == name.len()
-                    && last.name.bytes().zip(name).all(|(one, other)| one == *other) =>
-            {
-                last
-            }
+            Some(last) if is_name_of(last, name) => last,
             _ => find_name(name).filter(|command| command.uses_store()).ok_or(Malformed)?,
         };
         self.last = Some(command);
@@ -675,8 +687,15 @@ impl fmt::Debug for Invocation<'_> {
     }
 }
 
+/// Names are so short that a call of `memcmp` would take longer.
+#[inline]
+fn is_name_of(command: &Command, name: &[u8]) -> bool {
+    command.name.len() == name.len() && command.name.bytes().zip(name).all(|(one, other)| one == *other)
+}
+
 /// The cluster version that a command needs, without the commands in a transaction. Version 4 has introduced
 /// the databases other than 0, and has higher size limits.
+#[inline]
 fn own_version(command: &Command, database: Database, arguments: &[&[u8]]) -> ClusterVersion {
     if arguments.len() > ARGUMENTS_MAX_V5 {
         return ClusterVersion::V6;

@@ -32,7 +32,7 @@ pub(super) fn reply_within(
     elements: impl Iterator<Item = Value>,
 ) -> Result<Vec<Value>, CommandError> {
     check_count(elements.size_hint().0, bytes_max)?;
-    let (mut values, mut bytes) = (Vec::new(), 0);
+    let (mut values, mut bytes) = (Vec::with_capacity(elements.size_hint().0), 0);
     for value in elements {
         bytes += value.size();
         if allowance::exceeds(bytes, bytes_max) {

@@ -24,15 +24,15 @@ pub fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
         Value::Error(text) => writer.error(text.lines().next().unwrap_or_default()),
         Value::Array(values) => {
             writer.array(values.len());
-            values.iter().for_each(|value| write_value(writer, value));
+            write_all(writer, values);
         }
         Value::Map(values) => {
             writer.map(values.len() / 2);
-            values.iter().for_each(|value| write_value(writer, value));
+            write_all(writer, values);
         }
         Value::Set(values) => {
             writer.set(values.len());
-            values.iter().for_each(|value| write_value(writer, value));
+            write_all(writer, values);
         }
         // RESP3 has a list for each pair, and RESP2 one list of all elements.
         Value::Pairs(values) => {
@@ -42,23 +42,33 @@ pub fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
                 if is_nested {
                     writer.array(pair.len());
                 }
-                pair.iter().for_each(|value| write_value(writer, value));
+                write_all(writer, pair);
             }
         }
         Value::PairedMap(values) if writer.protocol() == Protocol::Resp3 => {
             writer.map(values.len() / 2);
-            values.iter().for_each(|value| write_value(writer, value));
+            write_all(writer, values);
         }
         Value::PairedMap(values) => {
             writer.array(values.len() / 2);
             for pair in values.chunks(2) {
                 writer.array(pair.len());
-                pair.iter().for_each(|value| write_value(writer, value));
+                write_all(writer, pair);
             }
         }
         Value::Double(number) => writer.double(number.get()),
         Value::NilArray => writer.null_array(),
         Value::Encoded(bytes) => writer.encoded(bytes),
         Value::Shared(value) => write_value(writer, value),
+    }
+}
+
+fn write_all(writer: &mut ReplyWriter<'_>, values: &[Value]) {
+    for value in values {
+        match value {
+            // Most elements are strings, for which the recursion would take a third of the time.
+            Value::Bytes(bytes) => writer.bulk(bytes),
+            _ => write_value(writer, value),
+        }
     }
 }

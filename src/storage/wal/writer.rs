@@ -476,7 +476,9 @@ impl<D: Disk> Writer<D> {
     fn write_record(&mut self) -> Result<RecordLocation, DiskFailure> {
         let active = &mut self.active;
         let checksum = self.record.finish(active.segment.header_checksum, active.link);
-        let file = active.segment.number.file_name();
+        let number = active.segment.number;
+        // The name is only formatted for an error.
+        let failed = |operation, error| Err::<(), _>(error).during(operation, &number.file_name());
         let end = active.offset + self.record.len() as u64;
         // One large record among small ones must not count for long.
         let counted = self.record.len().min(AVERAGED_RECORDS * SMALL_RECORD_BYTES);
@@ -484,8 +486,8 @@ impl<D: Disk> Writer<D> {
             (self.average_record_bytes * (AVERAGED_RECORDS - 1) + counted) / AVERAGED_RECORDS;
         let zero_count = zeros_ahead(active, end, self.average_record_bytes);
         let pieces = self.record.pieces().chain(zeros(zero_count));
-        self.disk.append(&mut active.file, active.offset, pieces).during("write", &file)?;
-        self.disk.sync(&active.file).during("sync", &file)?;
+        self.disk.append(&mut active.file, active.offset, pieces).or_else(|error| failed("write", error))?;
+        self.disk.sync(&active.file).or_else(|error| failed("sync", error))?;
         let location =
             RecordLocation { segment: active.segment.number, offset: active.offset, link: active.link };
         (active.offset, active.written) = (end, active.written.max(end + zero_count));

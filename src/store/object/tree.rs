@@ -432,6 +432,7 @@ impl Node {
     #[inline]
     fn prefix(&self) -> u64 {
         match self {
+            Node::Leaf(packed) if matches!(packed.layout(), Layout::OnlyValues) => prefix(&[]),
             Node::Leaf(_) => prefix(self.first_key()),
             Node::Branch(children) => children[0].prefix,
         }
@@ -546,11 +547,15 @@ fn edit_branch(branch: &mut Branch, len: usize, place: Place, edit: Edit<'_>) ->
 }
 
 /// Joins the child at `index` with a neighbour if it is small.
+#[inline]
 fn join_small(children: &mut Vec<Child>, index: usize) {
-    if children.len() < 2 || !children[index].node.is_small() {
-        return;
+    if children.len() >= 2 && children[index].node.is_small() {
+        join_with_next(children, index.min(children.len() - 2));
     }
-    let first = index.min(children.len() - 2);
+}
+
+#[inline(never)]
+fn join_with_next(children: &mut Vec<Child>, first: usize) {
     if let Some(joined) = children[first].join(&children[first + 1]) {
         children[first] = joined;
         children.remove(first + 1);

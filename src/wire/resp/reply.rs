@@ -180,6 +180,7 @@ impl<'a> ReplyWriter<'a> {
     }
 
     /// Appends a line with the type byte `kind` and a length or a number of elements, such as `$5` or `*2`.
+    #[inline]
     fn header(&mut self, kind: u8, count: usize) {
         match u8::try_from(count) {
             // Most counts are short. Appending a fixed number of bytes needs no call.
@@ -187,12 +188,15 @@ impl<'a> ReplyWriter<'a> {
             Ok(count @ ..100) => {
                 self.buffer.extend_from_slice(&[kind, b'0' + count / 10, b'0' + count % 10, b'\r', b'\n']);
             }
-            _ => {
-                self.buffer.push(kind);
-                format_u64(count as u64, self.buffer);
-                self.end();
-            }
+            _ => self.long_header(kind, count),
         }
+    }
+
+    #[inline(never)]
+    fn long_header(&mut self, kind: u8, count: usize) {
+        self.buffer.push(kind);
+        format_u64(count as u64, self.buffer);
+        self.end();
     }
 
     /// Appends a simple string or an error. Line ends in it become spaces.

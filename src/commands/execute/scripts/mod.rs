@@ -36,6 +36,8 @@ mod reply;
 mod values;
 mod work;
 
+use std::cell::Cell;
+
 use host::Access;
 use machine::{Call, Source};
 use quorate_base::hexadecimal;
@@ -58,6 +60,17 @@ use crate::spec::{Command, Outcome, Run};
 fn hash_of(text: &[u8]) -> ScriptHash {
     let hash = digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, text);
     hash.as_ref().try_into().expect("a SHA-1 hash has 20 bytes")
+}
+
+/// Like [`hash_of`], for EVAL. Clients repeat its text, and comparing that is much faster than hashing it.
+fn hash_of_called(store: &Store, text: &[u8]) -> ScriptHash {
+    thread_local! {
+        static LAST: Cell<ScriptHash> = const { Cell::new([0; _]) };
+    }
+    if store.scripts().get(&LAST.get()).is_none_or(|stored| **stored != *text) {
+        LAST.set(hash_of(text));
+    }
+    LAST.get()
 }
 
 /// The keys, or the other arguments.
@@ -87,7 +100,7 @@ fn find_source<'a>(
     Ok(match command.properties.script {
         Some(ScriptSource::Function) => Source::Function(libraries::find(store, args[0])?),
         Some(ScriptSource::Text) => {
-            let hash = hash_of(args[0]);
+            let hash = hash_of_called(store, args[0]);
             check_room(store, &hash, args[0])?;
             Source::Script { hash, text: Some(args[0]) }
         }

@@ -77,6 +77,16 @@ def _counting(outcomes: Sequence[Outcome]) -> list[Outcome]:
     return [outcome for outcome in outcomes if not outcome.broken_guarantees]
 
 
+def _comparable(symptom: Symptom, ours: Outcome, outcomes: Sequence[Outcome]) -> list[Outcome]:
+    """A program that refuses what this build stores has less reason to evict."""
+    def has_done_less(other: Outcome) -> bool:
+        return any(each.harm is Harm.REFUSED and not ours.amount_like(each)
+                   for each in other.amounts)
+
+    return [other for other in _counting(outcomes)
+            if symptom.harm is not Harm.EVICTED or not has_done_less(other)]
+
+
 def _is_worse(symptom: Symptom, ours: Outcome, theirs: Sequence[Outcome]) -> bool:
     return symptom in flaws(ours) and all(
         ours.amounts[symptom] >= FACTOR * other.amount_like(symptom) for other in theirs)
@@ -96,7 +106,7 @@ def _judge_symptom(symptom: Symptom, runs: Runs, releases: Sequence[str]) -> Uni
     ours = runs[OURS]
     kind = Kind.NOT_COMPARED
     for release in releases:
-        theirs = _counting(runs.get(release, ()))
+        theirs = _comparable(symptom, ours[0], runs.get(release, ()))
         if len(runs.get(release, ())) - len(theirs) >= BROKEN_RUNS_MAX:
             continue
         if not theirs:

@@ -58,6 +58,12 @@ class Verdict(unittest.TestCase):
         self.assertEqual(kinds([{STALL: 29}], *others), [Kind.NO_WORSE])
         self.assertEqual(kinds([{STALL: 30}], *others), [Kind.FAILURE])
 
+    def test_evictions_are_only_compared_with_runs_that_refuse_no_more(self):
+        evicts = {Symptom(Harm.EVICTED, "cache", "keys"): 700}
+        self.assertEqual(kinds([evicts], [evicts], [REFUSES], [evicts]), [Kind.NO_WORSE])
+        self.assertEqual(kinds([evicts], [GOOD], [REFUSES]), [Kind.FAILURE])
+        self.assertIn(Kind.FAILURE, kinds([evicts | REFUSES], [REFUSES], [REFUSES]))
+
     def test_a_failover_is_no_stall(self):
         failover = STALL._replace(action=Event.FROZEN_LEADER.value)
         self.assertEqual(kinds([{failover: 4}]), [])

@@ -114,6 +114,20 @@ fn scripts_use_much_of_the_free_memory_and_give_it_back() {
 }
 
 #[test]
+fn new_collections_are_charged_for_their_compact_form() {
+    for (count, step) in [
+        (4_000, "redis.call('zadd', 'z', i, ('x'):rep(1000) .. i)"),
+        (3_000, "redis.call('sadd', i, unpack(t))"),
+        (2_500, "redis.call('rpush', 'l', unpack(t))"),
+    ] {
+        let text = format!(
+            "local t = {{}} for n = 1, 400 do t[n] = '' .. n * 999 end for i = 1, {count} do {step} end"
+        );
+        assert_charged_for_its_use(&new_store(), step, &script(&text));
+    }
+}
+
+#[test]
 fn a_small_node_updates_a_large_document() {
     let order = |at| format!(r#"{{"id": {at}, "name": "article {at}", "tags": ["new", "sale"], "n": 2}}"#);
     let text = format!(r#"{{"orders": [{}]}}"#, (0..18_600).map(order).collect::<Vec<_>>().join(", "));
@@ -156,6 +170,7 @@ fn combinations_are_charged_for_their_result() {
         "sunionstore k s t",
         "sinterstore k s t",
         "sinterstore k long",
+        "zunionstore k 1 long",
         "sort z alpha store k",
         "sort s alpha store k",
     ] {

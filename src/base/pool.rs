@@ -13,6 +13,12 @@ pub const PROGRAM_BYTES: usize = 4 << 20;
 /// The total of a node that knows no limit. Sums of a few such sizes do not overflow.
 pub const UNLIMITED: usize = usize::MAX / 16;
 
+/// A request or a reply of this size works even if the node has no memory left, in bytes.
+pub const SINGLE_BYTES_MIN: usize = 2 << 20;
+
+/// A reply needs up to this many times its size: for its elements, and for their encoding.
+pub const REPLY_COPIES: usize = 2;
+
 /// What a port can always use for its buffers, in bytes. The largest etcd request in JSON fits.
 const PORT_BYTES_MIN: usize = 3 << 20;
 
@@ -22,6 +28,11 @@ const ACCOUNT_BYTES_MIN: usize = 1 << 20;
 /// A size from a setting or a file, but at most [`UNLIMITED`].
 pub fn to_usize(bytes: u64) -> usize {
     usize::try_from(bytes).map_or(UNLIMITED, |bytes| bytes.min(UNLIMITED))
+}
+
+/// How many of these free bytes a log entry may use. Whatever it keeps, the next reply must fit.
+pub fn for_entry(free: usize) -> usize {
+    free - (REPLY_COPIES * SINGLE_BYTES_MIN).min(free / 4)
 }
 
 /// A part of a node that holds memory.
@@ -81,6 +92,8 @@ pub struct Pool {
     total: usize,
     /// Only one thread uses them, but the released types that contain a pool are `Sync`.
     held: [AtomicUsize; Account::COUNT],
+    /// The part of `held` that is only reserved, so that no measurement finds it yet.
+    unfilled: AtomicUsize,
     unaccounted: Unaccounted,
 }
 
@@ -94,7 +107,12 @@ impl Pool {
     /// The pool of an empty node that may use `total` bytes.
     #[inline]
     pub fn new(total: usize) -> Pool {
-        Pool { total: total.min(UNLIMITED), held: Default::default(), unaccounted: Unaccounted::default() }
+        Pool {
+            total: total.min(UNLIMITED),
+            held: Default::default(),
+            unfilled: AtomicUsize::new(0),
+            unaccounted: Unaccounted::default(),
+        }
     }
 
     /// Records the result of a measurement.
@@ -107,6 +125,16 @@ impl Pool {
     #[inline]
     pub fn hold(&self, account: Account, bytes: usize) {
         self.held[account as usize].store(bytes.min(UNLIMITED), Ordering::Relaxed);
+    }
+
+    /// Records how much of what the accounts hold is only reserved.
+    pub fn set_unfilled(&self, bytes: usize) {
+        self.unfilled.store(bytes, Ordering::Relaxed);
+    }
+
+    /// How much of a measurement the accounts explain.
+    pub fn explained(&self) -> usize {
+        self.accounted().saturating_sub(self.unfilled.load(Ordering::Relaxed))
     }
 
     /// What an account holds.

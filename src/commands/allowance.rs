@@ -10,7 +10,8 @@ use crate::error::CommandError;
 use crate::memory_limit::does_not_fit;
 use crate::spec::Outcome;
 
-/// A reply exists twice while it is encoded, converted for a script, or stored as a value.
+/// A reply exists twice while it is encoded, converted for a script, or stored as a value. Unlike the number
+/// of the pool, this one decides results.
 pub(crate) const REPLY_COPIES: usize = 2;
 
 /// A limit for a command, in bytes.

@@ -123,6 +123,7 @@ pub use hot_keys::HotKeys;
 pub use invocation::Invocation;
 pub use item_scope::ItemScope;
 pub use keyspace::blocking::{may_wait, timeout, timeout_in_version};
+pub use keyspace::copies::copied_bytes;
 pub use keyspace::payloads::{ObjectBuilder, visit};
 pub use keyspace::streams::message_of_fields;
 pub use keyspace::transactions::{WatchedKey, revision_of};

@@ -4,7 +4,7 @@
 //! has no list of names. So a new command needs changes only in the file of its family.
 
 use quorate_store::shards::Shard;
-use quorate_store::{ClusterVersion, EventClasses, Keyspace, Store, Value};
+use quorate_store::{ClusterVersion, EventClasses, Key, Keyspace, Store, Value};
 
 use crate::arguments::Arguments;
 use crate::error::CommandError;
@@ -38,6 +38,8 @@ properties! {
     script_work: ScriptWork,
     /// Which memory it needs beside its reply while it runs; see `execute::temporary`.
     temporary: Temporary,
+    /// In how many places it changes the collection of which key; see `keyspace::copies`.
+    places: OfKeys<Option<(Key, usize)>>,
     /// Up to which byte it fills the string in its first argument with zeros.
     padding: OfWords<Option<usize>>,
     /// Why it may run when the memory is full, although it can need more; see `fullness`.

@@ -48,6 +48,15 @@ impl Group {
 }
 
 impl ClusterView<'_> {
+    /// How much of the free memory a port must leave until the entries in the log are executed, in bytes.
+    /// `None` if it need not wait for them, or if later entries would not get less.
+    pub fn promised_bytes(&self) -> Option<usize> {
+        let group = &self.group;
+        let counts = group.replica.membership().will_vote(group.id()) && group.reports_measured_memory();
+        let promised = group.replica.promised_bytes().filter(|_| counts)?;
+        promised.checked_sub(self.pool().unaccounted().foreign)
+    }
+
     /// Records that the buffers of the Redis port or the etcd port use this many bytes. Returns how many they
     /// may use at present.
     pub fn account_buffers(&self, port: ConnectionKind, used: usize) -> usize {

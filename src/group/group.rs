@@ -487,10 +487,12 @@ impl Group {
             return self.forward(now.monotonic, number, batch, leader, peers);
         }
         if leader != self.id {
-            if let Some(batch) = self.read_on_follower(now.monotonic, (number, batch), leader, peers) {
-                self.forward(now.monotonic, number, batch, leader, peers);
-            }
-            return;
+            return match self.read_on_follower(now.monotonic, (number, batch), leader, peers) {
+                // One large write can fill the output.
+                Some(batch) if peers.is_congested(leader) => self.pending.enqueue(number, batch),
+                Some(batch) => self.forward(now.monotonic, number, batch, leader, peers),
+                None => {}
+            };
         }
         if let Some(response) = self.end_deferred(&batch.request.batch) {
             return self.pending.respond(now.monotonic, number, response);

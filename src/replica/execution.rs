@@ -74,7 +74,9 @@ impl Replica {
 
     /// Whether committed entries wait for a job, or for a task that frees memory.
     pub(super) fn is_execution_stalled(&self) -> bool {
-        self.large.is_stalled || self.resources.pressure() == Pressure::PausesExecution
+        self.large.is_stalled
+            || self.lacks_memory_for_copies()
+            || self.resources.pressure() == Pressure::PausesExecution
     }
 
     /// Stops or continues the execution, after [`Replica::is_execution_stalled`] may have changed.
@@ -143,8 +145,11 @@ impl Replica {
                 return true;
             }
             Decision::Wait => Ok(false),
-            Decision::Execute if may_be_large => contain(|| self.prepare_entry(at.index, update.commands)),
-            Decision::Execute => Ok(true),
+            Decision::Execute if !may_be_large && !self.shares_values() => Ok(true),
+            Decision::Execute => contain(|| {
+                self.take_copies(update.commands)
+                    && (!may_be_large || self.prepare_entry(at.index, update.commands))
+            }),
         };
         let failure = match is_ready {
             Ok(true) => match self.apply_update(at, bytes, update) {

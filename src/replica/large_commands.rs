@@ -119,6 +119,11 @@ impl LargeCommands {
         self.reads.len() + usize::from(self.has_write())
     }
 
+    /// Whether a large read has its keys as they were earlier.
+    pub(super) fn has_read(&self) -> bool {
+        !self.reads.is_empty()
+    }
+
     /// Whether a large write is not in the log yet.
     pub(super) fn has_write(&self) -> bool {
         self.write.is_some()
@@ -132,7 +137,7 @@ impl LargeCommands {
 
     /// Whether another thread executes a command.
     pub fn has_job(&self) -> bool {
-        self.is_stalled || !self.reads.is_empty() || !matches!(self.proposal_job, ProposalJob::None)
+        self.is_stalled || self.has_read() || !matches!(self.proposal_job, ProposalJob::None)
     }
 
     /// Whether KEYS is in progress. Then [`LargeCommands::note_change`] must be called.

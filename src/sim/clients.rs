@@ -539,6 +539,7 @@ impl World {
         self.clients[at].input.extend_from_slice(bytes);
         while let Some((reply, used)) = parse(&self.clients[at].input) {
             self.clients[at].input.drain(..used);
+            let reply = crate::requests::without_cause(reply);
             if self.clients[at].login == Login::Sent {
                 // If AUTH has failed, the requests after it fail as well.
                 self.clients[at].login = if reply == Value::Okay { Login::Done } else { Login::Needed };

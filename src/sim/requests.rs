@@ -29,6 +29,13 @@ pub(super) fn is_cut(reply: &Value) -> bool {
     lower_limits::are_active() && matches!(reply, Value::Error(text) if **text == *TOO_LONG)
 }
 
+/// A reply without the cause that the node of the client has added to [`TOO_LONG`].
+pub(super) fn without_cause(reply: Value) -> Value {
+    let Value::Error(text) = &reply else { return reply };
+    let parts = text.split_once("; node ").filter(|_| text.starts_with(TOO_LONG));
+    parts.map(|(error, _)| Value::Error(error.into())).unwrap_or(reply)
+}
+
 /// Whether an error says that a request was undone, because it has raised the keys above a lowered limit.
 pub(super) fn lacks_room(error: &str) -> bool {
     lower_limits::for_room(u64::MAX) < u64::MAX && error.contains("OOM nothing was done")

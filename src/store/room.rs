@@ -9,14 +9,9 @@
 //! limit for the *lasting state*: the keys and [`Store::sessions_bytes`]. Many entries are in flight at once,
 //! so the room also has the size of that state when the memory was measured. Earlier rooms have [`Shares`].
 //!
-//! Keys count with [`Store::allocated_bytes`], which is equal on all nodes and in all releases, and not below
-//! `used_memory`. Beside shares, they count with [`counted_bytes`](crate::Databases::counted_bytes). This
-//! file decides results, so a change needs a new rule.
-//!
-//! # Known limitations
-//!
-//! * A new sorted set with long members counts with twice its memory, and a set of a few hundred integers
-//!   with up to six times, because cluster version 6 needed that much.
+//! Keys count with [`Store::charged_bytes`], which is equal on all nodes. Beside shares, they count with
+//! [`counted_bytes`](crate::Databases::counted_bytes). This file decides results, so a change needs a new
+//! rule.
 
 use quorate_base::budget::{Budget, Consumer, Shares};
 use quorate_base::limits::{
@@ -36,9 +31,6 @@ const LIMIT_BYTES_MIN: usize = 1 << 20;
 
 /// The history has room for the change of the longest etcd request, with its old and its new value.
 const HISTORY_BYTES_MIN: usize = 4 << 20;
-
-/// What an entry can use although no memory is free, in bytes. The reserve of a node covers it.
-const FREE_BYTES_MIN: u64 = 3 << 20;
 
 /// An entry leaves the free memory divided by this for the rounding of allocations, and for the replies to
 /// its earlier commands.
@@ -112,8 +104,11 @@ impl Room {
     /// The size of the encoding.
     pub const ENCODED_BYTES: usize = 20;
 
+    /// What an entry can use although no memory is free, in bytes. The reserve of a node covers it.
+    pub const FREE_BYTES_MIN: u64 = 3 << 20;
+
     /// The room with the shares of a budget. `keys_allowed` follows from `maxmemory`, and `keys_max` from the
-    /// memory of the machine; the first is in allocated bytes, and the second in counted ones.
+    /// memory of the machine; the first is in charged bytes, and the second in counted ones.
     pub fn new(budget: Budget, keys_allowed: u64, keys_max: u64) -> Room {
         let share = |consumer| if budget.total() == 0 { u64::MAX } else { budget.share(consumer) as u64 };
         let [execution, etcd_history, sessions] =
@@ -128,7 +123,7 @@ impl Room {
     }
 
     /// The room from [`Rule::MemoryPool`] on. The entry may use `free` bytes while it is executed, of which
-    /// `growth` may remain in `store`. `keys_allowed` follows from `maxmemory`, in allocated bytes.
+    /// `growth` may remain in `store`. `keys_allowed` follows from `maxmemory`, in charged bytes.
     pub fn from_pool(store: &Store, free: usize, growth: usize, keys_allowed: u64) -> Room {
         let keys_allowed = Units::of(keys_allowed);
         if Units::of(free.min(growth) as u64) == Units(u32::MAX) {
@@ -270,7 +265,7 @@ impl Room {
 /// How many of these free bytes an entry may count.
 #[inline]
 fn usable(free: u64) -> u64 {
-    (free - free / MARGIN_DIVISOR).max(FREE_BYTES_MIN)
+    (free - free / MARGIN_DIVISOR).max(Room::FREE_BYTES_MIN)
 }
 
 /// A size as a limit of at most `usual` bytes.
@@ -289,8 +284,8 @@ fn to_usize(bytes: u64) -> usize {
 pub struct RoomUsage {
     /// The size of all keys at the beginning, in counted bytes.
     pub(super) keys_before: u64,
-    /// The same in allocated bytes.
-    pub(super) allocated_before: u64,
+    /// The same in charged bytes.
+    pub(super) charged_before: u64,
     /// Whether all keys of a database were deleted or replaced, so that nothing can be undone.
     pub(super) is_final: bool,
     /// The size of the messages for subscribers, in bytes. They count on nodes without subscribers, too.
@@ -307,12 +302,20 @@ impl Store {
         self.databases().memory_in(Rule::AllocatedSizes.since()) as u64
     }
 
+    /// The memory of the keys for a room, in bytes.
+    pub fn charged_bytes(&self) -> u64 {
+        match self.version().has(Rule::MemoryPool) {
+            true => self.databases().memory_in(Rule::MemoryPool.since()) as u64,
+            false => self.allocated_bytes(),
+        }
+    }
+
     /// The free memory that earlier entries and [`Store::attempt`] have left, in bytes. `None` if the room
     /// has shares.
     #[inline]
     pub fn free_bytes(&self) -> Option<usize> {
         let Memory::Pool { free, lasting } = self.room().memory else { return None };
-        let keys_before = self.room_usage().map_or_else(|| self.allocated_bytes(), |it| it.allocated_before);
+        let keys_before = self.room_usage().map_or_else(|| self.charged_bytes(), |it| it.charged_before);
         // Deletions free nothing here, because a snapshot or the etcd history may still have the values.
         let grown = (keys_before + self.sessions_bytes() as u64).saturating_sub(lasting.bytes());
         let attempted = self.room_usage().map_or(0, |usage| self.attempted_bytes(usage));
@@ -321,19 +324,20 @@ impl Store {
 
     /// The memory for the changes in [`Store::attempt`], their undo and their messages, in bytes.
     fn attempted_bytes(&self, usage: RoomUsage) -> u64 {
+        let (counted, undo) = (self.databases().counted_bytes() as u64, self.databases().old_bytes());
         // The undo is in counted bytes, so the values that have moved there must leave the keys as such.
-        let counted = self.databases().counted_bytes() as u64;
-        let changes = (counted + self.databases().old_bytes()).saturating_sub(usage.keys_before);
-        let allocated = self.allocated_bytes().saturating_sub(usage.allocated_before);
-        let uncounted = allocated.saturating_sub(counted.saturating_sub(usage.keys_before));
-        changes + uncounted + usage.message_bytes
+        let copies = undo.saturating_sub(usage.keys_before.saturating_sub(counted));
+        let least = copies + self.charged_bytes().saturating_sub(usage.charged_before);
+        // The counted size covers tables that grow, but is several times the memory of a compact value.
+        let changes = (counted + undo).saturating_sub(usage.keys_before).clamp(least, least + least / 2);
+        changes + usage.message_bytes
     }
 
     /// By how many bytes the keys may still grow on the tightest voter.
     pub fn growth_bytes(&self) -> u64 {
         match self.room().memory {
             Memory::Shares { .. } => self.keys_max().saturating_sub(self.databases().counted_bytes() as u64),
-            Memory::Pool { .. } => self.keys_max().saturating_sub(self.allocated_bytes()),
+            Memory::Pool { .. } => self.keys_max().saturating_sub(self.charged_bytes()),
         }
     }
 
@@ -373,14 +377,14 @@ impl Store {
         self.room_usage().is_some_and(|usage| {
             // Otherwise each such script could add one more value that remains.
             let kept = |before: u64| if usage.is_final { 0 } else { before };
-            let (room, allocated) = (self.room(), self.allocated_bytes());
+            let (room, charged) = (self.room(), self.charged_bytes());
             let (keys, before) = match room.memory {
                 Memory::Shares { .. } => (self.databases().counted_bytes() as u64, usage.keys_before),
-                Memory::Pool { .. } => (allocated, usage.allocated_before),
+                Memory::Pool { .. } => (charged, usage.charged_before),
             };
             keys > kept(before) && keys > lower_limits::for_room(self.keys_max())
                 || !usage.ignores_maxmemory
-                    && allocated > room.keys_allowed.bytes().max(kept(usage.allocated_before))
+                    && charged > room.keys_allowed.bytes().max(kept(usage.charged_before))
         })
     }
 
@@ -456,7 +460,7 @@ impl Store {
     }
 
     fn lasting_bytes(&self) -> u64 {
-        self.allocated_bytes() + self.sessions_bytes() as u64
+        self.charged_bytes() + self.sessions_bytes() as u64
     }
 }
 

@@ -20,7 +20,8 @@ pub(super) struct Sizes {
     pub(super) allocated: usize,
     /// The memory in cluster version 7. For an entry, it is never above `allocated`.
     pub(super) packed: usize,
-    /// About the memory that this build needs. For an entry, it is never above `packed`.
+    /// About the memory that this build needs. The rooms of cluster version 8 depend on it. For an entry, it
+    /// is never above `packed`.
     pub(super) real: usize,
 }
 

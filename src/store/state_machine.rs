@@ -398,7 +398,7 @@ impl Store {
         self.databases.record_old_entries();
         let keys_before = self.databases.counted_bytes() as u64;
         self.room_usage =
-            Some(RoomUsage { keys_before, allocated_before: self.allocated_bytes(), ..RoomUsage::default() });
+            Some(RoomUsage { keys_before, charged_before: self.charged_bytes(), ..RoomUsage::default() });
         let result = change(self);
         let lacks_memory = self.room_usage.take().is_some_and(|usage| usage.is_exceeded);
         if result.is_ok() {

@@ -91,6 +91,57 @@ fn a_node_that_one_sorted_set_has_filled_loads_its_snapshot() {
 }
 
 #[test]
+fn reads_at_a_small_follower_wait_behind_large_writes() {
+    let nodes =
+        Nodes::new("behind-writes", 3).with(&["--memory-budget", "40m"]).with_long_timeouts().started();
+    let follower = nodes.followers()[0];
+    let (mut writer, mut reader) = (nodes.client(follower), nodes.client(follower));
+    (0..16).for_each(|at| set_all(&mut writer, 100 * at..100 * at + 100, 10_000).unwrap());
+    let writing =
+        std::thread::spawn(move || (0..30).for_each(|_| set_all(&mut writer, 0..1, 2_000_000).unwrap()));
+    while !writing.is_finished() {
+        assert_eq!(reader.run(&["GET", "missing"]), Reply::Nil);
+    }
+    writing.join().unwrap();
+}
+
+/// Fills a node with one collection, and changes a few of its elements everywhere. `element` returns the
+/// arguments that add one.
+fn survives_scattered_changes(add: &str, count: usize, element: fn(usize) -> Vec<String>, change: &[String]) {
+    let Some(group) = ControlGroup::new(add, 64 << 20) else { return };
+    let mut nodes = start(&format!("scattered-{add}"), 1, &group, &[]);
+    let mut client = nodes.client(1);
+    for first in (0..count).step_by(1_000) {
+        let words = [add, "k"].map(str::to_owned).into_iter().chain((first..first + 1_000).flat_map(element));
+        assert!(!client.run(&words.collect::<Vec<_>>()).is_error(""), "{add} {first}");
+    }
+    let mut last_reply = |commands: &[Vec<u8>]| {
+        client.send(&commands.concat()).unwrap();
+        commands.iter().fold(Reply::ok(), |_, _| client.read_reply().expect("the node is alive"))
+    };
+    let script = command(&["EVAL", "return 1", "0"]);
+    let with_undo = last_reply(&[command(&["MULTI"]), command(change), script, command(&["EXEC"])]);
+    assert!(format!("{with_undo:?}").contains("OOM nothing was done"), "{add}: {with_undo:?}");
+    let quarter = Reply::Integer((count / 4).try_into().unwrap());
+    assert_eq!(last_reply(&[command(&["BGSAVE"]), command(change)]), quarter, "{add}");
+    nodes.kill(1);
+    nodes.restart(1);
+    assert_eq!(nodes.client(1).run(change), Reply::Integer(0), "{add}");
+}
+
+#[test]
+fn a_full_node_does_not_copy_a_collection_for_a_snapshot_a_job_or_an_undo() {
+    let words = |line: String| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+    let value = |at| vec![format!("{:0200}", at % 4)];
+    survives_scattered_changes("RPUSH", 170_000, value, &words(format!("LREM k 0 {:0200}", 0)));
+    let member = |at: usize| vec![(at % 4).to_string(), format!("{at:x<200}")];
+    survives_scattered_changes("ZADD", 120_000, member, &words("ZREMRANGEBYSCORE k 0 0".to_owned()));
+    let names = (0..35_000).map(|at: usize| at.to_string()).collect::<Vec<_>>().join(" ");
+    let field = |at: usize| vec![at.to_string(), "v".repeat(200)];
+    survives_scattered_changes("HSET", 140_000, field, &words(format!("HDEL k {names}")));
+}
+
+#[test]
 fn a_cache_whose_values_grow_survives_and_refuses_nothing() {
     // Two thirds of the memory, and more than it has.
     for maxmemory in ["42m", "100m"] {

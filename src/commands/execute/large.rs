@@ -14,7 +14,8 @@
 //!
 //! * Commands of scripts, commands that wait (BLMPOP), XREADGROUP, and SORT with patterns are always executed
 //!   by the thread of the node. So is KEYS in a log entry, and a command whose keys an earlier one of its
-//!   transaction has changed. With small shares, so are RESTORE, SORT and the reads in a log entry.
+//!   transaction has changed, or for whose copies there is no memory. With small shares, so are RESTORE, SORT
+//!   and the reads in a log entry.
 //! * A job and the entries that are executed meanwhile can count on the same free memory, until the node has
 //!   measured it again.
 
@@ -29,7 +30,7 @@ use crate::allowance::{self, Allowance};
 use crate::batch::{Batch, Commands};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::keyspace::{payloads, work};
+use crate::keyspace::{copies, payloads, work};
 use crate::memory_limit::does_not_fit;
 use crate::reply_room;
 use crate::spec::{Flags, Outcome, Run};
@@ -150,11 +151,18 @@ impl Job {
         // In a transaction, the limit for a reply depends on the earlier ones. The result is still valid if
         // these use up to a sixteenth of the room.
         let inner_limit = store.version().reply_bytes_max() / 16 * 15;
+        // The thread of the node changes a collection in place, which a job has to copy.
+        let mut copied = 0;
         let mut add = |invocation: &Invocation<'_>, reply_bytes_max: usize| {
             let needs_entry = invocation.command.flags.has(Flags::NEEDS_ENTRY);
             // A transaction can be large although each of its commands is below the limit.
             let is_worthwhile = is_large(own_steps(store, invocation).saturating_mul(8));
-            let fits = || !has_small_share(store, invocation) && room::fits(store, invocation);
+            let mut fits = || {
+                copied += copies::of_command(store, invocation).map_or(0, |(_, bytes)| bytes);
+                job.free_bytes.is_none_or(|free| copied <= free / 2)
+                    && !has_small_share(store, invocation)
+                    && room::fits(store, invocation)
+            };
             if is_worthwhile && !needs_entry && job.commands.len() < JOB_COMMANDS_MAX && fits() {
                 job.add(
                     store,

@@ -12,7 +12,7 @@ use crate::allowance::{self, Allowance, REPLY_COPIES};
 use crate::error::{CommandError, DISCARDED};
 use crate::growth::padded_length;
 use crate::invocation::Invocation;
-use crate::keyspace::work;
+use crate::keyspace::{copies, work};
 use crate::memory_limit::does_not_fit;
 use crate::spec::{Command, Flags, Outcome, Run};
 
@@ -27,6 +27,9 @@ const UNCHECKED_BYTES_MAX: usize = 16 << 10;
 
 /// The memory of a message for subscribers besides its channel and its content, in bytes.
 const MESSAGE_BYTES: usize = 96;
+
+/// Copies need no estimate while all keys are smaller than the free memory divided by this.
+const IGNORED_KEYS_DIVISOR: usize = 8;
 
 /// Executes a command that has passed all other checks.
 type Execute = fn(&mut Store, &Invocation<'_>) -> Outcome;
@@ -91,7 +94,11 @@ pub(super) fn is_exceeded(store: &Store) -> bool {
 /// Executes a command as a part of [`Store::attempt`], and records whether it has exceeded the room.
 fn execute_and_measure(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> Outcome {
     let has_grown_too_much = |store: &Store| invocation.may_grow() && store.has_grown_too_much();
-    if !is_exceeded(store) && !has_grown_too_much(store) && fits(store, invocation) {
+    if !is_exceeded(store)
+        && !has_grown_too_much(store)
+        && fits(store, invocation)
+        && count_copies(store, invocation)
+    {
         let outcome = allowance::within(allowance_of(store, invocation), || execute(store, invocation));
         store.count_command(message_bytes(store, invocation) + history_bytes(store, invocation));
         let is_refused = outcome.as_ref().is_err_and(|error| *error == does_not_fit());
@@ -104,6 +111,17 @@ fn execute_and_measure(store: &mut Store, invocation: &Invocation<'_>, execute: 
     }
     store.change_room_usage(|usage| usage.is_exceeded = true);
     Err(does_not_fit())
+}
+
+/// Counts what a command will copy because of the undo. Returns whether that fits.
+fn count_copies(store: &mut Store, invocation: &Invocation<'_>) -> bool {
+    let may_matter = |free: usize| store.databases().counted_bytes() > free / IGNORED_KEYS_DIVISOR;
+    if !store.room().free_bytes().is_some_and(may_matter) {
+        return true;
+    }
+    let Some((key, bytes)) = copies::of_command(store, invocation) else { return true };
+    store.count_copies(invocation.database, &key, bytes);
+    has_room_for(store, 0)
 }
 
 /// About the size of the messages that a command causes, in bytes.

@@ -4,7 +4,7 @@ use quorate_base::portable::to_usize;
 use quorate_store::{Key, Keyspace, List, ListRef, Removed, Value};
 
 use super::collections::{check_size, numbered_keys, positions, reply, reply_within, to_count};
-use super::{events, searches, work};
+use super::{copies, events, searches, work};
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
 use crate::properties::{ScriptWork, WhenFull};
@@ -90,6 +90,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key count element"
         => Run::Write(remove),
         work: |store, args| work::of_list_search(store, args, args[2], args.integer(1)?),
+        places: copies::of_equal_values,
         script_work: ScriptWork::Search;
     "ltrim" 4 [WRITE VERSION_4 SHORT_REPLY] [LIST] Keys::One(usage::RW_DELETE),
         "list" "1.0.0" "O(N) with N values removed"

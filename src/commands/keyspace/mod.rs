@@ -21,6 +21,7 @@ pub(super) mod bitmaps;
 pub(super) mod blocking;
 pub(super) mod cluster_scan;
 pub(super) mod collections;
+pub(super) mod copies;
 pub(super) mod counters;
 pub(super) mod decimal;
 pub(super) mod events;

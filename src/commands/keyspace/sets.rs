@@ -16,7 +16,7 @@ use super::collections::{
     Scan, numbered_keys, random_positions, reply, reply_within, to_count, to_random_options,
 };
 use super::set_operations::{difference, intersection, to_set, union};
-use super::{events, work};
+use super::{copies, events, work};
 use crate::allowance;
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::error::CommandError;
@@ -48,6 +48,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key [count]"
         => Run::Write(pop),
         work: work::of_random_pop,
+        places: copies::of_pop,
         tips: &[tips::VARYING_OUTPUT];
     "scard" 2 [READONLY FAST VERSION_4 SHORT_REPLY] [SET] Keys::One(usage::RO),
         "set" "1.0.0" "O(1)"

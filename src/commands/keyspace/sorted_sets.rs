@@ -11,7 +11,7 @@ use super::lists::to_pop_count;
 use super::score_ranges::{By, Query};
 use super::sets::replace;
 use super::weighted_sets::{Combination, Combined, Output, combine};
-use super::{events, work};
+use super::{copies, events, work};
 use crate::arguments::{Arguments, to_option};
 use crate::error::CommandError;
 use crate::properties::{ScriptWork, Temporary};
@@ -120,6 +120,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key start stop"
         => Run::Write(|store, args| remove_range(store, args, By::Position)),
         work: |store, args| work::of_removed_range(store, args, By::Position),
+        places: |store, args| copies::of_removed_range(store, args, By::Position),
         script_work: ScriptWork::Deletion;
     "zremrangebyscore" 4 [WRITE VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "1.2.0" "O(M log N) with N members, M of them removed"
@@ -127,6 +128,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key min max"
         => Run::Write(|store, args| remove_range(store, args, By::Score)),
         work: |store, args| work::of_removed_range(store, args, By::Score),
+        places: |store, args| copies::of_removed_range(store, args, By::Score),
         script_work: ScriptWork::Deletion;
     "zremrangebylex" 4 [WRITE VERSION_4 SHORT_REPLY] [SORTEDSET] Keys::One(usage::RW_DELETE),
         "sorted-set" "2.8.9" "O(M log N) with N members, M of them removed"
@@ -134,25 +136,29 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key min max"
         => Run::Write(|store, args| remove_range(store, args, By::Name)),
         work: |store, args| work::of_removed_range(store, args, By::Name),
+        places: |store, args| copies::of_removed_range(store, args, By::Name),
         script_work: ScriptWork::Deletion;
     "zpopmin" -2 [WRITE FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(M log N) with N members, M of them removed"
         "Removes and returns the members with the lowest scores."
         syntax "key [count]"
         => Run::Write(|store, args| pop(store, args, false)),
-        work: |store, args| work::of_pop(store, args, work::BUILD);
+        work: |store, args| work::of_pop(store, args, work::BUILD),
+        places: copies::of_pop;
     "zpopmax" -2 [WRITE FAST VERSION_4] [SORTEDSET] Keys::One(usage::RW_ACCESS_DELETE),
         "sorted-set" "5.0.0" "O(M log N) with N members, M of them removed"
         "Removes and returns the members with the highest scores."
         syntax "key [count]"
         => Run::Write(|store, args| pop(store, args, true)),
-        work: |store, args| work::of_pop(store, args, work::BUILD);
+        work: |store, args| work::of_pop(store, args, work::BUILD),
+        places: copies::of_pop;
     "zmpop" -4 [WRITE MOVABLEKEYS VERSION_4] [SORTEDSET] Keys::Numbered(usage::RW_ACCESS_DELETE),
         "sorted-set" "7.0.0" "O(K+M log N) with K keys and N members, M of them removed"
         "Removes and returns members of the first sorted set that exists."
         syntax "numkeys key [key ...] <MIN | MAX> [COUNT count]"
         => Run::Write(pop_from_first),
-        work: |store, args| work::of_pop_from_first(store, args, work::BUILD);
+        work: |store, args| work::of_pop_from_first(store, args, work::BUILD),
+        places: copies::of_pop_from_first;
     "zrandmember" -2 [READONLY NEEDS_ENTRY VERSION_4] [SORTEDSET] Keys::One(usage::RO_ACCESS),
         "sorted-set" "6.2.0" "O(N) with N members returned"
         "Returns random members of a sorted set."

@@ -40,7 +40,9 @@ impl Group {
 
     /// The task that must free memory. The caller runs a defragmentation.
     pub fn memory_task(&self) -> Option<Task> {
-        self.resources.gauge.task()
+        let awaited =
+            if self.replica.store().is_taking_snapshot() { Task::Snapshot } else { Task::LargeCommand };
+        self.replica.lacks_memory_for_copies().then_some(awaited).or(self.resources.gauge.task())
     }
 
     /// Reports that a defragmentation has ended, or that there will be none.
@@ -61,14 +63,18 @@ impl Group {
         self.warn_of_limits(notices);
     }
 
+    /// A node that loads another store must not lower the limits of the others.
+    pub(crate) fn reports_measured_memory(&self) -> bool {
+        self.resources.arriving.is_none() && self.replica.condition() == Condition::Serving
+    }
+
     fn measure_memory(&mut self, now: Instant, read: fn() -> ProcessInfo) {
+        self.resources.arriving.take_if(|last| *last <= self.replica.status().applied);
+        let is_steady = self.reports_measured_memory();
         let (replica, resources) = (&mut self.replica, &mut self.resources);
-        let Resources { pool, gauge, source, arriving, .. } = resources;
+        let Resources { pool, gauge, source, .. } = resources;
         hold_store(pool, replica.store());
         gauge.measure(now, pool, |trims| source.map_or_else(|| measurement_of(read()), |it| it(trims)));
-        arriving.take_if(|last| *last <= replica.status().applied);
-        // A node that loads another store must not lower the limits of the others.
-        let is_steady = arriving.is_none() && replica.condition() == Condition::Serving;
         let running = || {
             (replica.free_garbage().then_some(Task::Deletion))
                 .or(replica.large.has_job().then_some(Task::LargeCommand))
@@ -80,7 +86,7 @@ impl Group {
             (Pressure::None, MemoryReport::nominal(pool.total()))
         };
         self.has_new_requests |= std::mem::replace(&mut resources.pressure, pressure) > pressure;
-        let tolerance = (pool.spare() / 16).max(REPORTED_CHANGE_BYTES_MIN);
+        let tolerance = (pool.free() / 16).max(REPORTED_CHANGE_BYTES_MIN);
         if resources.own.memory.map_or(pool.total() < UNLIMITED, |last| last.differs(report, tolerance)) {
             (resources.own.memory, resources.has_news) = (Some(report), true);
         }

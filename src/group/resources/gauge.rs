@@ -113,7 +113,7 @@ impl Gauge {
         let (Measurement { total, used, available }, before) = (measurement, pool.unaccounted().overhead);
         // The other accounts can hold bytes that are only reserved, or shared with the keys.
         let overhead = before.min(used.saturating_sub(pool.lasting() - before)).max(PROGRAM_BYTES);
-        let excess = used.saturating_sub(pool.accounted() + overhead);
+        let excess = used.saturating_sub(pool.explained() + overhead);
         let foreign = total.saturating_sub(used).saturating_sub(available);
         pool.set_measured(total, Unaccounted { overhead, excess, foreign });
         self.last = Some(Reading { at, accounted: pool.accounted(), used });

@@ -6,6 +6,7 @@
 use quorate_base::time::Instant;
 use quorate_commands::Statistics;
 use quorate_replica::{Bottleneck, Resource};
+use quorate_wire::resp::errors::ErrorKind;
 
 use crate::{Group, Task};
 
@@ -47,6 +48,11 @@ fn cause(resource: Resource) -> String {
         Resource::Memory(node) => {
             format!("the memory of node {} is full; delete keys, or {MORE_MEMORY}", node.0)
         }
+        Resource::Sessions(node) => format!(
+            "tokens of ONCE, blocked clients or scripts fill the memory of node {}; wait until the tokens \
+             expire, or {MORE_MEMORY}",
+            node.0
+        ),
         Resource::SharedMemory(node) => format!(
             "other programs use the memory of node {}; delete keys, or free memory in its container or \
              machine",
@@ -69,12 +75,17 @@ fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
     if SESSIONS_FULL.iter().any(|text| error.contains(text)) && bottleneck.limits_sessions {
         return Some(format!("{error}; the memory of node {tightest} is full, so {MORE_MEMORY}"));
     }
+    if error.starts_with(ErrorKind::ReplyTooLong.text()) && bottleneck.limits_replies {
+        return Some(format!(
+            "{error}; node {tightest} has no memory for it, so divide it, or {MORE_MEMORY}"
+        ));
+    }
     if !error.contains("OOM ") {
         return None;
     }
     if error.contains(TOO_LARGE) {
         let text = match bottleneck.keys? {
-            resource if bottleneck.is_full => format!("{TOO_LARGE}, and {}", cause(resource)),
+            resource if bottleneck.is_full => format!("{TOO_LARGE}; divide it. Also, {}", cause(resource)),
             Resource::Maxmemory => {
                 format!(
                     "{TOO_LARGE} below maxmemory or on node {tightest}; raise maxmemory, or {MORE_MEMORY}"
@@ -120,6 +131,7 @@ mod tests {
                 keys: Some(keys),
                 is_full: false,
                 limits_sessions: false,
+                limits_replies: true,
                 smallest: node,
                 tightest: NodeId(3),
                 disk: node,
@@ -128,6 +140,9 @@ mod tests {
             assert!(text.starts_with("OOM ") && text.contains(expected), "{text}");
             assert_eq!(text.contains("maxmemory"), keys == Resource::Maxmemory, "{text}");
             assert_eq!(explained("ERR more memory than is left", limits), None);
+            assert!(
+                explained(ErrorKind::ReplyTooLong.text(), limits).is_some_and(|it| it.contains("node 3"))
+            );
         }
     }
 }

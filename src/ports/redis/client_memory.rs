@@ -16,13 +16,10 @@ use quorate_base::limits::{
     CLIENT_BATCH_BYTES, CLIENT_BATCH_OPERATIONS_MAX, CLIENT_OPERATIONS_MIN, CLIENT_SHARE_BYTES_MIN,
     CLIENTS_BYTES_MAX, CLIENTS_BYTES_PER_TURN, CLIENTS_OPERATIONS_PER_TURN, LOCAL_REPLY_BYTES_MAX,
 };
-use quorate_base::pool::{Account, Pool, UNLIMITED};
+use quorate_base::pool::{Account, Pool, REPLY_COPIES, SINGLE_BYTES_MIN, UNLIMITED};
 
 /// This many connections can have a full batch in progress. Smaller batches would leave a slow disk idle.
 const FULL_PIPELINES: usize = 52;
-
-/// A request or a reply of this size works even if the node has no memory left, in bytes.
-const SINGLE_BYTES_MIN: usize = 2 << 20;
 
 /// A request is in memory up to this many times at once: as a command, as a log entry, and in the buffers for
 /// the disk and for other nodes.
@@ -71,11 +68,21 @@ pub(super) struct ClientMemory {
     pub(super) room: usize,
     /// What can become free. All limits that refuse a request or end a connection follow from it.
     pub(super) spare: usize,
+    /// What reservations may add before the entries in the log are executed.
+    pub(super) unpromised: usize,
+    /// Whether buffers must drain before the smallest limit for a reply fits.
+    pub(super) is_exhausted: bool,
 }
 
 impl Default for ClientMemory {
     fn default() -> ClientMemory {
-        ClientMemory { used: Usage::default(), room: UNLIMITED, spare: UNLIMITED }
+        ClientMemory {
+            used: Usage::default(),
+            room: UNLIMITED,
+            spare: UNLIMITED,
+            unpromised: UNLIMITED,
+            is_exhausted: false,
+        }
     }
 }
 
@@ -83,7 +90,10 @@ impl ClientMemory {
     /// Changes the limits. Connections keep what they have.
     pub(super) fn set_pool(&mut self, pool: &Pool) {
         self.room = pool.limit(Account::RedisBuffers);
-        self.spare = pool.spare().max(2 * SINGLE_BYTES_MIN);
+        let least = REPLY_COPIES * SINGLE_BYTES_MIN;
+        self.spare = pool.spare().max(least);
+        self.is_exhausted =
+            pool.free() < least && pool.held(Account::RedisBuffers) + pool.held(Account::Replication) > least;
     }
 
     /// The limit for one request or transaction.

@@ -156,6 +156,7 @@ impl RedisPort {
         let (actions, unsent) = cluster.sockets();
         self.clients.end_turn(actions, unsent);
         self.clients.fit_into(cluster.pool());
+        self.clients.announce_claim(cluster.pool(), || cluster.promised_bytes());
     }
 
     /// Records how many bytes the I/O threads buffer.

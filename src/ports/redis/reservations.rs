@@ -6,16 +6,18 @@
 //! The size of a reply is unknown in advance. So a command is tried with each [`ReplySize`] in turn, and
 //! keeps that reservation only while it is executed. Unsent replies count in `clients::stalls`.
 //!
+//! The entries in the log may use most of the memory that was free when they were appended. So the oldest
+//! claim counts in the pool while it waits. That lowers the rooms of new entries, and it is granted when the
+//! earlier ones are executed.
+//!
 //! The oldest claim is granted first. Later ones can pass it only as long as they do not cause its wait.
 
 use std::collections::BTreeMap;
 
 use quorate_base::limits::{CLIENT_PERMITS_MAX, LARGE_REQUESTS_BYTES_MAX, READ_REPLY_BYTES, REPLY_BYTES_MAX};
+use quorate_base::pool::REPLY_COPIES;
 use quorate_base::time::Instant;
 use quorate_group::ConnectionId;
-
-/// A reply needs up to this many times its size: for its elements, and for their encoding.
-const REPLY_COPIES: usize = 2;
 
 /// The room with which a command is tried.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,6 +47,17 @@ pub(super) struct Reservation {
     pub(super) claim: Option<Claim>,
 }
 
+impl Reservation {
+    /// The memory that its claim is known to add, in bytes.
+    fn claimed_bytes(self, reply_max: usize) -> usize {
+        match self.claim {
+            Some(Claim::Request(bytes)) => bytes.saturating_sub(self.request_bytes),
+            Some(Claim::Reply(ReplySize::Longest)) => reply_max,
+            _ => 0,
+        }
+    }
+}
+
 /// The memory from which claims are granted, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Supply {
@@ -52,6 +65,8 @@ pub(super) struct Supply {
     pub(super) bytes: usize,
     /// See [`Pool::spare`](quorate_base::pool::Pool::spare).
     pub(super) spare: usize,
+    /// What they may add before the entries in the log are executed.
+    pub(super) unpromised: usize,
     /// The limit for one reply.
     pub(super) reply_max: usize,
     /// Whether the unread replies leave room for a short reply.
@@ -121,7 +136,7 @@ impl Reserved {
             || self.request_bytes - self.waiting_bytes > supply.spare / 8;
         let fits = least <= left / REPLY_COPIES || !can_get_more;
         (fits && is_allowed && self.replies < CLIENT_PERMITS_MAX)
-            .then(|| (left / REPLY_COPIES).clamp(least, most))
+            .then(|| (left / REPLY_COPIES).min(supply.unpromised).clamp(least, most))
     }
 }
 
@@ -157,6 +172,11 @@ impl Reservations {
         self.waiting.keys().next().copied()
     }
 
+    /// The memory that the oldest claim is known to add, in bytes.
+    pub(super) fn first_claimed_bytes(&self, reply_max: usize) -> usize {
+        self.waiting.values().next().map_or(0, |first| first.claimed_bytes(reply_max))
+    }
+
     /// The reservations with bytes, oldest first.
     pub(super) fn holders(&self) -> impl Iterator<Item = Ticket> {
         self.holders.keys().copied()
@@ -185,6 +205,7 @@ impl Reservations {
         let stops_requests = is_waiting && self.would_fit(supply, |ticket, _| ticket <= first);
         let stops_replies =
             is_waiting && self.would_fit(supply, |ticket, it| ticket <= first || it.reply_bytes.is_none());
+        let mut unpromised = supply.unpromised;
         for (ticket, old) in &self.waiting {
             // A request that has begun frees its memory only if it can continue.
             let is_stopped = match old.claim {
@@ -192,6 +213,10 @@ impl Reservations {
                 _ => stops_replies,
             };
             if !is_stopped && let Some(new) = reserved.grant(*old, supply) {
+                unpromised = unpromised.saturating_sub(old.claimed_bytes(supply.reply_max));
+                if unpromised == 0 {
+                    break;
+                }
                 reserved.request_bytes -= old.request_bytes;
                 reserved.waiting_bytes -= old.request_bytes;
                 reserved = reserved.add(new);
@@ -212,6 +237,7 @@ mod tests {
     const SUPPLY: Supply = Supply {
         bytes: 15 * MIB,
         spare: 15 * MIB,
+        unpromised: usize::MAX,
         reply_max: 5 * MIB,
         allows_short: true,
         allows_long: true,

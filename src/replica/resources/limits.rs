@@ -2,7 +2,7 @@
 
 use quorate_base::limits::UNCOMMITTED_BYTES_MAX;
 use quorate_base::lower_limits;
-use quorate_base::pool::{Pool, UNLIMITED, to_usize};
+use quorate_base::pool::{Pool, UNLIMITED, for_entry, to_usize};
 use quorate_commands::Fullness;
 use quorate_raft::NodeId;
 use quorate_store::{ClusterVersion, Rule};
@@ -23,6 +23,8 @@ pub enum Resource {
     Maxmemory,
     /// The memory that this node may use.
     Memory(NodeId),
+    /// The same, while tokens and other state of clients use more of it than the keys.
+    Sessions(NodeId),
     /// The memory that other programs leave to this node, and to too many others.
     SharedMemory(NodeId),
     /// The disk of this node, and those of too many others.
@@ -93,7 +95,7 @@ impl Limits {
         let candidates = [
             evicting,
             refusing(planned, Resource::Memory),
-            refusing(measured, Resource::Memory),
+            refusing(measured, if sessions > keys { Resource::Sessions } else { Resource::Memory }),
             refusing(beside_others, Resource::SharedMemory),
             refusing(disk, Resource::Disk),
         ];
@@ -121,11 +123,13 @@ impl Limits {
 
         // One request may exceed a capacity by an eighth.
         let left = |capacity: Bound| capacity.bytes.saturating_sub(keys) + capacity.bytes / 8;
-        let entry_growth = spare.saturating_sub(smallest.working_bytes() / 2);
         let entry_bytes = bounds.free_level.map(|Bound { bytes, node }| Bound {
-            bytes: bytes.saturating_sub(keys + sessions + usage.history).max(spare / 4),
+            bytes: for_entry(bytes.saturating_sub(keys + sessions + usage.history)).max(spare / 4),
             node,
         });
+        // Each command of an entry gets some memory, even if the earlier ones have kept all that was free.
+        let kept_max = entry_bytes.map_or(UNLIMITED, |free| free.bytes - free.bytes / 8);
+        let entry_growth = spare.saturating_sub(smallest.working_bytes() / 2).min(kept_max);
         let on_full_node = smallest.total() - smallest.planned_keys();
         Limits {
             keys: lowest,

@@ -4,6 +4,7 @@
 //! each write, which may then wait in the [`queue`]. This file connects these parts with the replica.
 
 mod admission;
+mod execution;
 mod limits;
 mod queue;
 mod released;
@@ -17,15 +18,16 @@ mod write_window;
 pub(crate) use admission::{Admission, WaitReason};
 pub use limits::Resource;
 use quorate_base::budget::Budget;
-use quorate_base::limits::READ_REPLY_BYTES;
-use quorate_base::pool::{Account, Pool, to_usize};
-use quorate_base::time::Span;
+use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_MAX};
+use quorate_base::pool::{Account, Pool, REPLY_COPIES, to_usize};
+use quorate_base::time::{Instant, Span};
 use quorate_commands::{Batch, Growth};
 use quorate_raft::{MemoryLimits, NodeId};
 use quorate_store::{MemoryLimit, Room, Rule, Store};
 pub use replication_limits::ReplicationLimits;
 pub use reports::{MemoryReport, NodeReport};
 
+use self::execution::Copies;
 use self::limits::{Limits, Usage};
 use self::queue::WriteQueue;
 use self::reports::Bounds;
@@ -53,6 +55,8 @@ pub struct Bottleneck {
     pub is_full: bool,
     /// Whether the memory has hardly any room for more tokens or blocked clients.
     pub limits_sessions: bool,
+    /// Whether the memory limits the replies to writes more than their fixed limit does.
+    pub limits_replies: bool,
     /// The node from which [`Replica::memory_capacity`] follows.
     pub smallest: NodeId,
     /// The node with the least memory for a request.
@@ -74,6 +78,7 @@ struct OwnMemory {
 pub(crate) struct Resources {
     bounds: Bounds,
     own: Option<OwnMemory>,
+    copies: Copies,
     /// The memory limit in the configuration of this node. It applies until CONFIG SET changes it.
     configured: MemoryLimit,
     /// See [`Replica::delay_growth`].
@@ -92,6 +97,7 @@ impl Resources {
         Resources {
             bounds: Bounds::default(),
             own: None,
+            copies: Copies::default(),
             configured: MemoryLimit::default(),
             awaits_disk: false,
             full_at: None,
@@ -150,12 +156,18 @@ impl Replica {
         let was_paused = self.is_execution_stalled();
         let old_values_max = pool.limit(Account::OldValues);
         self.resources.own = Some(OwnMemory { spare: pool.spare(), old_values_max, pressure });
+        let (had_to_wait, is_shared) = (self.lacks_memory_for_copies(), self.shares_values());
+        self.resources.copies.renew(pool.free(), is_shared);
+        if had_to_wait && !self.lacks_memory_for_copies() {
+            self.next_work_at = Some(Instant(0));
+        }
         if was_paused != self.is_execution_stalled() {
             self.limit_execution();
         }
         let ReplicationLimits { log_bytes, inflight_bytes, .. } = self.replication_limits();
         // A replica that does not serve may not continue its snapshot.
-        let is_closed = (pressure > Pressure::None || self.keeps_too_many_old_values()) && self.is_serving();
+        let awaits_snapshot = self.keeps_too_many_old_values() || self.lacks_memory_for_copies();
+        let is_closed = (pressure > Pressure::None || awaits_snapshot) && self.is_serving();
         let log_bytes_max = if is_closed { 0 } else { log_bytes };
         self.raft.limit_memory(MemoryLimits { log_bytes_max, inflight_bytes_max: inflight_bytes });
         self.raft.discard_applied();
@@ -184,6 +196,7 @@ impl Replica {
             keys: limits.keys.map(|limit| limit.resource),
             is_full: limits.fullness.is_some(),
             limits_sessions: limits.entry_growth < 1 << 20,
+            limits_replies: limits.entry_bytes.is_some_and(|it| it.bytes < REPLY_COPIES * REPLY_BYTES_MAX),
             smallest: limits.memory_capacity.map_or(own, |bound| bound.node),
             disk: self.resources.bounds.disk.map_or(own, |bound| bound.node),
             tightest: limits.entry_bytes.map_or(own, |bound| bound.node),
@@ -281,7 +294,7 @@ impl Replica {
         // The present keys count with their real size, and only the growth with its counted one.
         let allowed = limits.script_keys.map_or(u64::MAX, |bytes| {
             let own = if limits.fullness.is_some() { 0 } else { 2 * request_bytes };
-            ((bytes + own) as u64 + self.store.allocated_bytes()).saturating_sub(keys)
+            ((bytes + own) as u64 + self.store.charged_bytes()).saturating_sub(keys)
         });
         if let Some(free) = limits.entry_bytes.filter(|_| self.version().has(Rule::MemoryPool)) {
             return Room::from_pool(&self.store, free.bytes, limits.entry_growth, allowed);

@@ -69,6 +69,10 @@ impl WriteQueue {
         self.by_reason[reason as usize].push_back((reply_to, request));
     }
 
+    pub(crate) fn first(&self, reason: WaitReason) -> Option<&Request> {
+        self.by_reason[reason as usize].front().map(|(_, request)| request)
+    }
+
     pub(crate) fn pop(&mut self, reason: WaitReason) -> Option<(ReplyTo, Request)> {
         let (reply_to, request) = self.by_reason[reason as usize].pop_front()?;
         self.forwarded_bytes -= forwarded_bytes(&reply_to, &request);

@@ -55,7 +55,7 @@ fn entry_size(limits: Limits) -> usize {
 #[test]
 fn the_smallest_voter_decides_and_an_entry_can_use_all_that_is_free() {
     let found = limits(&[node(1_024, 4, 0), plain(), node(512, 4, 0), node(64, 4, 0)], keys(100));
-    assert_eq!((summary(found), entry_size(found)), ((182, Resource::Memory(NodeId(2)), None), 141));
+    assert_eq!((summary(found), entry_size(found)), ((182, Resource::Memory(NodeId(2)), None), 137));
     assert_eq!(limits(&[], keys(100)).keys, None);
     assert_eq!(Bounds::of(&[plain()], &Membership::of_voters(&[])), Bounds::default(), "it joins");
 }
@@ -67,6 +67,13 @@ fn every_size_holds_at_least_the_keys_of_earlier_releases() {
         let capacity = Pool::new(total).planned_keys().min(MemoryReport::nominal(total).capacity());
         assert!(capacity as u64 >= earlier, "{capacity} of {total}");
     }
+}
+
+#[test]
+fn sessions_that_fill_the_memory_are_named() {
+    let with =
+        |data, sessions| summary(limits(&[plain(); 3], Usage { sessions: sessions * MIB, ..keys(data) })).1;
+    assert_eq!([with(10, 220), with(170, 60)], [Resource::Sessions(NodeId(1)), Resource::Memory(NodeId(1))]);
 }
 
 #[test]
@@ -88,7 +95,7 @@ fn a_large_machine_takes_writes_with_a_fiftieth_of_its_memory_available() {
 fn a_silent_voter_stops_no_write_and_limits_entries_only_by_its_size() {
     let (large, silent) = (node(1_024, 4, 0), NodeReport { planned: None, ..node(256, 140, 10) });
     let found = limits(&[large, large, silent], keys(100));
-    assert_eq!((summary(found).0, entry_size(found)), (758, 141));
+    assert_eq!((summary(found).0, entry_size(found)), (758, 137));
 }
 
 #[test]

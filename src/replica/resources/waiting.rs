@@ -19,17 +19,29 @@ impl Replica {
             version: self.version(),
             limits: &self.resources.limits,
             large: &self.large,
-            is_log_closed: is_closed(WaitReason::Log),
+            is_log_closed: is_closed(WaitReason::Log) || self.would_take_promised_memory(batch),
             is_growth_closed: is_closed(WaitReason::Growth),
         };
         gate.admit(batch)
+    }
+
+    /// Whether the copies of a long write would be on all nodes while they execute an earlier entry, whose
+    /// room has counted that memory as free.
+    fn would_take_promised_memory(&self, batch: &Batch) -> bool {
+        batch.size() > self.replication_limits().log_bytes
+            && self.raft.is_leader()
+            && self.is_serving()
+            && self.promised_in_log().is_some()
     }
 
     #[inline]
     fn still_holds(&self, reason: WaitReason) -> bool {
         let (resources, window) = (&self.resources, &self.resources.window);
         match reason {
-            WaitReason::Log => self.raft.is_log_full(),
+            WaitReason::Log => {
+                let first = resources.queue.first(reason);
+                self.raft.is_log_full() || first.is_some_and(|it| self.would_take_promised_memory(&it.batch))
+            }
             WaitReason::Growth if !window.is_active() => false,
             // No memory becomes free by itself, so the consumers of a queue only wait for each other.
             WaitReason::Growth if resources.limits.fullness.is_some() => window.is_filled(),
@@ -79,7 +91,8 @@ impl Replica {
         }
         // Jobs end, and pressure has its own deadline. But a snapshot can hang.
         let awaits_snapshot = self.store.is_taking_snapshot();
-        if self.large.is_stalled || self.resources.pressure() > Pressure::None && !awaits_snapshot {
+        let awaits_memory = self.resources.pressure() > Pressure::None || self.lacks_memory_for_copies();
+        if self.large.is_stalled || awaits_memory && !awaits_snapshot {
             self.resources.queue.record_progress();
         }
         if self.resources.queue.is_stuck(now.monotonic) {

@@ -131,7 +131,7 @@ impl<F> Reader<F> {
 
     /// Frees the buffer if an unusually large record made it larger than `bytes_kept`.
     pub(super) fn shrink(&mut self, bytes_kept: usize) {
-        if self.buffer.bytes.len() > bytes_kept {
+        if self.buffer.bytes.capacity() > bytes_kept {
             self.buffer = Buffer::default();
         }
     }

@@ -1,10 +1,10 @@
-//! Lets a snapshot and an undo keep the old value of a long string without a copy.
+//! Lets a snapshot and an undo keep old values with few copies, and counts these.
 
 use super::{Expiry, Keyspace};
 use crate::entry::Entry;
 use crate::old_parts::OldParts;
 use crate::snapshot::is_long_string;
-use crate::{ClusterTime, Key, Object, Store};
+use crate::{ClusterTime, Database, Key, Object, Store};
 
 impl Store {
     /// About the memory that only the snapshot in progress needs, in bytes: the old values of keys that were
@@ -12,6 +12,15 @@ impl Store {
     pub fn old_values_bytes(&self) -> usize {
         let snapshots = self.databases().spaces.iter().filter_map(|space| space.snapshot.as_ref());
         snapshots.map(|snapshot| snapshot.old_values_bytes()).sum()
+    }
+
+    /// Counts for the undo in [`Store::attempt`] that a command will copy up to this many bytes of a
+    /// collection. What was copied before does not count again.
+    pub fn count_copies(&mut self, database: Database, key: &Key, bytes: usize) {
+        self.databases_mut().change(database, |space| {
+            space.old_entries.save_shared(key, space.entries.get(key));
+            space.old_entries.count_change(key, bytes);
+        });
     }
 }
 

@@ -105,7 +105,8 @@ fn is_out_of_memory(report: &Report) -> bool {
 /// A warning if writes will soon be refused, although no `maxmemory` is set.
 pub(super) fn memory_warning(report: &Report) -> Option<String> {
     let (used, capacity) = (report.number("used_memory")?, report.number("memory_capacity")?);
-    let is_low = capacity > 0 && used > capacity / 100 * WARNING_PERCENT;
+    // Tokens can fill the memory without any keys. Then only the cause is of use.
+    let is_low = capacity > 1 && used > capacity / 100 * WARNING_PERCENT;
     (is_low && report.number("maxmemory") == Some(0)).then(|| {
         let (used, capacity) = (megabytes(used), megabytes(capacity));
         format!("WARNING: the data needs {used}. Writes are refused at {capacity}; see docs/memory.md.")

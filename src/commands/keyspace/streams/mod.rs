@@ -16,6 +16,7 @@ use quorate_base::time::WallClock;
 use quorate_store::stream::{Group, GroupEditor, Stream};
 use quorate_store::{Key, Keyspace, Rule, Value};
 
+use super::copies;
 use crate::arguments::Arguments;
 use crate::error::CommandError;
 use crate::properties::WhenFull;
@@ -67,12 +68,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "stream" "5.0.0" "O(M log N) with N entries, M of them deleted"
         "Deletes entries. Returns their number."
         syntax "key id [id ...]"
-        => Run::Write(entries::delete);
+        => Run::Write(entries::delete),
+        places: copies::of_arguments;
     "xdelex" -5 [WRITE FAST VERSION_6] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "8.2.0" "O(M*G log N) with N entries, M of them deleted, and G groups"
         "Deletes entries, with regard to the groups in which they are pending."
         syntax "key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"
-        => Run::Write(references::delete);
+        => Run::Write(references::delete),
+        places: copies::of_arguments;
     "xcfgset" -2 [WRITE FAST VERSION_6] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "8.6.0" "O(1)"
         "Sets how long and how many messages of each producer are remembered for XADD IDMP."

@@ -67,7 +67,7 @@ impl Client {
     pub(crate) fn must_postpone(&self, batch: &ClientBatch) -> bool {
         self.has_large_request()
             && self.reservation.reply_bytes.is_none()
-            && batch.bytes() > self.share.memory_bytes
+            && batch.bytes() > self.share.memory_bytes.min(self.reservation.request_bytes / 2)
             && batch.blocks_until.is_none()
             && self.session.questions.is_empty()
     }
@@ -98,7 +98,8 @@ impl Client {
     pub(super) fn repeat_refused_read(&mut self, mut outcome: Outcome) -> Outcome {
         let is_refusal = |value: &Value| {
             let Value::Error(error) = value else { return false };
-            [ErrorKind::OutOfMemory, ErrorKind::ReplyTooLong].iter().any(|kind| kind.matches(&**error))
+            // The node may have added the cause.
+            ErrorKind::OutOfMemory.matches(&**error) || error.starts_with(ErrorKind::ReplyTooLong.text())
         };
         if let Some(reads) = self.repeatable.take()
             && let Some(values) = outcome.values_mut()

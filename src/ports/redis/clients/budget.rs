@@ -1,7 +1,7 @@
 //! Keeps the connections within the memory that the pool of the node has for them.
 
 use quorate_base::limits::CLIENTS_BYTES_MAX;
-use quorate_base::pool::{Account, Pool};
+use quorate_base::pool::{Account, Pool, UNLIMITED, for_entry};
 use quorate_base::time::{Instant, Span};
 use quorate_group::{ConnectionId, Notice};
 
@@ -15,6 +15,12 @@ pub(super) const TRANSFER_TIMEOUT: Span = Span::milliseconds(30_000);
 
 /// How long a claim waits for memory that the node can free. Caches make room only when the memory is taken.
 const FREEING_TIME: Span = Span::milliseconds(500);
+
+/// How long a claim waits for entries in the log. Without a majority, they are not executed.
+const EXECUTION_TIME: Span = Span::milliseconds(5_000);
+
+/// The missing bytes of further requests count as received, so that a turn stays short.
+const EXAMINED_HOLDERS_MAX: usize = 64;
 
 /// Closing a connection with fewer bytes is not worth it.
 const CLOSED_BYTES_MIN: usize = 4 << 10;
@@ -44,6 +50,23 @@ impl Clients {
         self.modes.request_bytes_max.set(Some(request_max));
     }
 
+    /// Lets claims wait for the memory that entries in the log may use, and keeps it from later entries. To
+    /// be called after [`Clients::fit_into`].
+    pub(crate) fn announce_claim(&mut self, pool: &Pool, promised: impl FnOnce() -> Option<usize>) {
+        let promised = self.reservations.first_waiting().and_then(|_| promised());
+        let unpromised = promised.map_or(UNLIMITED, |bytes| for_entry(pool.free()).saturating_sub(bytes));
+        self.reservations.has_changed |=
+            std::mem::replace(&mut self.memory.unpromised, unpromised) != unpromised;
+        let claimed = promised.map_or(0, |_| self.reservations.first_claimed_bytes(self.memory.reply_max()));
+        pool.hold(Account::RedisBuffers, self.used_bytes() + claimed);
+        let holders =
+            self.reservations.holders().take(EXAMINED_HOLDERS_MAX).filter_map(|(_, id)| self.get(id));
+        let receiving = holders.filter(|client| !client.waits_for_node());
+        let missing =
+            receiving.map(|client| client.reservation.request_bytes.saturating_sub(client.held_bytes()));
+        pool.set_unfilled(claimed + missing.sum::<usize>());
+    }
+
     /// The limit for the messages that wait for all subscribers, in bytes.
     pub(crate) fn messages_bytes_max(&self) -> usize {
         self.memory.spare / 4
@@ -63,6 +86,7 @@ impl Clients {
         Supply {
             bytes: spare.saturating_sub(self.unreserved_bytes()),
             spare,
+            unpromised: UNLIMITED,
             reply_max: self.memory.reply_max(),
             allows_short,
             allows_long: allows_short && parked < unread_max,
@@ -75,10 +99,14 @@ impl Clients {
         let Some((since, _)) = self.reservations.first_waiting() else { return };
         let mut supply = self.supply();
         self.close_overdue_request(now, &supply);
+        if now - since < EXECUTION_TIME {
+            supply.unpromised = self.memory.unpromised;
+        }
         if now - since < FREEING_TIME {
             // The elements of a reply can use the memory that the pool keeps free for the execution.
             let free = (self.memory.room + supply.spare / 4).saturating_sub(self.unreserved_bytes());
             supply.bytes = supply.bytes.min(free);
+            supply.unpromised = if self.memory.is_exhausted { 0 } else { supply.unpromised };
         }
         for ((_, connection), reservation) in self.reservations.grant(&supply) {
             let client = self.connections.get_mut(&connection).expect("a closed connection has no claim");

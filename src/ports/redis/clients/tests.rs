@@ -579,6 +579,23 @@ fn a_slow_upload_is_ended_only_if_another_one_lacks_the_spare_memory() {
 }
 
 #[test]
+fn an_upload_waits_for_the_entries_that_may_use_its_memory() {
+    let (mut all, pool) = (on_small_node(&[0], 9), pool(9));
+    begin_upload(&mut all, 0);
+    all.0.memory.unpromised = 0;
+    let mut is_received = |promised| {
+        run_for(&mut all, Instant(0), Span(0), None);
+        all.0.fit_into(&pool);
+        all.0.announce_claim(&pool, || Some(promised));
+        run_for(&mut all, Instant(0), Span(0), None);
+        all.1[0].unsent.is_empty()
+    };
+    assert!(!is_received(6_190_000));
+    assert!(pool.free() < 8_500_000, "new entries get less");
+    assert!(is_received(quorate_base::pool::for_entry(pool.free()) / 8 * 7));
+}
+
+#[test]
 fn a_read_is_refused_only_with_the_highest_limit() {
     let mut all = on_small_node(&[0; 8], 15);
     (2..8).for_each(|number| begin_upload(&mut all, number));

@@ -1,16 +1,15 @@
 //! Estimates how much memory commands will need, before they are executed.
 //!
-//! Only the leader uses the estimates, to decide when it appends a write to the log. They do not change the
-//! result of a log entry.
+//! The estimates decide when a write is appended to the log, or executed. They do not change its result.
 
 use std::collections::BTreeMap;
 use std::ops::Add;
 
 use quorate_store::Store;
 
-use super::batch::Batch;
+use super::batch::{Batch, Commands};
 use super::invocation::Invocation;
-use super::keyspace::work;
+use super::keyspace::{copies, work};
 use super::spec::{Flags, Run};
 
 /// The memory for a key or an element in addition to its bytes, for each argument of a command.
@@ -102,6 +101,16 @@ pub fn padding_of(store: &Store, batch: &Batch) -> usize {
         .iter()
         .map(|((database, key), length)| length.saturating_sub(store.databases().memory_of(*database, key)));
     paddings.fold(0, usize::saturating_add)
+}
+
+/// What these commands copy at most of collections that share their memory, in bytes. The room of a script
+/// limits its copies.
+pub fn copied_bytes(store: &Store, commands: Commands<'_>) -> usize {
+    let of_one = |invocation: Invocation<'_>| match invocation.transaction() {
+        Some(inner) => copied_bytes(store, inner),
+        None => copies::of_command(store, &invocation).map_or(0, |(_, bytes)| bytes),
+    };
+    commands.map(of_one).sum()
 }
 
 /// Up to which byte a command fills its string.

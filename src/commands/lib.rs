@@ -118,12 +118,11 @@ pub use execute::{
     replies_without_change, slots_of, stored_replies, with_logged_scripts,
 };
 pub use fullness::{Fullness, refuse_growth, without_growth, without_growth_of, without_growth_on_disk};
-pub use growth::{Growth, padding_of};
+pub use growth::{Growth, copied_bytes, padding_of};
 pub use hot_keys::HotKeys;
 pub use invocation::Invocation;
 pub use item_scope::ItemScope;
 pub use keyspace::blocking::{may_wait, timeout, timeout_in_version};
-pub use keyspace::copies::copied_bytes;
 pub use keyspace::payloads::{ObjectBuilder, visit};
 pub use keyspace::streams::message_of_fields;
 pub use keyspace::transactions::{WatchedKey, revision_of};

@@ -9,7 +9,6 @@ use quorate_store::{Key, Keyspace, SortedSet, Store};
 use super::collections::{numbered_keys, to_count};
 use super::score_ranges::{By, Query};
 use crate::arguments::Arguments;
-use crate::batch::Commands;
 use crate::invocation::Invocation;
 use crate::spec::{Categories, Flags, Keys};
 
@@ -24,15 +23,6 @@ const FEW_PLACES: usize = 8;
 
 /// A key, and in how many separate places a command changes its collection.
 pub(crate) type Places = Option<(Key, usize)>;
-
-/// What these commands copy at most, in bytes. The room of a script limits its copies.
-pub fn copied_bytes(store: &Store, commands: Commands<'_>) -> usize {
-    let of_one = |invocation: Invocation<'_>| match invocation.transaction() {
-        Some(inner) => copied_bytes(store, inner),
-        None => of_command(store, &invocation).map_or(0, |(_, bytes)| bytes),
-    };
-    commands.map(of_one).sum()
-}
 
 /// The key of which a command copies many leaves, and their size in bytes.
 pub(crate) fn of_command(store: &Store, invocation: &Invocation<'_>) -> Option<(Key, usize)> {

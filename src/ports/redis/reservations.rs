@@ -213,9 +213,11 @@ impl Reservations {
                 _ => stops_replies,
             };
             if !is_stopped && let Some(new) = reserved.grant(*old, supply) {
-                unpromised = unpromised.saturating_sub(old.claimed_bytes(supply.reply_max));
-                if unpromised == 0 {
-                    break;
+                match unpromised.saturating_sub(old.claimed_bytes(supply.reply_max)) {
+                    // It may take long until this claim is the oldest, and counts in the pool.
+                    0 if is_waiting => continue,
+                    0 => break,
+                    left => unpromised = left,
                 }
                 reserved.request_bytes -= old.request_bytes;
                 reserved.waiting_bytes -= old.request_bytes;

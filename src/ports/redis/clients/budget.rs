@@ -57,7 +57,7 @@ impl Clients {
         let unpromised = promised.map_or(UNLIMITED, |bytes| for_entry(pool.free()).saturating_sub(bytes));
         self.reservations.has_changed |=
             std::mem::replace(&mut self.memory.unpromised, unpromised) != unpromised;
-        let claimed = promised.map_or(0, |_| self.reservations.first_claimed_bytes(self.memory.reply_max()));
+        let claimed = self.reservations.first_claimed_bytes(self.memory.reply_max());
         pool.hold(Account::RedisBuffers, self.used_bytes() + claimed);
         let holders =
             self.reservations.holders().take(EXAMINED_HOLDERS_MAX).filter_map(|(_, id)| self.get(id));

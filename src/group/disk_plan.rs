@@ -233,7 +233,10 @@ impl DiskPlan {
     pub(crate) fn waiting(&self, written: u64, growth: u64, memory: u64) -> Waiting {
         let (room, snapshot) = (self.space.room(), self.snapshot_bytes(memory));
         let (rest, margin) = (snapshot.saturating_sub(written), room / MARGIN_DIVISOR);
-        if !self.is_known() || (room / GROWTH_DIVISOR..rest - rest / 8).contains(&self.space.free) {
+        // Otherwise only the node's own files are in the way, which are still being deleted.
+        let is_too_small = self.last.snapshot + snapshot + room / GROWTH_DIVISOR > room;
+        let lacks_space = (room / GROWTH_DIVISOR..rest - rest / 8).contains(&self.space.free);
+        if !self.is_known() || is_too_small && lacks_space {
             // The snapshot will probably fail. Writes only wait for its end, so that they find no full disk.
             return Waiting::Nothing;
         }
@@ -351,9 +354,10 @@ mod tests {
             (499, 0, 0, 400, Requests),
             (450, 0, 0, 400, LogWrites),
             (450, 50, 0, 400, Nothing),
-            (525, 0, 0, 600, LogWrites),
-            (524, 0, 0, 600, Nothing),
-            (199, 100, 0, 600, LogWrites),
+            (300, 0, 0, 600, LogWrites),
+            (630, 0, 0, 720, LogWrites),
+            (629, 0, 0, 720, Nothing),
+            (199, 100, 0, 720, LogWrites),
             (900, 0, 451, 400, Requests),
             (900, 0, 500, 400, LogWrites),
             (900, 0, 700, 100, Nothing),

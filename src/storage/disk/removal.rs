@@ -20,6 +20,9 @@ const STEP_BYTES: u64 = 16 << 20;
 /// After each file, the thread pauses this many times as long as the deletion took.
 const PAUSE_FACTOR: u32 = 3;
 
+/// It makes no pauses while less than this many bytes are free, because the next snapshot may have begun.
+const SCARCE_BYTES: u64 = 1 << 30;
+
 /// Deletes a file. If it is large and has no other name, its space is then freed in steps.
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     let is_large = path.symlink_metadata().is_ok_and(|it| it.is_file() && it.len() > STEP_BYTES);
@@ -53,6 +56,12 @@ fn remove_if_present(path: &Path) -> io::Result<()> {
     })
 }
 
+/// Whether little is free on the disk that had this file.
+fn is_space_needed(path: &Path) -> bool {
+    let found = rustix::fs::statvfs(path.with_file_name("."));
+    found.is_ok_and(|found| found.f_bavail.saturating_mul(found.f_frsize) < SCARCE_BYTES)
+}
+
 /// The deletion that may be in progress. Dropping it waits for its end.
 #[derive(Debug, Default)]
 pub(super) struct Removal {
@@ -69,8 +78,10 @@ impl Removal {
         let remove = move |path: PathBuf| {
             let began = Instant::now();
             remove_if_present(&path)?;
-            // Nothing is ever sent, so both errors only end the pause.
-            let _ = receiver.recv_timeout(PAUSE_FACTOR * began.elapsed());
+            if !is_space_needed(&path) {
+                // Nothing is ever sent, so both errors only end the pause.
+                let _ = receiver.recv_timeout(PAUSE_FACTOR * began.elapsed());
+            }
             Ok(())
         };
         let builder = thread::Builder::new().name("deletion".to_owned());

@@ -50,6 +50,9 @@ const SMALL_DATA_DIVISOR: u64 = 1 << 10;
 /// MiB of it. Its other contents may have shrunk.
 const REPEAT_SECONDS: u64 = 5;
 
+/// For this many seconds after a snapshot, the files that it has replaced may still take space.
+const DELETION_SECONDS: u64 = 5;
+
 /// The space for a node on its disk, in bytes. Both are 0 if that is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct DiskSpace {
@@ -107,6 +110,8 @@ pub(crate) struct DiskPlan {
     unmeasured: u64,
     /// About how many seconds have passed since the last snapshot.
     pub(crate) age_seconds: u64,
+    /// Whether this process has completed that snapshot.
+    pub(crate) has_replaced_files: bool,
     /// The free space after the last attempt to take a snapshot, if it has failed.
     pub(crate) free_after_failure: Option<u64>,
 }
@@ -233,10 +238,9 @@ impl DiskPlan {
     pub(crate) fn waiting(&self, written: u64, growth: u64, memory: u64) -> Waiting {
         let (room, snapshot) = (self.space.room(), self.snapshot_bytes(memory));
         let (rest, margin) = (snapshot.saturating_sub(written), room / MARGIN_DIVISOR);
-        // Otherwise only the node's own files are in the way, which are still being deleted.
-        let is_too_small = self.last.snapshot + snapshot + room / GROWTH_DIVISOR > room;
+        let is_deleting = self.has_replaced_files && self.age_seconds <= DELETION_SECONDS;
         let lacks_space = (room / GROWTH_DIVISOR..rest - rest / 8).contains(&self.space.free);
-        if !self.is_known() || is_too_small && lacks_space {
+        if !self.is_known() || lacks_space && !is_deleting {
             // The snapshot will probably fail. Writes only wait for its end, so that they find no full disk.
             return Waiting::Nothing;
         }
@@ -354,16 +358,19 @@ mod tests {
             (499, 0, 0, 400, Requests),
             (450, 0, 0, 400, LogWrites),
             (450, 50, 0, 400, Nothing),
-            (300, 0, 0, 600, LogWrites),
-            (630, 0, 0, 720, LogWrites),
-            (629, 0, 0, 720, Nothing),
-            (199, 100, 0, 720, LogWrites),
+            (525, 0, 0, 600, LogWrites),
+            (524, 0, 0, 600, Nothing),
+            (199, 100, 0, 600, LogWrites),
             (900, 0, 451, 400, Requests),
             (900, 0, 500, 400, LogWrites),
             (900, 0, 700, 100, Nothing),
         ] {
             let waiting = plan(free, data, data).waiting(written * MB, growth * MB, data * MB);
             assert_eq!(waiting, expected, "{free} free, {written} of {data} written, {growth} of log");
+        }
+        for (age_seconds, expected) in [(DELETION_SECONDS, LogWrites), (DELETION_SECONDS + 1, Nothing)] {
+            let after_snapshot = DiskPlan { age_seconds, has_replaced_files: true, ..plan(300, 600, 600) };
+            assert_eq!(after_snapshot.waiting(0, 0, 600 * MB), expected);
         }
     }
 }

@@ -388,7 +388,7 @@ impl SnapshotSchedule {
     /// the next snapshot may be in progress already, and continues.
     fn complete(&mut self, position: Position, bytes: u64) {
         (self.last_bytes, self.may_have_older, self.disk.free_after_failure) = (bytes, true, None);
-        self.disk.age_seconds = 0;
+        (self.disk.age_seconds, self.disk.has_replaced_files) = (0, true);
         if position == self.position {
             self.state = SnapshotState::Idle;
         }

@@ -82,7 +82,9 @@ impl Raft {
             && self.log.position(previous.index) == Some(previous)
             && self.validate_term(term).is_ok()
             && self.validate_entries(term, previous, &entries).is_ok();
-        if !is_usable || self.conflicts(previous.index, &entries) && !self.may_replace_entries() {
+        // The leader of the last entry's term could have sent the same entries (5.3).
+        let may_replace = term >= self.hard_state.term || self.may_replace_entries();
+        if !is_usable || self.conflicts(previous.index, &entries) && !may_replace {
             return false;
         }
         if term > self.hard_state.term {

@@ -2,13 +2,14 @@
 //! windows) and R11 (limits).
 
 use quorate_raft::{
-    AppendOutcome, Config, Envelope, Index, Message, NodeId, ProposalOutcome, ReadMode, Replication, Span,
-    Term,
+    AppendOutcome, Config, Envelope, Index, LogFragment, Message, NodeId, ProposalOutcome, ReadMode,
+    Replication, Span, Term,
 };
 
 use super::modes::{Mode, in_each_mode, mode};
 use super::node::{
-    HEARTBEAT, Node, RETRY, TIMEOUT, append, appends_to, at, config, heartbeat, matched, outcome, vote,
+    HEARTBEAT, Node, RETRY, TIMEOUT, append, appends_to, at, config, entries, heartbeat, matched, outcome,
+    vote,
 };
 
 #[test]
@@ -680,5 +681,17 @@ fn s19_acknowledgements_of_an_earlier_connection_do_not_count() {
         node.acknowledge(1, 2);
         node.settle();
         assert_eq!(node.commit(), 2);
+    });
+}
+
+#[test]
+fn r4_a_fragment_replaces_entries_of_an_intact_log_only_where_an_append_would() {
+    in_each_mode(|| {
+        for (own_term, expected) in [(2, at(3, 3)), (3, at(3, 3)), (4, at(2, 2))] {
+            let mut node = Node::with_log(3, own_term, &[1, 2]);
+            let fragment = LogFragment { previous: at(1, 1), entries: entries(&[3, 3]), commit: Index(1) };
+            node.raft.add_fragment(node.now, fragment);
+            assert_eq!(node.last(), expected, "in term {own_term}");
+        }
     });
 }

@@ -45,8 +45,9 @@ const CACHE_PHASE: Span = Span::milliseconds(2_000);
 const SETTLING_PHASE: Span = ELECTION_TIMEOUT.times(5);
 const IDLE_PHASE: Span = ELECTION_TIMEOUT.times(10);
 
-/// A change of the user outlasts the timeout of its client, and may wait this long for a lock or a shard.
-const CHANGE_PAUSE_MAX: Span = Span::milliseconds(5_000);
+/// A change of the user outlasts the timeout of its client, and may wait this long for a lock or a shard;
+/// see `WAIT_MAX` of the shard port.
+const CHANGE_PAUSE_MAX: Span = Span::milliseconds(9_000);
 
 /// The features that a run has used if these commands have succeeded.
 const FEATURES: [(&str, Feature); 5] = [

@@ -40,6 +40,10 @@ const UNFINISHED: &str = "unfinished";
 /// The start of the last line of a file. The checksum follows, as eight hexadecimal digits.
 const CHECKSUM_PREFIX: &str = "crc32c ";
 
+/// Begins a file `peers` that must end with a checksum. Otherwise a file that was cut at the end of a line
+/// would look like one of the builds without checksums. All releases read it as the sign of the first number.
+const CHECKED_MARK: char = '+';
+
 /// A member and its data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MemberIdentity {
@@ -117,8 +121,8 @@ impl<D: Disk> NodeFiles<D> {
     pub fn read_peers(&mut self) -> Result<BTreeMap<NodeId, MemberIdentity>, FileError> {
         let Some(text) = self.read(PEERS)? else { return Ok(BTreeMap::new()) };
         let found = parse_peers(&text.body).ok_or(FileError::Damaged { file: PEERS })?;
-        if !text.has_checksum {
-            // Adds the missing checksum, as in `read_identity`.
+        if !found.is_empty() && !text.body.starts_with(CHECKED_MARK) {
+            // Adds the mark and the checksum, as in `read_identity`.
             let _ = self.write_peers(&found);
         }
         Ok(found)
@@ -194,7 +198,8 @@ fn verify_checksum(bytes: Vec<u8>) -> Option<Text> {
     let last_line_start = text.trim_end_matches('\n').rfind('\n').map_or(0, |end| end + 1);
     let (body, checksum) = text.split_at(last_line_start);
     if !checksum.starts_with(CHECKSUM_PREFIX) {
-        return (!text.is_empty()).then_some(Text { body: text, has_checksum: false });
+        return (!text.is_empty() && !text.starts_with(CHECKED_MARK))
+            .then_some(Text { body: text, has_checksum: false });
     }
     let expected = format!("{CHECKSUM_PREFIX}{:08x}\n", crc32c::crc32c(body.as_bytes()));
     (checksum == expected).then(|| Text { body: body.to_owned(), has_checksum: true })
@@ -222,7 +227,7 @@ fn parse_identity(text: &str, node: NodeId) -> Option<NodeIdentity> {
 
 /// A line for each member: its node id, the log entry that added it, and its incarnation. Example: `3 812 7`.
 fn peers_text(peers: &BTreeMap<NodeId, MemberIdentity>) -> String {
-    let mut text = String::new();
+    let mut text = if peers.is_empty() { String::new() } else { CHECKED_MARK.into() };
     for (id, MemberIdentity { added_by, incarnation }) in peers {
         writeln!(text, "{} {} {}", id.0, added_by.0, incarnation.0).expect("writing to a string works");
     }
@@ -337,9 +342,7 @@ mod tests {
         let disk = SimDisk::new();
         NodeFiles::new(disk.clone()).write_peers(&peers()).unwrap();
         let whole = disk.content(PEERS).unwrap();
-        // Cut at the end of a line, the file looks like that of an earlier build.
-        let ends: Vec<usize> = (0..whole.len()).filter(|end| *end == 0 || whole[end - 1] != b'\n').collect();
-        for end in ends {
+        for end in 0..whole.len() {
             let mut files = NodeFiles::new(disk_with(PEERS, &whole[..end]));
             assert!(files.read_peers().is_err(), "{end} bytes");
         }
@@ -355,7 +358,7 @@ mod tests {
         let disk = disk_with(PEERS, b"1 0 18446744073709551615\n3 812 1785968595982693174\n");
         assert_eq!(NodeFiles::new(disk.clone()).read_peers().unwrap(), peers());
         assert_eq!(NodeFiles::new(disk.clone()).read_peers().unwrap(), peers());
-        assert!(disk.content(PEERS).unwrap().ends_with(b"\n"));
+        assert!(disk.content(PEERS).unwrap().starts_with(b"+1 0 "));
         for text in ["", "7", "7 8\n", "7 8 x\n", "7 8 1,\n", "7 8 - 9\n", "7 8 1 2\n", "7 8 1"] {
             let mut files = NodeFiles::new(disk_with(IDENTITY, text.as_bytes()));
             assert!(matches!(files.read_identity(NODE), Err(FileError::Damaged { .. })), "{text:?}");

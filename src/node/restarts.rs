@@ -6,7 +6,7 @@
 //! it can replace any other one, and it can wait before a shutdown that would cost the majority.
 
 use quorate_base::time::{Instant, Span};
-use quorate_raft::{Index, NodeId};
+use quorate_raft::{Index, Member, MemberRole, NodeId};
 
 use crate::Node;
 
@@ -64,12 +64,17 @@ impl Node {
         self.shared.is_starting = !(self.start.is_connected && has_caught_up);
     }
 
-    /// Whether the cluster has a majority only with this node, and other members could return to change that.
+    /// Whether the cluster has a majority only with this node, and other members could come to change that.
     pub fn is_needed_for_majority(&mut self, now: Instant) -> bool {
         let (own, mut others) = (self.id, self.running_members(now));
         others.retain(|node| self.is_linked(*node));
         let membership = self.group.replica.membership();
-        membership.has_quorum(|node| node != own)
+        // A staging member becomes a voter as soon as it runs, unless it only takes the place of another.
+        let is_wanted = |member: &&Member| {
+            membership.will_vote(member.id) || member.role == MemberRole::Staging { replaces: None }
+        };
+        let wanted = membership.members().iter().filter(is_wanted).count();
+        (membership.has_quorum(|node| node != own) || wanted >= 3)
             && membership.has_quorum(|node| node == own || others.contains(&node))
             && !membership.has_quorum(|node| others.contains(&node))
     }

@@ -177,9 +177,11 @@ impl Membership {
         self.get(id).is_some_and(|member| matches!(member.role, MemberRole::Voter | MemberRole::Joining))
     }
 
-    /// Whether enough voters fulfil the condition to elect a leader and to commit entries.
+    /// Whether enough voters fulfil the condition to elect a leader and to commit entries. `false` on a new
+    /// node that knows no voters yet.
     pub fn has_quorum(&self, condition: impl Fn(NodeId) -> bool) -> bool {
-        self.voters().has_quorum(condition)
+        let voters = self.voters();
+        !voters.has_empty_set() && voters.has_quorum(condition)
     }
 
     /// The sets of voters. Decisions need a majority of each.
@@ -347,6 +349,11 @@ mod tests {
     fn promote_and_remove(promote: &[u16], remove: &[u16]) -> Change {
         let ids = |ids: &[u16]| ids.iter().map(|id| NodeId(*id)).collect();
         Change::PromoteAndRemove { promote: ids(promote), remove: ids(remove) }
+    }
+
+    #[test]
+    fn a_node_that_knows_no_voters_has_no_quorum() {
+        assert!(initial_membership().has_quorum(|_| true) && !Membership::default().has_quorum(|_| true));
     }
 
     #[test]

@@ -102,3 +102,18 @@ fn a_shutdown_waits_while_the_majority_depends_on_the_node() {
     nodes.restart(followers[0]);
     assert_eq!(nodes.wait_for_exit(leader).0, Some(0));
 }
+
+#[test]
+fn a_cluster_that_lacks_its_staging_member_is_degraded_and_delays_a_shutdown() {
+    let nodes = Nodes::new("staging-wait", 2).with_manual_membership().with_long_timeouts();
+    let mut nodes = nodes.with(&["--shutdown-wait", "10min"]).started();
+    let leader = nodes.leader();
+    assert_eq!(nodes.client(leader).run(&["SET", "k", "v"]), Reply::ok());
+    assert_eq!(nodes.client(leader).run(&["RAFT.ADD", "3", "unix:p3"]), Reply::ok());
+    let (code, text) = super::backup::program(&nodes, &["status", "--connect", &format!("unix:c{leader}")]);
+    assert_eq!(code, Some(2), "{text}");
+    nodes.signal(leader, "TERM");
+    nodes.await_log(leader, "the majority depends on this node");
+    nodes.start_without_peers(3);
+    assert_eq!(nodes.wait_for_exit(leader).0, Some(0));
+}

@@ -299,7 +299,8 @@ impl Health {
         let Some(report) = report else {
             return Health::default();
         };
-        let voters = report.voters().len() as u64;
+        // A staging member is meant to vote.
+        let voters = report.members().filter(|(_, _, role)| *role != "learner").count() as u64;
         let (tolerated, possible) = (report.number("tolerated_failures"), voters.saturating_sub(1) / 2);
         let (refusal, recovery) = (data::refusal(report), shards::recovery(report));
         Health { has_leader: true, tolerated, possible, refusal, recovery }

@@ -321,6 +321,7 @@ impl Group {
             PeerMessage::Unresponsive(nodes) => self.unresponsive = Some((from, nodes)),
             PeerMessage::State(report) => self.integrity.receive(now.monotonic, from, report),
             PeerMessage::StateAfterExecution(it) => self.integrity.receive_doubt(now.monotonic, from, it),
+            PeerMessage::FirstEntry(index) => peers.receive_first_entry(index),
             PeerMessage::Removed(index) => self.replica.report_removal(index),
             PeerMessage::Repair(message) => self.receive_repair(now.monotonic, from, message),
             // `Node` or `Peers` handles these.
@@ -359,6 +360,9 @@ impl Group {
         self.integrity.connection_changed(peer, true);
         // If this node leads, the other node gets the present report.
         self.reported_unresponsive = None;
+        if let Some(index) = self.replica.first_entry_of(peer) {
+            send_if_supported(peer, Rule::FirstEntries, &PeerMessage::FirstEntry(index), peers);
+        }
         peers.send(peer, &PeerMessage::DiskFull(self.is_disk_full));
         self.resources.connected(peer);
         if self.has_caches {
@@ -628,7 +632,6 @@ impl Group {
     /// the snapshot worker.
     pub fn apply(&mut self, now: Now, storage: &mut StorageRequests) {
         if self.has_flushed {
-            // A node that joins knows no voters yet, so it cannot ask for their majority.
             self.replica.expiry.is_log_full = self.leads() && self.lacks_disk_space();
             self.replica.apply(now, &mut self.output);
         }

@@ -102,6 +102,14 @@ impl Raft {
         (is_removed && index <= self.commit).then_some(index)
     }
 
+    /// For a member that does not vote: an index that follows the removal of all earlier members with its id.
+    /// It is not after the entry that adds the member, even if the present one is replaced, because a change
+    /// only begins when the membership before it is committed.
+    pub fn first_entry_of(&self, id: NodeId) -> Option<Index> {
+        let since = self.membership().get(id).filter(|member| member.role.is_learner())?.since;
+        Some(self.memberships.index_before(since).map_or(since, Index::next))
+    }
+
     /// Records another node's report that the committed membership at `index` does not contain this node,
     /// which may have been down when it was removed. The report is ignored while this node knows a leader,
     /// and once it has a membership at this index or a later one.

@@ -59,6 +59,11 @@ impl MembershipHistory {
         &valid.expect("the history reaches back to the applied index").membership
     }
 
+    /// The index of the last membership before `index`, if the history reaches back that far.
+    pub(super) fn index_before(&self, index: Index) -> Option<Index> {
+        self.0.iter().map(|record| record.index).rfind(|earlier| *earlier < index)
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Membership> {
         self.0.iter().map(|record| &record.membership)
     }

@@ -570,6 +570,11 @@ impl Replica {
         self.raft.removed_at(id)
     }
 
+    /// The first log entry that may have added a member that does not vote; see [`Raft::first_entry_of`].
+    pub fn first_entry_of(&self, id: NodeId) -> Option<Index> {
+        self.raft.first_entry_of(id)
+    }
+
     /// Records another node's report that the committed membership at `index` does not contain this node; see
     /// [`Raft::report_removal`].
     pub fn report_removal(&mut self, index: Index) {

@@ -29,9 +29,6 @@ use super::world::World;
 /// The number of bits that are tried in each fault injection.
 const TRIALS: usize = 4;
 
-/// The beginning of the violation if a node loses records of that file without noticing.
-pub(super) const CUT_PEERS: &str = "a cut in the file peers";
-
 /// The effect of a flipped bit on the next start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Effect {
@@ -186,7 +183,10 @@ impl World {
         // Reading also asserts that the identity is complete.
         let peers = |disk: &SimDisk| NodeFiles::new(disk.fork()).read_peers().ok();
         if self.machines[at].read_identities(&cut).is_ok() && peers(&cut) != peers(&disk) {
-            return fail("D6", format!("{CUT_PEERS} of node {at} before {bit:?} would not be detected"));
+            return fail(
+                "D6",
+                format!("a cut in the file peers of node {at} before {bit:?} would not be detected"),
+            );
         }
         disk.flip(&bit.file, bit.offset, bit.bit);
         match self.machines[at].read_identities(&disk) {

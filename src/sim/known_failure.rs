@@ -5,8 +5,6 @@ use crate::named::named;
 named! {
     /// The cause of a violation that is counted, but does not end a series of runs.
     KnownFailure:
-    /// A node that has joined by hand takes an earlier member with its id for itself, and leads.
-    NewNodeLeadsAsEarlierMember = "new-node-leads-as-earlier-member",
     /// Old nodes elect a leader, although they can reach the recovered cluster.
     OldClusterServesAfterRecovery = "old-cluster-serves-after-recovery",
     /// Old nodes of a shard acknowledge a write before they have asked the other shards.
@@ -19,6 +17,4 @@ named! {
     VoteFromOlderCopy = "vote-from-older-copy",
     /// Damaged nodes have enough good copies, but reject each other.
     UnknownAfterDamage = "unknown-after-damage",
-    /// The file `peers` is cut at the end of a line, and is accepted.
-    CutPeersFile = "cut-peers-file",
 }

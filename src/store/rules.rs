@@ -258,5 +258,7 @@ rules! {
         IdleWaits,
         /// Nodes report their measured memory, and a log entry can use all of it that is free.
         MemoryPool,
+        /// Nodes tell a new member which log entries are about earlier members with its id.
+        FirstEntries,
     }
 }

@@ -6,6 +6,7 @@ use super::backup::{program, succeed};
 use super::client::Reply;
 use super::load::Load;
 use super::nodes::{Nodes, wait_until};
+use super::relay::Relay;
 
 /// The ids and roles of the members, according to one node.
 fn members(nodes: &Nodes, of: u16) -> String {
@@ -115,4 +116,40 @@ fn a_node_of_a_cluster_that_never_had_a_leader_can_be_recovered() {
     nodes.start_with_options(1, &[]);
     nodes.await_ready(1);
     assert_eq!(nodes.client(1).run(&["SET", "k", "v"]), Reply::ok());
+}
+
+#[test]
+fn the_successor_of_a_recovered_node_does_not_take_its_first_snapshot_for_its_own() {
+    let nodes = Nodes::new("earlier-member", 1).with_manual_membership().with_election_timeout(500);
+    let mut nodes = nodes.started();
+    assert_eq!(nodes.client(1).run(&["SET", "k", "old"]), Reply::ok());
+    nodes.kill(1);
+    succeed(&nodes, &["recover", "--id", "1", "--data", "d1", "--yes"]);
+    nodes.restart(1);
+    // These entries lie between the snapshot and the next membership, and take long on a slow link.
+    let value = "v".repeat(50_000);
+    (0..100).for_each(|_| assert_eq!(nodes.client(1).run(&["SET", "k", &value]), Reply::ok()));
+    for (id, name, address) in [(2, "2", "unix:p2"), (3, "3", "unix:p3")] {
+        nodes.start_without_peers(id);
+        succeed(&nodes, &["member", "add", name, address, "--connect", "unix:c1"]);
+    }
+    succeed(&nodes, &["member", "remove", "1", "--connect", "unix:c2"]);
+    nodes.kill(1);
+    fs::remove_dir_all(nodes.data(1)).unwrap();
+    let _relay = Relay::start(&nodes.folder.join("slow"), nodes.folder.join("new"), 100_000);
+    nodes = nodes.with_peer_addresses(|_| "unix:new".to_owned());
+    nodes.start_with_options(1, &["--join", "--peers", "1=unix:slow"]);
+    wait_until("the node is added", || {
+        nodes.client(2).run(&["RAFT.ADD", "1", "unix:slow"]);
+        members(&nodes, 2).starts_with("1 staging")
+    });
+    nodes.await_log(1, "snapshot up to entry");
+    wait_until("it has the first snapshot", || members(&nodes, 1) == "1 voter");
+    (2..=3).for_each(|id| nodes.kill(id));
+    nodes.kill(1);
+    nodes.start_with_options(1, &[]);
+    nodes.await_log(1, "listening for clients");
+    // Without a leader, the write ends with an error or with its connection after some election timeouts.
+    let reply = nodes.client(1).request(&["SET", "k", "lost"]).ok();
+    assert!(reply != Some(Reply::ok()) && !nodes.log(1).contains("was elected"), "{reply:?}");
 }

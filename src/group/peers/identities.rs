@@ -33,15 +33,16 @@
 //!
 //! # Earlier members with the same id
 //!
-//! A node with `auto-membership` learns from the leader which is the first log entry that may add it, and
-//! records that under its own id. It ignores earlier ones, and does not vote until a later one has added it.
+//! A node that joins learns which is the first log entry that may add it, and records that under its own id.
+//! It ignores earlier ones, and does not vote until a later one has added it. With `auto-membership`, it asks
+//! the leader for that entry. Otherwise the members that connect to it say so.
 //!
 //! # Known limitations
 //!
 //! These do not apply to nodes with `auto-membership`.
 //!
-//! * If an id was added, removed and added again, twice with new disks, then two entries have added it. While
-//!   the newest node receives the log, it may take the first of them for its own.
+//! * Releases before cluster version 8 do not name that entry. While a new node receives the log from such a
+//!   leader, it may take the entry of an earlier member for its own.
 //! * If a founder is wiped and bootstrapped again before this node has ever been connected to it, this node
 //!   does not notice, since there is nothing to compare with.
 //!
@@ -207,6 +208,11 @@ impl PeerIdentities {
         let removed: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
         self.recorded.retain(|id, _| !removed.contains(id));
         removed
+    }
+
+    /// Whether this node has bootstrapped the cluster, instead of being added to it.
+    pub(super) fn is_founder(&self) -> bool {
+        self.is_founder
     }
 
     /// Whether this node is a founder that knows that it has lost its disk.

@@ -124,4 +124,7 @@ pub enum PeerMessage {
     IdleWait(RequestNumber, Term, Request),
     /// The memory of the sender. Sent on every new connection, and after a change. Needs cluster version 8.
     Memory(MemoryReport),
+    /// No log entry before this one has added the receiver. Sent on every new connection to a member that
+    /// does not vote, before any entry. Needs cluster version 8.
+    FirstEntry(Index),
 }

@@ -314,6 +314,14 @@ impl Peers {
         }
     }
 
+    /// Handles [`PeerMessage::FirstEntry`]. A founder may get it from another cluster that was bootstrapped
+    /// with the same settings.
+    pub(super) fn receive_first_entry(&mut self, first_entry: Index) {
+        if !self.identities.is_founder() && self.identities.own_added_by() < Some(first_entry) {
+            self.expect_addition(first_entry);
+        }
+    }
+
     /// Sends the hello again, after this node has learned which log entry added it to the cluster.
     fn repeat_hellos(&mut self) {
         for (to, outgoing) in self.outgoing.iter_mut().filter(|(_, outgoing)| outgoing.has_sent_hello()) {

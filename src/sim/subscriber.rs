@@ -206,6 +206,7 @@ impl World {
         // A node whose disk has lost log entries receives them again, and delivers their messages again.
         let has_lost_entries = machine.was_damaged
             || machine.has_flipped_bit()
+            || self.lifecycle.directories.rolled_back.contains(node)
             || self.settings.injected_faults.contains(&Fault::DamageTail);
         if last.is_some_and(|last| last >= number) && !has_lost_entries {
             return fail("C13", format!("node {node} delivers message {text} again"));

@@ -84,6 +84,10 @@ pub(crate) fn run(options: &RunOptions) -> (RunResult, Coverage) {
         let of_shards = is_loop.then_some(KnownFailure::OldShardRedirectsToItself);
         coverage.known_failure = set.worlds[at].known_failure(violation).or(of_shards);
     }
+    if violation.as_ref().is_some_and(|it| it.id == "L3") && set.recoveries.redirects_to_itself.is_some() {
+        // No single shard is blamed for a request that never ends.
+        coverage.known_failure = Some(KnownFailure::OldShardRedirectsToItself);
+    }
     let large = set.settings.has_large_values.then_some(("setrange", Feature::LargeValues));
     for (command, feature) in FEATURES.into_iter().chain(large) {
         if coverage.commands.contains(command) {

@@ -7,6 +7,9 @@ use quorate_sim::{CoverageReport, Factor, Feature, RunOptions, planned_factors, 
 /// Several times the number of runs that are usually needed.
 const RUNS_MAX: u64 = 1_500;
 
+/// A test takes minutes, so it only ends early after this many failures.
+const FAILURES_MAX: usize = 5;
+
 /// Of this many seeds in a row, the one that may cover most of the missing pairs is run.
 const CANDIDATES: u64 = 200;
 
@@ -26,13 +29,13 @@ type Pair = (Factor, Factor);
 /// pairs.
 fn cover(is_selected: fn(&Pair) -> bool, choose: impl Fn(u64, &[Pair]) -> RunOptions) {
     let names = |(first, second): &Pair| (first.name(), second.name());
-    let mut report = CoverageReport::default();
+    let (mut report, mut failed_seeds) = (CoverageReport::default(), Vec::new());
     for run in 0.. {
         let mut missing = report.missing_pairs();
         let all_missing: Vec<_> = missing.iter().map(names).collect();
         assert_eq!(IMPOSSIBLE.iter().find(|pair| !all_missing.contains(pair)), None, "this pair is possible");
         missing.retain(|pair| is_selected(pair) && !IMPOSSIBLE.contains(&names(pair)));
-        if missing.is_empty() {
+        if missing.is_empty() || failed_seeds.len() == FAILURES_MAX {
             break;
         }
         let named: Vec<_> = missing.iter().map(names).collect();
@@ -41,12 +44,16 @@ fn cover(is_selected: fn(&Pair) -> bool, choose: impl Fn(u64, &[Pair]) -> RunOpt
         let examples = &named[..named.len().min(12)];
         println!("run {run}, seed {}: {} pairs are missing, such as {examples:?}", options.seed, named.len());
         let (result, coverage) = run_and_diagnose(&options);
-        assert_eq!(result.violation.filter(|_| coverage.known_failure.is_none()), None, "{options:?}");
+        if let Some(violation) = result.violation.filter(|_| coverage.known_failure.is_none()) {
+            println!("seed {} fails: {violation:?}", options.seed);
+            failed_seeds.push(options.seed);
+        }
         report.add(options.seed, &coverage);
     }
     for (failure, found) in report.known_failures() {
         println!("known failure: {} (runs: {})", failure.name(), found.runs);
     }
+    assert!(failed_seeds.is_empty(), "these seeds fail: {failed_seeds:?}");
 }
 
 #[test]

@@ -13,6 +13,12 @@ const FAILURES_MAX: usize = 5;
 /// Of this many seeds in a row, the one that may cover most of the missing pairs is run.
 const CANDIDATES: u64 = 200;
 
+/// The last pairs take more than half of the runs. These seeds have had them, and are tried when so few are
+/// missing. If they have lost them, the search only takes longer.
+const RARE_SEEDS: [u64; 13] =
+    [37_730, 37_902, 38_673, 39_681, 44_154, 44_202, 45_077, 47_788, 56_754, 58_883, 61_157, 68_931, 87_196];
+const RARE_PAIRS: usize = 16;
+
 const SHARDS: Factor = Factor::Feature(Feature::Shards);
 
 /// The pairs that no run can have.
@@ -27,7 +33,7 @@ type Pair = (Factor, Factor);
 
 /// Runs seeds until all selected pairs have occurred. `choose` gets the number of the run, and the missing
 /// pairs.
-fn cover(is_selected: fn(&Pair) -> bool, choose: impl Fn(u64, &[Pair]) -> RunOptions) {
+fn cover(is_selected: fn(&Pair) -> bool, mut choose: impl FnMut(u64, &[Pair]) -> RunOptions) {
     let names = |(first, second): &Pair| (first.name(), second.name());
     let (mut report, mut failed_seeds) = (CoverageReport::default(), Vec::new());
     for run in 0.. {
@@ -59,6 +65,7 @@ fn cover(is_selected: fn(&Pair) -> bool, choose: impl Fn(u64, &[Pair]) -> RunOpt
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn all_pairs_of_faults_and_features_occur() {
+    let mut rare_seeds = RARE_SEEDS.into_iter();
     let choose = |run, missing: &[Pair]| {
         let promise = |seed: &u64| {
             let planned = planned_factors(*seed);
@@ -67,7 +74,8 @@ fn all_pairs_of_faults_and_features_occur() {
                 .filter(|(first, second)| planned.contains(first) && planned.contains(second))
                 .count()
         };
-        let seed = (run * CANDIDATES..(run + 1) * CANDIDATES).max_by_key(promise);
+        let rare = if missing.len() <= RARE_PAIRS { rare_seeds.next() } else { None };
+        let seed = rare.or_else(|| (run * CANDIDATES..(run + 1) * CANDIDATES).max_by_key(promise));
         RunOptions { seed: seed.expect("there are candidates"), ..RunOptions::default() }
     };
     cover(|pair| pair.0 != SHARDS && pair.1 != SHARDS, choose);

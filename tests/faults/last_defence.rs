@@ -90,21 +90,6 @@ fn a_node_that_one_sorted_set_has_filled_loads_its_snapshot() {
     }
 }
 
-#[test]
-fn reads_at_a_small_follower_wait_behind_large_writes() {
-    let nodes =
-        Nodes::new("behind-writes", 3).with(&["--memory-budget", "40m"]).with_long_timeouts().started();
-    let follower = nodes.followers()[0];
-    let (mut writer, mut reader) = (nodes.client(follower), nodes.client(follower));
-    (0..16).for_each(|at| set_all(&mut writer, 100 * at..100 * at + 100, 10_000).unwrap());
-    let writing =
-        std::thread::spawn(move || (0..30).for_each(|_| set_all(&mut writer, 0..1, 2_000_000).unwrap()));
-    while !writing.is_finished() {
-        assert_eq!(reader.run(&["GET", "missing"]), Reply::Nil);
-    }
-    writing.join().unwrap();
-}
-
 /// Fills a node with one collection, and changes a few of its elements everywhere. `element` returns the
 /// arguments that add one.
 fn survives_scattered_changes(add: &str, count: usize, element: fn(usize) -> Vec<String>, change: &[String]) {

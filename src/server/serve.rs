@@ -314,13 +314,13 @@ fn raft_config(settings: &Settings, founders: Vec<NodeId>) -> Config {
     let milliseconds = election_timeout.0 / 1_000;
     Config {
         election_timeout,
-        // In a new cluster, there is no leader whose heartbeats could be late. So elections can start
-        // earlier.
-        initial_election_timeout: Span::milliseconds(milliseconds / 5),
+        initial_election_timeout: settings.first_election_delay,
         heartbeat: settings.heartbeat,
         // An open connection loses no messages, and a closed one is reported. So an early retry is useless.
         reply_timeout_min: election_timeout.min(Span::milliseconds(1_000)),
-        vote_retry_interval: Span::milliseconds((milliseconds / 20).clamp(1, 1_000)),
+        // The requests of an early election are lost while the connections are not open yet.
+        vote_retry_interval: Span::milliseconds((milliseconds / 20).clamp(1, 1_000))
+            .min(settings.first_election_delay),
         replication: Replication::All { batch_interval: BATCH_INTERVAL.min(settings.heartbeat) },
         reads: if settings.leases { ReadMode::Lease } else { ReadMode::ReadIndex },
         inflight_max: 256,

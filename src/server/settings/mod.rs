@@ -64,6 +64,7 @@ pub struct Settings {
     pub(super) join: bool,
     pub(super) auto_membership: bool,
     pub(super) election_timeout: Span,
+    pub(super) first_election_delay: Span,
     pub(super) heartbeat: Span,
     pub(super) shutdown_wait: Span,
     pub(super) snapshot_bytes: u64,
@@ -218,6 +219,12 @@ static SETTINGS: &[Setting] = &[
         value: Value::Number(Unit::Milliseconds, 50..=60_000, |settings| &mut settings.election_timeout),
         default: DefaultValue::Text("1000"),
         help: "time without a heartbeat before an election; must be equal on all nodes",
+    },
+    Setting {
+        name: "first-election-delay",
+        value: Value::Number(Unit::Milliseconds, 1..=60_000, |settings| &mut settings.first_election_delay),
+        default: DefaultValue::Derived("a fifth of --election-timeout", "200"),
+        help: "time before the first election of a new cluster",
     },
     Setting {
         name: "heartbeat",
@@ -456,6 +463,10 @@ impl Settings {
         }
         if !given.has("io-threads") {
             self.io_threads = threads::default_threads();
+        }
+        if !given.has("first-election-delay") {
+            // A new cluster has no leader whose heartbeats could be late, so the election can start earlier.
+            self.first_election_delay = Span::milliseconds(self.election_timeout.0 / 5_000);
         }
         if !given.has("heartbeat") {
             self.heartbeat = Span::milliseconds(self.election_timeout.0 / 10_000);

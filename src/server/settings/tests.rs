@@ -74,6 +74,7 @@ fn only_the_data_directory_is_required() {
         join: false,
         auto_membership: false,
         election_timeout: Span::milliseconds(1_000),
+        first_election_delay: Span::milliseconds(200),
         heartbeat: Span::milliseconds(100),
         snapshot_bytes: 64 << 20,
         value_bytes_max: 16 << 20,
@@ -115,7 +116,7 @@ fn every_flag_sets_its_field() {
                 --placement fused --leases --tls-cert /c.pem --tls-key k.pem --tls-ca ca.pem \
                 --tls-client-certificates optional --password-file /p --reset-password \
                 --watch-password --users-file /u --http-tls-only --shutdown-wait 20s \
-                --protected-mode=false --io-threads 9 --tls-certificate-users";
+                --protected-mode=false --io-threads 9 --tls-certificate-users --first-election-delay 7";
     let expected = Settings {
         id: 2,
         data: "d".to_owned(),
@@ -135,6 +136,7 @@ fn every_flag_sets_its_field() {
         join: false,
         auto_membership: false,
         election_timeout: Span::milliseconds(300),
+        first_election_delay: Span::milliseconds(7),
         heartbeat: Span::milliseconds(100),
         snapshot_bytes: 2 << 20,
         value_bytes_max: 300 << 10,

@@ -8,6 +8,7 @@
 
 mod address;
 mod keepalive;
+mod reserved_port;
 mod socket;
 mod socket_file;
 mod tls;
@@ -17,5 +18,6 @@ pub use address::{
     quote_address,
 };
 pub use keepalive::Keepalive;
+pub use reserved_port::ReservedPort;
 pub use socket::Socket;
 pub use tls::{ClientCertificates, Tls, TlsAcceptor, TlsConnector, TlsFiles, TlsStream, read_certificates};

@@ -3,7 +3,7 @@
 //! Each node runs the code of `quorate serve` on threads of its own; `host` has the differences.
 
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use std::{fmt, thread};
 
 use quorate_base::limits::REPLICAS_MAX;
 use quorate_console::{EXIT_DAMAGED, EXIT_USAGE, Failure};
-use socket2::{Domain, Socket, Type};
+use quorate_net::ReservedPort;
 use tempfile::TempDir;
 
 use super::host::EmbeddedNode;
@@ -270,25 +270,6 @@ impl ClusterNode {
     fn new(id: u16, has_etcd: bool) -> io::Result<ClusterNode> {
         let etcd = has_etcd.then(ReservedPort::new).transpose()?;
         Ok(ClusterNode { id, redis: ReservedPort::new()?, peer: ReservedPort::new()?, etcd, run: None })
-    }
-}
-
-/// A free port, held by a socket that is bound but does not listen.
-///
-/// Linux does not choose this port for any other socket, even while the node is stopped; connections are
-/// refused then. The node can listen on it, because both sockets have `SO_REUSEADDR`.
-struct ReservedPort {
-    address: SocketAddr,
-    _socket: Socket,
-}
-
-impl ReservedPort {
-    fn new() -> io::Result<ReservedPort> {
-        let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-        socket.set_reuse_address(true)?;
-        socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
-        let address = socket.local_addr()?.as_socket().expect("the socket has an IP address");
-        Ok(ReservedPort { address, _socket: socket })
     }
 }
 

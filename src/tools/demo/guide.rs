@@ -9,14 +9,14 @@ use super::process::NodeProcess;
 pub(super) fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
     let (first, program) = (&layout.nodes[0], shell_path(&layout.program));
     let row = |node: &NodeProcess| {
-        let NodeLayout { id, client_port, .. } = node.layout();
+        let NodeLayout { id, ports, .. } = node.layout();
         let (process, socket) = (node.process_id(), node.layout().client_socket());
-        format!("  node {id}  pid {process}  port {client_port}  {}\n", socket.display())
+        format!("  node {id}  pid {process}  port {}  {}\n", ports.client, socket.display())
     };
     let rows: String = nodes.iter().map(row).collect();
     let addresses: Vec<String> = layout.nodes.iter().map(|node| node.client_address().to_string()).collect();
-    let (port, socket) = (first.client_port, first.client_socket());
-    let dashboard = first.http_port.map(|port| format!("The dashboard: http://127.0.0.1:{port}/\n\n"));
+    let (port, socket) = (first.ports.client, first.client_socket());
+    let dashboard = first.ports.http.map(|port| format!("The dashboard: http://127.0.0.1:{port}/\n\n"));
     // The options with which each client uses TLS, and the scheme of URLs.
     let (redis_cli_tls, quorate_tls, python_tls, scheme) = match &layout.ca {
         None => (String::new(), String::new(), String::new(), "redis"),
@@ -62,7 +62,7 @@ pub(super) fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
 
 /// The addresses with the role `single`. Empty if there are none.
 fn single_guide(layout: &Layout, scheme: &str) -> String {
-    let ports = layout.nodes.iter().filter_map(|node| node.single_port);
+    let ports = layout.nodes.iter().filter_map(|node| node.ports.single);
     let urls: Vec<String> = ports.map(|port| format!("{scheme}://127.0.0.1:{port}")).collect();
     if urls.is_empty() {
         return String::new();
@@ -79,7 +79,7 @@ fn etcd_guide(layout: &Layout) -> String {
         None => ("http", String::new()),
         Some(ca) => ("https", format!(" --cacert {}", shell_path(ca))),
     };
-    let ports = layout.nodes.iter().filter_map(|node| node.etcd_port);
+    let ports = layout.nodes.iter().filter_map(|node| node.ports.etcd);
     let endpoints: Vec<String> = ports.map(|port| format!("{scheme}://127.0.0.1:{port}")).collect();
     if endpoints.is_empty() {
         return String::new();

@@ -2,12 +2,14 @@
 //!
 //! Each node is a `quorate serve` process with its own data and log file, so killing one causes a real
 //! failover. A killed node is restarted after a few seconds. A node that exits by itself is not, and the end
-//! of its log is printed.
+//! of its log is printed. With `--control`, another program decides about restarts; see `control`.
 
 mod certificates;
+mod control;
 mod guide;
 mod layout;
 mod options;
+mod ports;
 mod process;
 
 use std::process::ExitCode;
@@ -55,9 +57,12 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let signals = Signals::new([SIGINT, SIGTERM, SIGHUP]);
     let mut signals = signals.map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
     let layout = Layout::open(&options)?;
+    if options.is_controlled {
+        return control::run(&layout, signals);
+    }
     let clock = Clock::start();
     show(&format!("starting {} nodes\n", layout.nodes.len()))?;
-    let mut demo = Demo::start(&layout, clock)?;
+    let mut demo = Demo::start(&layout, clock, layout.has_shards())?;
     let is_ready = demo.wait_until_ready(&mut signals)?;
     if is_ready {
         if layout.has_shards() {
@@ -83,10 +88,10 @@ struct Demo {
 }
 
 impl Demo {
-    fn start(layout: &Layout, clock: Clock) -> Result<Demo, Failure> {
+    fn start(layout: &Layout, clock: Clock, logs_in: bool) -> Result<Demo, Failure> {
         let nodes = layout.nodes.iter().map(NodeProcess::start).collect::<Result<_, _>>()?;
         let tls = TlsFiles { ca: layout.ca.clone().unwrap_or_default(), ..TlsFiles::default() };
-        let login = if layout.has_shards() { AccessOptions::default().read([])?.login } else { None };
+        let login = if logs_in { AccessOptions::default().read([])?.login } else { None };
         let access = Access { tls: tls.connector().map_err(Failure::io)?, login };
         let leaders = vec![None; layout.nodes.len() / layout.shard_size];
         Ok(Demo { nodes, access, leaders, next_leader_check: clock.now(), clock })
@@ -105,8 +110,7 @@ impl Demo {
                 let exit = node.take_exit()?;
                 if exit.is_some() || (is_late && !node.is_ready()) {
                     let why = exit.map_or("was not ready after 30 s".to_owned(), |exit| exit.to_string());
-                    let message = format!("node {} {why}; its log ends with:\n{}", node.id(), node.log_end());
-                    return Err(Failure { code: EXIT_FAILED, message });
+                    return Err(node.failure(why));
                 }
             }
             thread::sleep(CHECK_INTERVAL);
@@ -161,9 +165,7 @@ fn supervise(node: &mut NodeProcess, now: Instant) -> Result<Option<String>, Fai
             node.restart_at(now + RESTART_DELAY);
             Some(format!("node {id} {exit}, restarting in 5 s"))
         }
-        Some(exit @ Exit::Status(_)) => {
-            Some(format!("node {id} {exit}; its log ends with:\n{}", node.log_end()))
-        }
+        Some(exit @ Exit::Status(_)) => Some(node.failure(exit).message),
         None if node.restart_if_due(now)? => Some(format!("node {id} restarted, pid {}", node.process_id())),
         None => None,
     })

@@ -3,16 +3,21 @@
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Command};
-use quorate_console::arguments::{self, number, operand, option, required, switch, value, values};
+use quorate_console::arguments::{self, number, operand, option, switch, value, values};
 use quorate_raft::VOTERS_MAX;
 
 const DESCRIPTION: &str = "\
 Starts the nodes, prints how to use them, and reports exits and leader changes. A killed node is restarted \
-after 5 seconds. The next start uses the same data. If shards need a password, set QUORATE_PASSWORD.";
+after 5 seconds. The next start uses the same data. If shards need a password, set QUORATE_PASSWORD.
+
+With --control, a test controls the nodes. They get any free ports, and temporary data unless --dir is set. \
+Their addresses are printed as JSON, and each line of stdin is a command: leader SHARD, kill NODE, \
+freeze NODE, resume NODE or restart NODE. The nodes end with stdin, or with the parent process. See \
+docs/application-tests.md.";
 
 const NOTES: &str = "\
-Exit codes: 0 stopped by a signal, 1 a node did not start or all have exited, 64 invalid arguments, 74 \
-input/output error";
+Exit codes: 0 stopped by a signal or the end of the commands, 1 a node did not start, all have exited or a \
+command has failed, 64 invalid arguments, 74 input/output error";
 
 /// More shards are of no use on one machine.
 pub(super) const SHARDS_MAX: u16 = 16;
@@ -28,12 +33,13 @@ pub fn command() -> Command {
         .args([
             number("nodes", 1..=nodes_max, "number of nodes, 1 to 7 (default: as in DIR, else 3)"),
             number("shards", 1..=SHARDS_MAX, shards),
-            option("dir", "DIR", "directory for data, logs and sockets").default_value("quorate-demo"),
+            option("dir", "DIR", "directory for data, logs and sockets (default: quorate-demo)"),
             number("port", 0..=u16::MAX, port).value_name("PORT"),
             switch("etcd", "also open a port for the etcd API on each node: the first free ones from 2379"),
             switch("tcp", "connect the nodes over TCP instead of Unix sockets"),
             switch("tls", "use TLS for clients and nodes, with new certificates in DIR"),
             option("program", "PATH", "the program that the nodes run (default: this one)"),
+            switch("control", "for tests: read commands from stdin").conflicts_with("program"),
             operand("serve", "SERVE-OPTIONS", serve).num_args(1..).last(true),
         ])
         .after_help(NOTES)
@@ -45,7 +51,10 @@ pub(super) struct DemoOptions {
     pub(super) nodes: Option<u16>,
     /// The number of shards. `None`: that of the existing cluster, else one.
     pub(super) shards: Option<u16>,
-    pub(super) directory: PathBuf,
+    /// `None`: a temporary one.
+    pub(super) directory: Option<PathBuf>,
+    /// Whether another program controls the nodes.
+    pub(super) is_controlled: bool,
     /// The client port of node 1. `None`: the first free one.
     pub(super) port: Option<u16>,
     /// Whether the nodes serve the etcd API.
@@ -62,10 +71,13 @@ pub(super) struct DemoOptions {
 
 impl DemoOptions {
     pub(super) fn of(matches: &ArgMatches) -> DemoOptions {
+        let is_controlled = matches.get_flag("control");
+        let directory = value::<String>(matches, "dir").map(PathBuf::from);
         DemoOptions {
             nodes: value(matches, "nodes"),
             shards: value(matches, "shards"),
-            directory: required::<String>(matches, "dir").into(),
+            directory: directory.or_else(|| (!is_controlled).then(|| "quorate-demo".into())),
+            is_controlled,
             port: value(matches, "port"),
             has_etcd: matches.get_flag("etcd"),
             has_tcp_peers: matches.get_flag("tcp") || matches.get_flag("tls"),

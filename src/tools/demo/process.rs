@@ -8,9 +8,9 @@ use std::process::{Child, Command, Stdio};
 use std::{fmt, thread};
 
 use quorate_base::time::{Instant, Span};
-use quorate_console::Failure;
+use quorate_console::{EXIT_FAILED, Failure};
 use quorate_runtime::Clock;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use super::CHECK_INTERVAL;
 use super::layout::NodeLayout;
@@ -28,9 +28,17 @@ pub(super) struct NodeProcess {
     child: Child,
     /// Offset of the current process's output in the log file.
     log_start: usize,
-    is_running: bool,
-    /// When to start the process again after it was killed.
-    restart_at: Option<Instant>,
+    state: ProcessState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ProcessState {
+    Running,
+    /// Stopped with SIGSTOP.
+    Frozen,
+    Exited,
+    /// Killed, and to be restarted at this time.
+    RestartsAt(Instant),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +52,7 @@ pub(super) enum Exit {
 impl NodeProcess {
     pub(super) fn start(layout: &NodeLayout) -> Result<NodeProcess, Failure> {
         let (child, log_start) = spawn(layout)?;
-        Ok(NodeProcess { layout: layout.clone(), child, log_start, is_running: true, restart_at: None })
+        Ok(NodeProcess { layout: layout.clone(), child, log_start, state: ProcessState::Running })
     }
 
     pub(super) fn id(&self) -> u16 {
@@ -60,12 +68,17 @@ impl NodeProcess {
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.is_running
+        matches!(self.state, ProcessState::Running | ProcessState::Frozen)
+    }
+
+    /// Whether the process is running and not frozen.
+    pub(super) fn can_reply(&self) -> bool {
+        self.state == ProcessState::Running
     }
 
     /// Whether the process is running, or was killed and will be restarted.
     pub(super) fn is_active(&self) -> bool {
-        self.is_running || self.restart_at.is_some()
+        self.state != ProcessState::Exited
     }
 
     /// Whether the node has reported that it can serve clients.
@@ -75,14 +88,16 @@ impl NodeProcess {
 
     /// Returns how the process ended, once after each exit.
     pub(super) fn take_exit(&mut self) -> Result<Option<Exit>, Failure> {
-        if !self.is_running {
+        if !self.is_running() {
             return Ok(None);
         }
         let id = self.id();
         let status = self.child.try_wait();
         let status = status
             .map_err(|error| Failure::io(format!("cannot check if node {id} is still running: {error}")))?;
-        self.is_running = status.is_none();
+        if status.is_some() {
+            self.state = ProcessState::Exited;
+        }
         Ok(status.map(|status| match status.signal() {
             Some(signal) => Exit::Killed(signal),
             None => Exit::Status(status.code().unwrap_or_default()),
@@ -90,25 +105,69 @@ impl NodeProcess {
     }
 
     pub(super) fn restart_at(&mut self, at: Instant) {
-        self.restart_at = Some(at);
+        self.state = ProcessState::RestartsAt(at);
     }
 
     /// Restarts the node if that is due. Returns whether it did.
     pub(super) fn restart_if_due(&mut self, now: Instant) -> Result<bool, Failure> {
-        let is_due = self.restart_at.take_if(|at| *at <= now).is_some();
+        let is_due = matches!(self.state, ProcessState::RestartsAt(at) if at <= now);
         if is_due {
-            (self.child, self.log_start) = spawn(&self.layout)?;
-            self.is_running = true;
+            self.restart()?;
         }
         Ok(is_due)
     }
 
-    /// The last lines that the process has logged.
-    pub(super) fn log_end(&self) -> String {
+    /// Starts a new process, after killing the present one.
+    pub(super) fn restart(&mut self) -> Result<(), Failure> {
+        self.kill();
+        *self = NodeProcess::start(&self.layout)?;
+        Ok(())
+    }
+
+    /// Kills the process, and waits for its end.
+    pub(super) fn kill(&mut self) {
+        self.signal(Signal::KILL);
+        let _ = self.child.wait();
+        self.state = ProcessState::Exited;
+    }
+
+    /// Stops the process, and waits until all its threads have stopped.
+    pub(super) fn freeze(&mut self) -> Result<(), Failure> {
+        if !self.is_running() {
+            return Err(self.failure("is not running"));
+        }
+        self.signal(Signal::STOP);
+        self.state = ProcessState::Frozen;
+        let events = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        let result = waitid(WaitId::Pid(Pid::from_child(&self.child)), events);
+        result.map(drop).map_err(|error| Failure::io(format!("cannot freeze node {}: {error}", self.id())))
+    }
+
+    /// Lets a frozen process continue.
+    pub(super) fn resume(&mut self) {
+        if self.state == ProcessState::Frozen {
+            self.signal(Signal::CONT);
+            self.state = ProcessState::Running;
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        if self.is_running() {
+            // An error means that the process has just exited.
+            let _ = kill_process(Pid::from_child(&self.child), signal);
+        }
+    }
+
+    /// An error with what has happened to the node, and the last lines that the process has logged.
+    pub(super) fn failure(&self, event: impl fmt::Display) -> Failure {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
         let end = &lines[lines.len().saturating_sub(LOG_LINES)..];
-        end.iter().map(|line| format!("  | {line}")).collect::<Vec<_>>().join("\n")
+        let end = end.iter().map(|line| format!("  | {line}")).collect::<Vec<_>>().join("\n");
+        Failure {
+            code: EXIT_FAILED,
+            message: format!("node {} {event}; its log ends with:\n{end}", self.id()),
+        }
     }
 
     /// The output of the current process, without that of earlier starts. Empty if the file cannot be read.
@@ -121,10 +180,7 @@ impl NodeProcess {
 impl Drop for NodeProcess {
     /// Kills the process, so that no node outlives the demo.
     fn drop(&mut self) {
-        if self.is_running {
-            let _ = self.child.kill();
-            let _ = self.child.wait();
-        }
+        self.kill();
     }
 }
 
@@ -140,12 +196,10 @@ impl fmt::Display for Exit {
 /// Asks all nodes to stop, and waits for them. A node that does not stop in time is killed when it is
 /// dropped.
 pub(super) fn stop_all(nodes: &mut [NodeProcess], clock: Clock) {
-    for node in nodes.iter().filter(|node| node.is_running) {
-        // An error means that the process has just exited.
-        let _ = kill_process(Pid::from_child(&node.child), Signal::TERM);
-    }
+    nodes.iter().for_each(|node| node.signal(Signal::TERM));
     let deadline = clock.now() + STOP_TIMEOUT;
-    while clock.now() < deadline && nodes.iter_mut().any(|node| node.take_exit().is_ok() && node.is_running) {
+    while clock.now() < deadline && nodes.iter_mut().any(|node| node.take_exit().is_ok() && node.is_running())
+    {
         thread::sleep(CHECK_INTERVAL);
     }
 }

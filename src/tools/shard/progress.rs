@@ -1,6 +1,6 @@
 //! Shows how far the moves are, and how long they will take.
 
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use quorate_commands::ShardCounts;
@@ -23,7 +23,8 @@ pub(super) struct Progress {
 /// Prints a line about a step to stderr.
 pub(super) fn note(line: &str) {
     show_progress("");
-    eprintln!("{line}");
+    // A closed pipe must not end the work, or leave the nodes of a demo behind.
+    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 /// The slots in the plans, and the work for them in thousandths of a slot.

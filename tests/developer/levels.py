@@ -151,6 +151,7 @@ def _second_tests(tests: list[Test], bug_seed: str = "") -> Iterator[Job]:
     yield _run_py("sim --seeds 50 --first 1000 --jobs 1 -- --shards 2-5", COMPUTING, "checked")
     yield _run_py(CLIENTS, DEFAULT_PORTS, "checked", CLIENT_LIBRARIES.name)
     yield from _python("bench/**/test_*.py", CLIENT_LIBRARIES.name)
+    yield from _python("**/client_test_*.py", CLIENT_LIBRARIES.name)
     yield from _python("**/browser_test_*.py", CHROMIUM.name)
     yield from _python("**/slow_test_*.py")
 

@@ -11,6 +11,7 @@ from .command_options import EXIT_FAILED, EXIT_PASSED
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 TESTS = os.path.dirname(HERE)
+PACKAGE = os.path.join(os.path.dirname(TESTS), "packaging", "python")
 MYPY = ["-m", "mypy", "--strict", "--allow-untyped-decorators", "--ignore-missing-imports",
         "--follow-imports=silent", "--cache-dir", os.devnull]
 
@@ -29,7 +30,7 @@ def main() -> int:
     def run(words: List[str]) -> bool:
         return subprocess.run([python, *words], cwd=TESTS, check=False).returncode == 0
 
-    ruff = ["-m", "ruff", "check", "--no-cache"]
+    ruff = ["-m", "ruff", "check", "--no-cache", "--config", "ruff.toml", ".", PACKAGE]
     listed = subprocess.run([python, *ruff, "--show-files"], cwd=TESTS, check=True, text=True,
                             stdout=subprocess.PIPE).stdout.splitlines()
     typed = [path for path in listed if path.endswith(".py") and not is_unit_test(path)]

@@ -10,16 +10,18 @@ from clients.install import NotAvailable, system_package
 from clients.results import Results
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
 
-from . import build_command, debian, image, program, redis_image, secured_hosts
+from . import build_command, debian, fixtures, image, program, redis_image, secured_hosts
 
 DESCRIPTION = """\
 Builds all packages and checks them: the static program, the Debian package on three bare systems
 that boot in containers, the container image with three nodes, the image that replaces Redis in ten
-services, and the Kubernetes manifests. Needs root. Missing tools are installed with apt-get, pip
-and micromamba.
+services, the Kubernetes manifests, and the packages for pip and npm. Needs root. Missing tools are
+installed with apt-get, pip, npm and micromamba.
 """
 CHECKS: Dict[str, Callable[[str], None]] = {
     "program": program.check_archive,
+    "wheel": fixtures.check_wheel,
+    "npm": fixtures.check_npm_package,
     "lint": lambda folder: debian.check_lint(),
     "unit": lambda folder: debian.check_unit(),
     "debian": debian.check_three_machines,

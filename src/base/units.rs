@@ -18,6 +18,11 @@ pub fn parse_size(text: &str, short: ShortSuffix) -> Option<u64> {
             (Some(""), ShortSuffix::Decimal) => 1000,
             _ => 1024,
         };
+        // Commands in the log must keep their results, so only settings take the units of Kubernetes.
+        let unit = match (unit, short) {
+            ("ki" | "mi" | "gi" | "ti", ShortSuffix::Binary) => &unit[..1],
+            _ => unit,
+        };
         match unit {
             "" | "b" => Some(1),
             "k" | "kb" | "kib" => Some(base),
@@ -95,6 +100,15 @@ mod tests {
             "20000000000gb",
         ] {
             assert_eq!(parse_size(text, ShortSuffix::Binary), None, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn only_settings_have_the_units_of_kubernetes() {
+        for (text, bytes) in [("64Ki", 64 << 10), ("512Mi", 512 << 20), ("1.5Gi", 3 << 29), ("1Ti", 1 << 40)]
+        {
+            assert_eq!(parse_size(text, ShortSuffix::Binary), Some(bytes), "{text}");
+            assert_eq!(parse_size(text, ShortSuffix::Decimal), None, "{text}");
         }
     }
 

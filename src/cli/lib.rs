@@ -5,6 +5,7 @@
 
 mod bootstrap;
 mod course;
+mod fill_secret;
 mod generate;
 mod recover;
 mod redis_server;
@@ -52,7 +53,7 @@ share/doc/quorate of /usr or /usr/local.";
 type Subcommand = (fn() -> Command, fn(&ArgMatches) -> Result<ExitCode, Failure>);
 
 /// The subcommands, in the order of the help text.
-const SUBCOMMANDS: [Subcommand; 18] = [
+const SUBCOMMANDS: [Subcommand; 19] = [
     (demo::command, demo::run),
     (setup::command, setup::run),
     (serve::command, serve::run),
@@ -70,6 +71,7 @@ const SUBCOMMANDS: [Subcommand; 18] = [
     (recover::command, recover::run),
     (bench::command, bench::run),
     (course::command, course::run),
+    (fill_secret::command, fill_secret::run),
     (generate::command, |matches| generate::run(matches, program())),
 ];
 

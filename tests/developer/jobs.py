@@ -12,7 +12,7 @@ from typing import Callable, NamedTuple
 
 from . import build, interruption
 
-CORES = len(os.sched_getaffinity(0))
+CORES = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 LATEST_BYTES = 16384
 
 

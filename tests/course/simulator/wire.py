@@ -20,6 +20,7 @@ RECEIVE_MAX = 16384
 DATAGRAM_MAX = 65535
 # A version 0.8 simulator would wait forever for a replica that does not read.
 STALLED_SECONDS = 10
+LINUX_BUFFER = 212992
 LARGE_BUFFER = 4 << 20
 # An option of Linux: nine numbers, of which the last counts the datagrams that did not fit.
 SO_MEMINFO, MEMINFO = 55, struct.Struct("9I")
@@ -68,6 +69,10 @@ class _Endpoint:
         self._drop_socket()
 
     def _watch(self, new_socket: socket.socket, handler: Callable[[], None]) -> None:
+        # By default, macOS sends no datagram above 9 KiB, and buffers 8 KiB of a Unix stream.
+        with contextlib.suppress(OSError):
+            if new_socket.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) < DATAGRAM_MAX:
+                new_socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, LINUX_BUFFER)
         self.socket = new_socket
         self.poller.watch(new_socket.fileno(), handler)
 

@@ -13,8 +13,11 @@ from .journal import CUT, DELIVERED, LATE, REPEATED, fields_of, type_of
 from .linearizability import NEVER
 
 # If these scenarios pass, elections and the usual replication keep a committed put.
-ELECTIONS = ("stale-candidate", "longer-log", "minority-election")
+VOTE_COUNTING = ("minority-election", "split-vote")
+ELECTIONS = (*VOTE_COUNTING, "stale-candidate", "missed-entry", "longer-log")
 REPLICATION = ("first-read", "lagging-follower", "minority-write")
+# If these pass too, a new leader begins with the right state.
+TAKEOVER = ("returning-leader", "reelected-leader", "first-write")
 
 
 class OldValue:
@@ -117,13 +120,16 @@ class OldValue:
     def _two_leaders(self) -> Optional[str]:
         evidence, reading, writing = self.evidence, self.reading, self.writing
         if not (reading and writing and evidence.shows_elections and self.reader != self.writer
-                and reading.start < self.written_at):
+                and reading.start < self.written_at and self._have_passed(*VOTE_COUNTING)):
             return None
+        earlier, later = sorted((reading, writing), key=lambda it: it.start)
+        if earlier in evidence.leaders_heard(later.replica, earlier.start, later.start):
+            return None  # The later one may have campaigned without a new term.
         term = evidence.term(reading)
         if term is None or term != evidence.term(writing):
             return None
         return ("%s and %s both became leader of term %d. A replica has one vote in a term, also "
-                "as a candidate, and a leader needs those of a majority (Raft, 5.2)." % (
+                "as a candidate, and a majority must grant theirs (Raft, 5.2)." % (
                     self.reader, self.writer, term))
 
     def _read_at_follower(self) -> Optional[str]:
@@ -152,6 +158,8 @@ class OldValue:
                 and self.evidence.leadership(get.replier, end_of(get)) == self.reading]
 
     def _applied_twice(self) -> Optional[str]:
+        if not self._have_passed("late-reply", "diverged-log"):
+            return None  # The leader may apply puts when they arrive.
         right = min(map(end_of, self._right_reads()), default=NEVER)
         if not any(fate == REPEATED and right < time < self.read_at
                    and sender not in self.evidence.replicas
@@ -164,6 +172,7 @@ class OldValue:
     def _read_before_applying(self) -> Optional[str]:
         right = self._right_reads()
         if not (self.reading and self.is_new_leader and right
+                and self._have_passed("lagging-follower")
                 and all(get.invoked > self.read_at for get in right)
                 and sum(put.value == self.put.value for put in self.evidence.operations) == 1
                 and not self.evidence.acknowledged(self.reader, self.reading.start, self.read_at)):
@@ -174,7 +183,7 @@ class OldValue:
     def _replaced_leader_obeyed(self) -> Optional[str]:
         evidence, writing = self.evidence, self.writing
         if not (writing and self.is_replicated and evidence.shows_elections
-                and self._have_passed("first-read", "stale-candidate")):
+                and self._have_passed(*ELECTIONS, *REPLICATION)):
             return None
         for holder in sorted(self.holders):
             for old in evidence.leaders_heard(holder, self.written_at, self.read_at):
@@ -197,7 +206,7 @@ class OldValue:
         evidence, writing = self.evidence, self.writing
         if not (writing and self.put.invoked < writing.start and self.is_new_leader
                 and self.is_replicated and self._have_passed(*ELECTIONS, *REPLICATION)
-                and self._have_passed("late-reply", "reelected-leader", "double-vote", "old-leader")
+                and self._have_passed(*TAKEOVER, "late-reply", "double-vote", "old-leader")
                 and not evidence.acknowledged(*writing)
                 and not evidence.leaders_heard(self.writer, self.put.invoked, self.written_at)):
             return None
@@ -216,8 +225,8 @@ class OldValue:
                 and writing.start < self.put.invoked and self.reader not in self.holders
                 and self.reader not in before(self.spread.seen, self.read_at)):
             return None
-        if self._have_passed("failover") and not self._have_passed("first-read"):
-            return None  # Puts may get lost without an outdated candidate.
+        if not self._have_passed(*REPLICATION, *VOTE_COUNTING):
+            return None  # Puts may get lost although the voters compare the logs.
         since = (self.put.invoked, reading.start)
         voters = evidence.contacts(self.reader, self.written_at, self.read_at) & self.holders
         stranded = [put for put in evidence.operations if self._is_stranded(put, put.invoked)]
@@ -238,7 +247,8 @@ class OldValue:
     def _conflicts_kept(self) -> Optional[str]:
         evidence, writing = self.evidence, self.writing
         if not (writing and self.is_new_leader and self.is_replicated
-                and self._have_passed(*ELECTIONS, *REPLICATION, "old-leader", "figure-8")
+                and self._have_passed(*ELECTIONS, *REPLICATION, *TAKEOVER)
+                and self._have_passed("late-reply", "old-leader", "figure-8")
                 and evidence.leaders_heard(self.reader, self.written_at, self.read_at)):
             return None
         stranded = [put for put in evidence.operations

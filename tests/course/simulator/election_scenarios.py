@@ -4,7 +4,8 @@ from typing import List, Sequence
 
 from .journal import DELIVERED, HELD, LOST, REPEATED
 from .scripted import REPLY_TIMEOUT, ScriptedRun, Steps
-from .steps import KEY, SETTLING_WAIT, begin, fill, fill_log, read, write
+from .steps import (KEY, SETTLING_WAIT, begin, favor, fill, fill_log, read, write,
+                    write_to_bare_majority)
 
 
 def _offer_election(run: ScriptedRun, leader: str, outdated: Sequence[str]) -> Steps[None]:
@@ -28,6 +29,11 @@ def stale_candidate(run: ScriptedRun) -> Steps[None]:
     run.partition(majority)
     leader = yield from write(run, majority)
     yield from _offer_election(run, leader, outdated)
+
+
+def missed_entry(run: ScriptedRun) -> Steps[None]:
+    voter, (candidate, outdated) = yield from write_to_bare_majority(run)
+    yield from read(run, (yield from favor(run, candidate, [outdated, voter])))
 
 
 def longer_log(run: ScriptedRun) -> Steps[None]:
@@ -115,8 +121,23 @@ def minority_election(run: ScriptedRun) -> Steps[None]:
                   lambda sender, _, raw: REPEATED if sender in minority else DELIVERED)
     yield from write(run, majority)
     yield from _try_winner(run, minority, run.election_wait)
-    run.heal()
-    yield from read(run)
+    run.partition(majority)
+    yield from read(run, majority)
+
+
+def split_vote(run: ScriptedRun) -> Steps[None]:
+    leader = yield from begin(run)
+    yield from run.wait(0.6)
+    first, second, *majority = *run.others(leader), leader
+    run.partition([first, majority[0]], [second, majority[1]])
+    yield from run.wait(run.election_wait)
+    run.partition(majority)
+    yield from write(run, majority)
+    # Each has had one vote in an earlier term, and now gets that of the other.
+    run.partition([first, second], majority)
+    yield from _try_winner(run, [first, second], run.election_wait)
+    run.partition(majority)
+    yield from read(run, majority)
 
 
 def late_vote(run: ScriptedRun) -> Steps[None]:

@@ -183,6 +183,9 @@ def _protocol_hint(simulation: Simulation, mistake: Mistake, error: str) -> str:
     dialect = simulation.dialect
     if dialect.name == "seqpacket" and len(mistake.about.encode()) >= RECEIVE_MAX:
         return "The message was cut off after %d bytes. Send fewer entries at once." % RECEIVE_MAX
+    if re.search("message too long|EMSGSIZE", error, re.IGNORECASE):
+        return ("A datagram has at most 65,507 bytes, and on macOS 9,216 unless you raise "
+                "SO_SNDBUF. Send fewer entries at once.")
     if "not JSON" in mistake.what:
         try:
             json.loads(mistake.about)
@@ -279,8 +282,10 @@ def _no_progress(simulation: Simulation, check: str) -> Explanation:
            or getattr(it.endpoint, "buffer", b"").rstrip().endswith(b"}")
            for it in simulation.replicas.values()):
         hint = "In the dialect stream, each message must end with } and a line feed."
-    else:
-        hint = _misdirected_reply(simulation) or (hint if stall else _overflow(simulation))
-    rule = "While a majority is connected, it elects a leader and answers requests."
+    elif not stall:
+        hint = _overflow(simulation)
+    if misdirected := _misdirected_reply(simulation):
+        facts.append(misdirected)
+    rule = "While a majority is connected, it elects a leader, keeps it, and answers requests."
     return _compose(simulation, headline, history, rule, hint, facts)._replace(
         lane=first.replica, key=first.key)

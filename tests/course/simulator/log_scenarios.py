@@ -1,17 +1,19 @@
 """Scenarios about the log: what is replicated, committed, applied and read."""
 
 import contextlib
-from typing import Optional, Sequence, Tuple
+import sys
+from typing import List, Optional, Sequence, Tuple
 
 from . import contents
+from .client import Operation
 from .journal import DELIVERED, HELD, LOST, REPEATED
 from .plain_scenarios import ask_everyone
-from .scripted import REPLY_TIMEOUT, ScriptedRun, Stalled, Steps
-from .steps import (KEY, SETTLING_WAIT, UNCOMMITTED_PUTS, audit, begin, fill, fill_log, hand_over,
-                    read, write, write_and_isolate)
+from .scripted import REPLY_TIMEOUT, ScriptedRun, Sent, Stalled, Steps
+from .steps import (KEY, SETTLING_WAIT, UNCOMMITTED_PUTS, audit, begin, favor, fill, fill_log,
+                    hand_over, read, write, write_and_isolate, write_to_bare_majority)
 
-# More entries than most leaders send at once, but few enough for one message of the dialect.
-BACKLOG, SEQPACKET_BACKLOG = 66, 34
+# More entries than most leaders send at once, but few enough for one message.
+BACKLOG, SMALL_BACKLOG = 66, 34
 LOSS = 0.15
 OTHER_KEY = "shape"
 
@@ -27,6 +29,13 @@ def deposed_leader(run: ScriptedRun) -> Steps[None]:
     yield from run.wait(REPLY_TIMEOUT, *gets)
     yield from run.complete("get", KEY)
     yield from ask_everyone(run)
+    # A replica without a leader must not answer either.
+    candidate = run.others((yield from fill(run)))[0]
+    majority = run.others(candidate)
+    run.partition(majority)
+    yield from write(run, majority)
+    yield from run.wait(run.election_wait / 2)
+    yield from run.wait(REPLY_TIMEOUT, run.ask("get", KEY, candidate, client=1))
 
 
 def first_read(run: ScriptedRun) -> Steps[None]:
@@ -37,6 +46,19 @@ def first_read(run: ScriptedRun) -> Steps[None]:
         # This get arrives before the replies to the new leader's first message.
         yield from run.wait(REPLY_TIMEOUT, run.ask("get", KEY, successor, client=1))
     yield from run.complete("get", KEY, followers)
+    # These followers reject the first append, so their replies commit nothing.
+    successor, outdated = yield from write_to_bare_majority(run)
+    majority = yield from favor(run, successor, outdated)
+    yield from run.wait(REPLY_TIMEOUT, run.ask("get", KEY, successor, client=1))
+    yield from run.complete("get", KEY, majority)
+
+
+def returning_leader(run: ScriptedRun) -> Steps[None]:
+    first = yield from begin(run)
+    run.partition(run.others(first))
+    yield from write(run, run.others(first))
+    run.heal()
+    yield from audit(run, (yield from hand_over(run, first)))
 
 
 def minority_write(run: ScriptedRun) -> Steps[None]:
@@ -59,14 +81,11 @@ def lagging_follower(run: ScriptedRun) -> Steps[None]:
     majority = run.others(*lagging)
     run.partition(majority)
     for _ in range(3):
-        leader = yield from write(run, majority)
+        yield from write(run, majority)
+    leader = yield from fill(run, majority)
     # A new leader must find the ends of their logs, and then one of them must lead.
-    majority = [run.others(leader, *lagging)[0], *lagging]
-    run.partition(majority)
-    yield from fill(run, majority)
-    majority = [leader, *lagging]
-    run.partition(majority)
-    yield from audit(run, majority)
+    yield from fill(run, (yield from favor(run, run.others(leader, *lagging)[0], lagging)))
+    yield from audit(run, (yield from favor(run, lagging[0], [lagging[1], leader])))
 
 
 def _diverge(run: ScriptedRun, uncommitted: int, committed: int) -> Steps[Tuple[str, str, str]]:
@@ -107,6 +126,13 @@ def diverged_log(run: ScriptedRun) -> Steps[None]:
     run.partition(run.others(leader))
     yield from fill(run, run.others(leader))
     yield from _compare_stores(run, [follower, leader])
+    # A voter that has kept the rest of the old entries takes its log for older than it is.
+    first, follower, leader = yield from _diverge(run, 2 * UNCOMMITTED_PUTS, 0)
+    candidate, outdated = run.others(first, follower, leader)
+    run.partition([first, follower, leader])
+    leader = yield from write(run, [first, follower, leader])
+    voter = follower if leader == first else first
+    yield from read(run, (yield from favor(run, candidate, [outdated, voter])))
 
 
 def old_leader(run: ScriptedRun) -> Steps[None]:
@@ -124,24 +150,52 @@ def old_leader(run: ScriptedRun) -> Steps[None]:
     yield from read(run, followers)
 
 
+def _write_in_minority(run: ScriptedRun, leader: str, follower: str,
+                       old_replies: Sequence[Sent] = ()) -> Steps[None]:
+    majority = run.others(leader, follower)
+    run.partition([leader, follower], majority)
+    put = run.ask("put", KEY, leader, client=1)
+    if not (yield from run.wait(REPLY_TIMEOUT, put)) and old_replies:
+        run.repeat("replies from an earlier term arrive again at %s" % leader, old_replies)
+        yield from run.wait(REPLY_TIMEOUT, put)
+    yield from read(run, majority)
+
+
 def reelected_leader(run: ScriptedRun) -> Steps[None]:
     first = yield from begin(run)
     follower, *majority = run.others(first)
     run.partition([first, follower], majority)
     fill_log(run, first, 2 * UNCOMMITTED_PUTS)
     yield from fill(run, majority)
+    replies = [message for message in run.recent if message[:2] == (follower, first)]
     run.heal()
     # What the follower has confirmed in the first term is no longer true.
-    minority = (yield from hand_over(run, first, follower))[:2]
-    run.partition(minority, run.others(*minority))
-    yield from run.wait(REPLY_TIMEOUT, run.ask("put", KEY, first, client=1))
-    yield from read(run, run.others(*minority))
+    voter = (yield from hand_over(run, first, follower))[1]
+    yield from _write_in_minority(run, first, voter, replies)
 
 
-def late_reply(run: ScriptedRun) -> Steps[None]:
+def first_write(run: ScriptedRun) -> Steps[None]:
+    # Two followers confirm heartbeats while their logs are longer than that of the new leader.
+    first = yield from begin(run)
+    yield from run.wait(0.6)
+    follower, *majority = run.others(first)
+    run.partition([first, follower], majority)
+    fill_log(run, first)
+    if leader := (yield from run.new_leader(majority, 2 * run.election_wait)):
+        run.heal()
+        yield from run.wait(REPLY_TIMEOUT)
+        yield from _write_in_minority(run, leader, follower)
+    # A new leader has an uncommitted put, and none of its appends has reached a majority.
+    first, _ = yield from _strand_put(run)
+    if others := (yield from _regain_lead(run, first)):
+        yield from _write_in_minority(run, first, others[-1])
+
+
+def _late_reply(run: ScriptedRun, kind: str, key: str) -> Steps[None]:
     leader = yield from begin(run)
+    yield from run.wait(SETTLING_WAIT)
     run.fate = lambda _, receiver, raw: HELD if receiver == leader else DELIVERED
-    fill_log(run, leader, 1)
+    run.ask(kind, key, leader, client=2)
     yield from run.until(lambda: len({message[0] for message in run.held}) >= 2, run.election_wait)
     follower, *majority = sorted(
         run.others(leader), key=lambda it: any(message[0] == it for message in run.held))
@@ -155,26 +209,46 @@ def late_reply(run: ScriptedRun) -> Steps[None]:
     yield from read(run, majority)
 
 
+def late_reply(run: ScriptedRun) -> Steps[None]:
+    yield from _late_reply(run, "put", run.new_key())
+    # The replies complete this get while the log has a newer, uncommitted value.
+    yield from _late_reply(run, "get", KEY)
+
+
 def _mute_next_leader(run: ScriptedRun, replicas: Sequence[str]) -> Steps[Optional[str]]:
     run.fate = lambda sender, _, raw: LOST if run.leads(sender) else DELIVERED
     return (yield from run.new_leader(replicas, 3 * run.election_wait))
 
 
-def _figure_8(run: ScriptedRun, backlog: int, reads: bool = False) -> Steps[None]:
-    first = yield from begin(run)
-    yield from run.wait(0.6)
-    run.partition(run.others(first))
-    put = run.ask("put", KEY, first, client=1)
-    fill_log(run, first, backlog)
+def _regain_lead(run: ScriptedRun, first: str) -> Steps[List[str]]:
+    """Lets a rival replace the isolated leader and get an entry, and then the first one win again.
+    Returns the rival, a bystander and the two voters, if there was a rival.
+    """
     rival = yield from _mute_next_leader(run, run.others(first))
     if rival is None:
-        return
+        return []
     fill_log(run, rival, 1)
     bystander, *voters = run.others(first, rival)
-    # Only the first leader can win here. It gives its old entry to a majority.
     run.partition([first, *voters])
     yield from run.until(lambda: not run.leads(first), REPLY_TIMEOUT)
     yield from run.until(lambda: run.leads(first), 5 * run.election_wait)
+    return [rival, bystander, *voters]
+
+
+def _strand_put(run: ScriptedRun) -> Steps[Tuple[str, Operation]]:
+    """Isolates the leader, and sends it a put."""
+    leader = yield from begin(run)
+    yield from run.wait(0.6)
+    run.partition(run.others(leader))
+    return leader, run.ask("put", KEY, leader, client=1)
+
+
+def _figure_8(run: ScriptedRun, backlog: int, reads: bool = False) -> Steps[None]:
+    first, put = yield from _strand_put(run)
+    fill_log(run, first, backlog)
+    if not (others := (yield from _regain_lead(run, first))):
+        return
+    rival, bystander, *voters = others
     # Its appends pass slowly, so that none with an entry of the new term overtakes the ok.
     run.fate = lambda sender, to, _: HELD if sender == first and to in voters else DELIVERED
     for _ in run.wait(run.election_wait):
@@ -205,8 +279,9 @@ def figure_8(run: ScriptedRun) -> Steps[None]:
     yield from _figure_8(run, 0)
     # Many leaders begin with an entry of their own term. A backlog separates it from the put. A
     # correct leader may need a heartbeat for each entry of the backlog, so there is no time limit.
+    has_small_messages = run.dialect.name == "seqpacket" or sys.platform == "darwin"
     with contextlib.suppress(Stalled):
-        yield from _figure_8(run, SEQPACKET_BACKLOG if run.dialect.name == "seqpacket" else BACKLOG)
+        yield from _figure_8(run, SMALL_BACKLOG if has_small_messages else BACKLOG)
 
 
 def repeated_put(run: ScriptedRun) -> Steps[None]:

@@ -2,7 +2,9 @@
 
 from typing import Callable, List
 
+from . import contents
 from .client import Operation, digest
+from .journal import DELIVERED, LOST
 from .scripted import ScriptedRun, Steps
 from .steps import KEY, audit, begin, fill, read, write
 
@@ -56,6 +58,43 @@ def failover(run: ScriptedRun) -> Steps[None]:
         yield from audit(run, rest)
         gone.append((yield from write(run, rest)))
     yield from read(run, rest)
+
+
+def idle_leader(run: ScriptedRun) -> Steps[None]:
+    """A busy machine can cause an election, so one pause without any is enough."""
+    yield from write(run)
+    for _ in run.attempts("replaced their leader in every pause between requests", run.identities):
+        followers = run.others((yield from fill(run)))
+        if not (yield from run.new_leader(followers, run.election_wait)):
+            break
+    yield from run.complete("get", KEY)
+
+
+def lost_append(run: ScriptedRun) -> Steps[None]:
+    def ask(leader: str) -> List[Operation]:
+        put, followers = run.ask("put", KEY, leader), set(run.others(leader))
+
+        def fate(_: str, receiver: str, raw: bytes) -> str:
+            if receiver in followers and contents.contains(raw, str(put.value)):
+                followers.remove(receiver)
+                return LOST
+            return DELIVERED
+
+        run.interfere('the first message with "%s" to each follower is lost' % put.value, fate)
+        return [put]
+
+    yield from _demand_replies(
+        run, "never replied without further requests to a put whose appends were lost once", ask)
+    yield from read(run)
+
+
+def no_majority(run: ScriptedRun) -> Steps[None]:
+    leader = yield from begin(run)
+    run.partition([leader])
+    yield from run.wait(run.election_wait)
+    majority = run.others(leader)[:3]
+    run.partition(majority)
+    yield from read(run, majority)
 
 
 def rare_requests(run: ScriptedRun) -> Steps[None]:

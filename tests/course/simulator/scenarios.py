@@ -54,31 +54,40 @@ SCENARIOS: Dict[str, Scenario] = {
     "failover": Scenario(1, plain.failover, "two leaders fail, one after the other"),
     "rare-requests": Scenario(
         2, plain.rare_requests, "a missing key, an empty value, and a value that returns"),
+    "idle-leader": Scenario(2, plain.idle_leader, "no faults and no requests for a while"),
+    "lost-append": Scenario(2, plain.lost_append, "the appends of the last put are lost once"),
+    "no-majority": Scenario(2, plain.no_majority, "all elections fail for a while"),
     "lagging-follower": Scenario(
         2, logs.lagging_follower, "followers that have missed puts catch up, and lead"),
     "deposed-leader": Scenario(2, logs.deposed_leader, "reads at a leader that has been replaced"),
-    "first-read": Scenario(
-        2, logs.first_read, "a get is the first request of a new leader", rounds=3),
     "minority-write": Scenario(
         2, logs.minority_write, "a put at a leader that reaches only one follower"),
     "late-reply": Scenario(
         2, logs.late_reply, "replies to an old append arrive after a new put", rounds=2),
+    "first-read": Scenario(
+        3, logs.first_read, "a get is the first request of a new leader", rounds=2),
     "minority-election": Scenario(
         3, elections.minority_election, "a candidate reaches only one voter"),
+    "split-vote": Scenario(3, elections.split_vote, "a candidate has another voter in each term"),
     "stale-candidate": Scenario(
-        3, elections.stale_candidate, "replicas that have missed a put ask for votes", rounds=2),
+        4, elections.stale_candidate, "replicas that have missed a put ask for votes", rounds=2),
+    "missed-entry": Scenario(
+        4, elections.missed_entry, "a candidate lacks only the last entry", rounds=2),
     "longer-log": Scenario(
-        3, elections.longer_log, "replicas with a longer but older log ask for votes", rounds=2),
-    "double-vote": Scenario(3, elections.double_vote, "two candidates ask for votes in one term"),
-    "reelected-leader": Scenario(3, logs.reelected_leader, "a replica leads for the second time"),
+        4, elections.longer_log, "replicas with a longer but older log ask for votes", rounds=2),
+    "double-vote": Scenario(4, elections.double_vote, "two candidates ask for votes in one term"),
+    "returning-leader": Scenario(4, logs.returning_leader, "a replica leads for the second time"),
+    "reelected-leader": Scenario(
+        4, logs.reelected_leader, "a replica leads again, with a shorter log"),
+    "first-write": Scenario(4, logs.first_write, "a new leader is cut off before its first put"),
     "old-leader": Scenario(
-        4, logs.old_leader, "appends of a replaced leader reach the followers", rounds=2),
-    "lossy-network": Scenario(4, logs.lossy_network, "simultaneous puts while messages are lost"),
-    "repeated-put": Scenario(4, logs.repeated_put, "a put arrives again after a newer one"),
+        5, logs.old_leader, "appends of a replaced leader reach the followers", rounds=2),
+    "lossy-network": Scenario(5, logs.lossy_network, "simultaneous puts while messages are lost"),
     "late-append": Scenario(
-        4, logs.late_append, "an old append arrives after a newer one", rounds=3),
-    "late-vote": Scenario(4, elections.late_vote, "votes arrive in a later term"),
-    "figure-8": Scenario(5, logs.figure_8, "an entry of an earlier term reaches a majority"),
+        5, logs.late_append, "an old append arrives after a newer one", rounds=3),
+    "late-vote": Scenario(5, elections.late_vote, "votes arrive in a later term"),
+    "figure-8": Scenario(6, logs.figure_8, "an entry of an earlier term reaches a majority"),
     "diverged-log": Scenario(
-        6, logs.diverged_log, "a replica whose log had to be repaired becomes the leader"),
+        7, logs.diverged_log, "a replica whose log had to be repaired becomes the leader"),
+    "repeated-put": Scenario(8, logs.repeated_put, "a put arrives again after a newer one"),
 }

@@ -155,7 +155,7 @@ class ScriptedRun(Simulation):
 
     def _note_candidate(self, sender: str, raw: bytes) -> None:
         """Some candidates name themselves as the leader, so the types of messages also count."""
-        kind = type_of(fields_of(raw))
+        kind = type_of(fields_of(raw)) if b"vote" in raw.lower() else ""
         if not self._vote_request and "vote" in kind.lower():
             self._vote_request = kind
         if kind == self._vote_request:

@@ -1,6 +1,6 @@
 """The steps that several scenarios share. They work with any format of messages."""
 
-from typing import List, Sequence
+from typing import List, Sequence, Tuple
 
 from . import contents
 from .scripted import REPLY_TIMEOUT, ScriptedRun, Steps
@@ -87,6 +87,27 @@ def write_and_isolate(run: ScriptedRun, leader: str, group: Sequence[str]) -> St
         leader = yield from run.complete("put", KEY, group)
         run.partition([replica for replica in group if replica != leader])
     return [replica for replica in group if replica != leader]
+
+
+def favor(run: ScriptedRun, candidate: str, voters: Sequence[str]) -> Steps[List[str]]:
+    """Lets only the candidate reach a majority, until it wins or its time is over. Then also
+    connects the two voters with each other, and returns all three.
+    """
+    run.partition(*([candidate, voter] for voter in voters))
+    yield from run.new_leader([candidate], 2 * run.election_wait)
+    majority = [candidate, *voters]
+    run.partition(majority)
+    return majority
+
+
+def write_to_bare_majority(run: ScriptedRun) -> Steps[Tuple[str, List[str]]]:
+    """Returns a follower that has the last put but not its commit, and two that lack only it."""
+    leader = yield from begin(run)
+    yield from run.wait(0.6)
+    outdated = run.others(leader)[:2]
+    run.partition(run.others(*outdated))
+    followers = yield from write_and_isolate(run, leader, run.others(*outdated))
+    return followers[0], outdated
 
 
 def hand_over(run: ScriptedRun, successor: str, helper: str = "") -> Steps[List[str]]:

@@ -4,14 +4,17 @@ import itertools
 import os
 import unittest
 from functools import partial
+from unittest import mock
 
 from course import small_replica
 from course.simulator.report import verdict
-from course.simulator.scenarios import SCENARIOS
+from course.simulator.scenarios import LAST_PLAIN_STAGE, SCENARIOS
 from course.simulator.tests import test_scenarios
 from course.simulator.tests.test_scenarios import CAUSES, simulate_all, varied
 
 SEEDS = range(int(os.environ.get("SCENARIO_RUNS", "1")))
+# Without that variable, a bug runs only up to the first stage that finds it.
+LAST_STAGE_THAT_STOPS = LAST_PLAIN_STAGE if "SCENARIO_RUNS" in os.environ else len(SCENARIOS)
 HABITS = ["plain", "bounce,zlib,read-index", "slow,batch,step-back,fail", "opaque,no-noop",
           "fast,forward,hex,small-batch"]
 # These can hide a bug.
@@ -29,7 +32,7 @@ RIGHT_HINTS = {
     "one-election": ["whenever their timer expires"],
     "vote-by-term": [OUTDATED], "vote-by-length": [OUTDATED],
     "vote-twice": [ONE_VOTE], "no-own-vote": [ONE_VOTE], "append-clears-vote,no-noop": [ONE_VOTE],
-    "count-refusals": [ONE_VOTE, OUTDATED], "two-votes-win": [ONE_VOTE, OUTDATED, MINORITY],
+    "count-refusals": [ONE_VOTE, OUTDATED], "two-votes-win": [MINORITY],
     "count-old-votes": [MINORITY], "count-votes-twice": [MINORITY],
     "keep-match": [EARLY_OK], "match-whole-log": [EARLY_OK], "small-quorum": [EARLY_OK],
     "answer-by-index": [EARLY_OK],
@@ -42,6 +45,7 @@ RIGHT_HINTS = {
 }
 
 
+@mock.patch("course.simulator.scenario_runs.LAST_PLAIN_STAGE", LAST_STAGE_THAT_STOPS)
 class Hints(unittest.TestCase):
     def assert_found(self, results, right_hints):
         for result in results:

@@ -108,7 +108,7 @@ class Explanations(unittest.TestCase):
             simulation = started()
             put = exchange(simulation, "0000", "put", "k", "1", outcome=None)
             send_message(simulation, "0000", receiver, "0000", kind, MID=put.mid)
-            self.assertIn(hint, explained(simulation).lines[-1])
+            self.assertRegex(explained(simulation).lines[-2], "^Seen: .*" + hint)
 
     def test_the_place_of_a_mistake_in_json_is_named(self):
         simulation = started()
@@ -117,6 +117,7 @@ class Explanations(unittest.TestCase):
 
     def test_an_exit_at_the_start_points_to_the_directory_or_the_dialect(self):
         for error, hint in (("Error: Unable to access jarfile kv.jar", "temporary directory"),
+                            ("OSError: [Errno 40] Message too long", "SO_SNDBUF"),
                             ("FileNotFoundError: No such file or directory", "--dialect")):
             simulation = started()
             replica = simulation.replicas["0001"]

@@ -7,6 +7,7 @@ import itertools
 import os
 import shlex
 import socket
+import subprocess
 import sys
 import tempfile
 import unittest
@@ -23,6 +24,7 @@ from course.simulator.report import verdict
 from course.simulator.scenario_runs import in_stages, run_of
 from course.simulator.scenarios import SCENARIOS
 from course.simulator.tests import varied_replica, virtual
+from course.simulator.tests.test_command_line import RUN
 from course.simulator.tests.test_command_line import run as run_py
 from course.small_replica import BUGS
 from developer import build
@@ -48,9 +50,10 @@ CAUSES = {
 }
 
 
-def simulate(scenario, bug, seed):
+def simulate(scenario, bug, seed, failed=None):
     """As if all other scenarios had passed. `slow_test_hints` really runs them."""
-    run = replace(run_of(scenario, "udp", "", seed, True), passed_scenarios=list(SCENARIOS))
+    passed = [name for name in SCENARIOS if name != failed]
+    run = replace(run_of(scenario, "udp", "", seed, True), passed_scenarios=passed)
     return virtual.simulate(run, partial(small_replica.Replica, bug))
 
 
@@ -91,9 +94,28 @@ class Verdicts(unittest.TestCase):
         self.assertFalse(verdict(result))
         self.assertNotIn("Raft", "".join(result["explanation"]))
 
-    def test_a_hint_that_needs_other_scenarios_is_left_out_without_them(self):
-        (result,) = simulate_all(varied("commit-old-term"), scenarios=["figure-8"])
-        self.assertRegex(result["explanation"][-1], "^Rule:")
+    def test_bugs_that_need_a_certain_situation_are_found(self):
+        for bug, scenario in {
+                "ignore-heartbeats": "idle-leader", "no-resend": "lost-append",
+                "retry-same-term": "no-majority", "keep-votes": "split-vote",
+                "vote-by-commit": "missed-entry", "step-down-clears-store": "returning-leader",
+                "winner-commits": "first-write", "keep-tail": "diverged-log",
+                "apply-on-arrival": "late-reply", "candidate-reads": "deposed-leader",
+                "early-read": "first-read"}.items():
+            with self.subTest(bug=bug):
+                self.assertFalse(verdict(*simulate_all(varied(bug), scenarios=[scenario])))
+
+    def test_a_hint_is_left_out_unless_other_causes_are_excluded(self):
+        for bug, scenario, other in (
+                ("commit-old-term", "figure-8", "first-write"),
+                ("keep-conflicts", "diverged-log", "returning-leader"),
+                ("vote-without-log", "stale-candidate", "lagging-follower"),
+                ("vote-twice", "double-vote", "split-vote"),
+                ("early-read", "first-read", "lagging-follower"),
+                ("apply-twice", "repeated-put", "late-reply")):
+            with self.subTest(bug=bug):
+                self.assertLess(SCENARIOS[other].stage, SCENARIOS[scenario].stage)
+                self.assertRegex(simulate(scenario, bug, 0, other)["explanation"][-1], "^Rule:")
 
     def test_a_leader_may_redirect_to_itself_and_a_follower_to_ffff(self):
         self.assertTrue(verdict(*simulate_all(varied("bounce"), scenarios=["failover"])))
@@ -153,6 +175,20 @@ class Processes(WithPrograms):
     def test_a_dialect_whose_sockets_the_system_lacks_is_not_tried(self):
         with mock.patch.object(wire.SeqpacketEndpoint, "kind", socket.SOCK_RDM):
             self.assertEqual(dialects_of(self.quorate()), ["stream", "udp"])
+
+    def test_scenarios_start_without_the_functions_that_macos_lacks(self):
+        code = ("import os, runpy, select; del os.sched_getaffinity, os.pipe2, select.epoll;"
+                "runpy.run_path(%r, run_name='__main__')" % RUN)
+        done = subprocess.run([sys.executable, "-SBc", code, "scenarios", "--help"],
+                              capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
+
+    def test_a_small_send_buffer_is_raised_to_hold_any_datagram(self):
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as small:
+            small.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 9216)
+            with mock.patch("socket.socket", return_value=small):
+                wire.UdpEndpoint("0000", wire.Poller(), None, None)
+            self.assertGreater(small.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF), 65507)
 
     def test_the_dialects_of_a_program_are_found(self):
         self.assertEqual(dialects_of(self.small()), ["udp"])

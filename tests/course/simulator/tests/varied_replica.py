@@ -35,7 +35,7 @@ class Replica:
         self.log = [{"term": 0}]
         self.votes, self.reads, self.mids, self.bounced = [], [], set(), set()
         self.next, self.match, self.rounds, self.store, self.pending = {}, {}, {}, {}, {}
-        self.heard = 0
+        self.heard, self.sent = 0, None
         self.restart_timer()
         if not self.has("unix"):
             self.emit(NO_ID, "hello")
@@ -67,6 +67,8 @@ class Replica:
     def step_down(self, term):
         if self.role == "leader" or self.has("term-resets-timer"):
             self.restart_timer()
+        if self.role == "leader" and self.has("step-down-clears-store"):
+            self.store.clear()
         self.term, self.role, self.reads = term, "follower", []
         if not self.has("keep-leader"):
             self.leader = NO_ID
@@ -79,7 +81,12 @@ class Replica:
             self.pending.clear()
 
     def on_timeout(self):
-        if self.role == "leader":
+        if self.role == "leader" and self.has("no-resend") and self.sent == self.last():
+            self.deadline = time.monotonic() + self.timeout / 4
+            for peer in self.peers:
+                self.send_entries(peer, 0)
+        elif self.role == "leader":
+            self.sent = self.last()
             self.replicate()
         elif self.has("one-election") and self.commit:
             self.restart_timer()
@@ -94,6 +101,8 @@ class Replica:
         return [self.log[-1]["term"], len(self.log)]
 
     def accepts(self, last):
+        if self.has("vote-by-commit"):
+            return last >= [self.log[self.commit]["term"], self.commit + 1]
         part = slice(self.has("vote-by-length"), 1 if self.has("vote-by-term") else 2)
         return last[part] >= self.last()[part]
 
@@ -108,8 +117,8 @@ class Replica:
                 self.campaign()
 
     def campaign(self):
-        self.step_down(self.term + 1)
-        self.role, self.votes = "candidate", [self.me]
+        self.step_down(self.term + (self.role != "candidate" or not self.has("retry-same-term")))
+        self.role, self.votes = "candidate", [self.me, *self.votes * self.has("keep-votes")]
         self.voted_for = None if self.has("no-own-vote") else self.me
         self.restart_timer()
         for peer in self.peers:
@@ -135,6 +144,8 @@ class Replica:
         self.note("wins with " + " ".join(self.votes))
         if self.has("drop-uncommitted"):
             del self.log[self.commit + 1:]
+        if self.has("winner-commits"):
+            self.commit_to(len(self.log) - 1)
         self.next, self.rounds = dict.fromkeys(self.peers, len(self.log)), {}
         if not (self.match and self.has("keep-match")):
             self.match = dict.fromkeys(self.peers, 0)
@@ -161,7 +172,8 @@ class Replica:
         is_current = message["term"] == self.term or self.has("obey-old-term")
         if is_current:
             self.role, self.leader, self.heard = "follower", message["src"], time.monotonic()
-            self.restart_timer()
+            if entries or not self.has("ignore-heartbeats"):
+                self.restart_timer()
             if self.has("append-clears-vote"):
                 self.voted_for = None
         yes = is_current and after < len(self.log) and (
@@ -171,7 +183,7 @@ class Replica:
                 del self.log[after + 1:]
             for index, entry in enumerate(entries, after + 1):
                 if index == len(self.log) or self.log[index]["term"] != entry["term"]:
-                    self.log[index:] = [entry]
+                    self.log[index:index + 1 if self.has("keep-tail") else None] = [entry]
                     if self.has("apply-on-append") and "value" in entry:
                         self.store[entry["key"]] = entry["value"]
             known = len(self.log) - 1 if self.has("commit-unmatched") else after + len(entries)
@@ -212,6 +224,8 @@ class Replica:
         content = (request["src"], request["key"], request.get("value"))
         if self.role != "leader" and self.has("forward") and self.leader not in (NO_ID, self.me):
             self.send(self.leader, "forward", request=request)
+        elif self.role == "candidate" and self.has("candidate-reads") and "value" not in request:
+            self.answer(request)
         elif self.role != "leader":
             self.emit(request["src"], "fail" if self.has("fail") else "redirect",
                       MID=request["MID"], leader=NO_ID if self.has("bounce") else self.leader)
@@ -227,6 +241,8 @@ class Replica:
     on_get = on_put
 
     def accept(self, request):
+        if "value" in request and self.has("apply-on-arrival"):
+            self.store[request["key"]] = request["value"]
         if "value" in request or not (self.has("read-index") or self.has("early-read")):
             self.pending[len(self.log)] = request
             self.log.append(dict(request, term=self.term))

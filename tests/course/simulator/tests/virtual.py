@@ -101,6 +101,7 @@ def simulate(run: Run, program: Program) -> Dict[str, Any]:
     random.seed(run.seed)
     simulation = new_simulation(run.parameters("", progress=False, silence=True))
     simulation.poller.wait = world.wait
+    simulation._check_processes = lambda: None
     with mock.patch.multiple("time", monotonic=world.clock, time=world.clock):
         for identity in simulation.identities:
             replica = simulation.replicas[identity] = Replica(identity)

@@ -1,11 +1,24 @@
 # The manual is docs/kubernetes.md.
 
+# The names of all objects begin with that of the release; in a dependency, with RELEASE-quorate or RELEASE-ALIAS.
+# These make it RELEASE-NAME, or NAME. The volumes have it, too, so it cannot change later.
+nameOverride: ""
+fullnameOverride: ""
+
+# The chart reads imageRegistry, imagePullSecrets, and storageClass or defaultStorageClass.
+global: {}
+
 image:
+  # For a repository without a host. global.imageRegistry overrides it.
+  registry: ""
   repository: quorate
-  tag: latest
+  # Empty: the appVersion of the chart.
+  tag: ""
   pullPolicy: IfNotPresent
   # Names of Secrets.
   pullSecrets: []
+# Added to image.pullSecrets.
+imagePullSecrets: []
 
 # The nodes of each shard: 1, 3, 5 or 7.
 replicas: 3
@@ -24,12 +37,12 @@ storage:
   # Empty: the default class.
   className: ""
 
-# Further settings of docs/configuration.md, such as {maxmemory: 500mb, maxmemory-policy: allkeys-lru}.
+# Further settings of docs/configuration.md, such as {maxmemory: 512Mi, maxmemory-policy: allkeys-lru}.
 settings:
   # Kubernetes kills a pod 60 s after its deletion.
   shutdown-wait: 20s
 
-# A Secret with the keys "password" and "peer-secret". Empty: the first install creates one with the name of the release.
+# A Secret with the keys "password" and "peer-secret". Empty: the first install creates one with the name of the Service.
 secret: ""
 # A Secret with the key "users.acl", which has a line such as "user shop on >PASSWORD ~shop:* +@all" for each user.
 usersSecret: ""
@@ -43,13 +56,61 @@ tls:
 service:
   type: ClusterIP
   annotations: {}
+  port: 6379
+  nodePort: 0
+  clusterIP: ""
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  # For all Services. With [IPv6] or a policy for dual stack, the nodes listen on IPv6, too.
+  ipFamilies: []
+  ipFamilyPolicy: ""
+
+# The etcd API, at port 2379.
+etcd:
+  enabled: false
 
 # Whether the nodes of a shard should (preferred) or must (required) run on different machines.
 spread: preferred
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+runtimeClassName: ""
+# Added to the rules of "spread".
+affinity: {}
+topologySpreadConstraints: []
+
+# For all objects, and for all pods.
+commonLabels: {}
+podLabels: {}
+# For the pods of the nodes, and for their StatefulSets.
 podAnnotations: {}
+workloadAnnotations: {}
+
+# Changes to the defaults, which meet the "restricted" standard with 65532 as runAsUser, runAsGroup and fsGroup.
+# "" removes a field, as OpenShift needs it for these three.
+podSecurityContext: {}
+securityContext: {}
+
+serviceAccount:
+  create: false
+  # Empty: the name of the Service if the chart creates it, else "default".
+  name: ""
+  annotations: {}
+  automount: false
+
+# For nodes and archivers. env is a map such as {QUORATE_LOG: debug}; the lists are as in a pod.
+env: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+# For nodes.
+extraContainers: []
+extraInitContainers: []
+
+# Lets Kubernetes refuse an upgrade while a pod is down, which "helm template" cannot see. Needs rights for the whole cluster.
+admissionPolicy: false
+# Upgrades although a pod is down, and does not check the settings first.
+skipUpgradeChecks: false
 
 # Only the nodes reach each other's peer port.
 networkPolicy:

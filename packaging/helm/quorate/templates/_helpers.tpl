@@ -1,20 +1,32 @@
-{{/* Templates with "shard" in their name take (list $ NUMBER). The others take $, unless they say otherwise. */}}
+{{/*
+Templates with "shard" in their name take (list $ NUMBER). The others take $, unless they say otherwise.
+"helm upgrade --reuse-values" leaves out the values that the old chart lacked, so all that the schema does not require can be missing.
+*/}}
 
 {{- define "quorate.shard.name" -}}
 {{- $root := first . -}}
-{{ $root.Release.Name }}{{ with last . }}-shard{{ . }}{{ end }}
+{{ $root.name }}{{ with last . }}-shard{{ . }}{{ end }}
 {{- end }}
 
 {{- define "quorate.secret" -}}
-{{ .Values.secret | default .Release.Name }}
+{{ .Values.secret | default .name }}
 {{- end }}
 
 {{- define "quorate.scheme" -}}
 {{ if .Values.tls.secret }}tls{{ else }}tcp{{ end }}
 {{- end }}
 
+{{- define "quorate.port" -}}
+{{ .Values.service.port | default 6379 }}
+{{- end }}
+
+{{- define "quorate.account" -}}
+{{ with .Values.serviceAccount }}{{ .name | default (ternary "" $.name (not .create)) }}{{ end }}
+{{- end }}
+
+{{/* Two aliases in one release must not select each other's pods. */}}
 {{- define "quorate.labels" -}}
-app.kubernetes.io/name: quorate
+app.kubernetes.io/name: {{ .Values.nameOverride | default (ternary "quorate" .Chart.Name (eq .name .Release.Name)) | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
@@ -28,12 +40,64 @@ app.kubernetes.io/component: node
 quorate/shard: {{ last . | quote }}
 {{- end }}
 
-{{/* (list $ NAME) */}}
+{{/* (list $ LABELS) */}}
+{{- define "quorate.podLabels" -}}
+{{- $values := (first .).Values }}
+{{- merge (include "quorate.labels" (first .) | fromYaml) (last .) ($values.podLabels | default dict) ($values.commonLabels | default dict) | toJson }}
+{{- end }}
+
+{{/* (list $ NAME), or (list $ NAME LABELS) */}}
 {{- define "quorate.metadata" -}}
-name: {{ last . | quote }}
-namespace: {{ (first .).Release.Namespace | quote }}
-labels:
-  {{- include "quorate.labels" (first .) | nindent 2 }}
+{{- $root := first . }}{{ $labels := index (append . dict) 2 -}}
+name: {{ index . 1 | quote }}
+namespace: {{ $root.Release.Namespace | quote }}
+labels: {{ merge dict $labels (include "quorate.labels" $root | fromYaml) ($root.Values.commonLabels | default dict) | toJson }}
+{{- end }}
+
+{{/* (list $ NUMBER NAME), or (list $ NUMBER NAME ANNOTATIONS) */}}
+{{- define "quorate.shard.metadata" -}}
+{{- $root := first . }}{{ $number := index . 1 }}{{ $annotations := index (append . dict) 3 }}
+{{- include "quorate.metadata" (list $root (index . 2) (dict "quorate/shard" (toString $number))) }}
+{{- /* Argo CD would delete a shard before its keys have moved. */}}
+{{- if and $root.offline $number }}{{ $_ := set $annotations "argocd.argoproj.io/sync-options" "Prune=false" }}{{ end }}
+{{- with $annotations }}
+annotations: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* (list VALUES NAME...): those of these values that are not empty, as fields with the same names. */}}
+{{- define "quorate.fields" -}}
+{{- range $name := rest . }}
+{{- with get (first $) $name }}
+{{ $name }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* (list DEFAULTS CHANGES): a change replaces a field, and null or "" removes it. */}}
+{{- define "quorate.override" -}}
+{{- $fields := first . }}
+{{- range $name, $value := last . }}
+  {{- if has (toJson $value) (list "null" `""`) }}{{ $_ := unset $fields $name }}{{ else }}{{ $_ := set $fields $name $value }}{{ end }}
+{{- end }}
+{{- toJson $fields }}
+{{- end }}
+
+{{/* (list $ PREFIX PORT): listen addresses. A machine without IPv6 would refuse [::]. */}}
+{{- define "quorate.listen" -}}
+{{- $service := (first .).Values.service }}
+{{- index . 1 }}:0.0.0.0:{{ last . }}
+{{- if or (has "IPv6" $service.ipFamilies) (hasSuffix "DualStack" ($service.ipFamilyPolicy | default "")) }},{{ index . 1 }}:[::]:{{ last . }}{{ end }}
+{{- end }}
+
+{{/* Takes a value. Helm reads all numbers of a file as floats, and would print a large one with an exponent. */}}
+{{- define "quorate.text" -}}
+{{ ternary (int64 .) . (kindIs "float64" .) }}
+{{- end }}
+
+{{/* Takes a value. The program of 0.5.0 knows MiB, but not Mi. */}}
+{{- define "quorate.settingText" -}}
+{{ regexReplaceAll "^([0-9.]+ ?[KMGT]i)$" (include "quorate.text" .) "${1}B" }}
 {{- end }}
 
 {{/* Kubernetes replaces $(NAME) in arguments and variables. This keeps a text as it is. */}}
@@ -67,66 +131,92 @@ labels:
 {{- define "quorate.shard.entry" -}}
 {{- $root := first . }}
 {{- include "quorate.address" (list $root (printf "%s-0" (include "quorate.shard.name" .)) 6379) }}
-{{- if not (last .) }},{{ include "quorate.address" (list $root $root.Release.Name 6379) }}{{ end }}
+{{- if not (last .) }},{{ include "quorate.address" (list $root $root.name (include "quorate.port" $root)) }}{{ end }}
 {{- end }}
 
-{{/* The replicas of the StatefulSet that exists now; empty if there is none. */}}
-{{- define "quorate.shard.presentReplicas" -}}
-{{- with lookup "apps/v1" "StatefulSet" (first .).Release.Namespace (include "quorate.shard.name" .) }}
-  {{- .spec.replicas }}
-{{- end }}
-{{- end }}
-
-{{/* What the specs of all pods have in common. It ends with the list of volumes. */}}
+{{/* What the specs of all pods have in common. */}}
 {{- define "quorate.pod" -}}
+{{- $security := fromYaml `
+runAsNonRoot: true
+runAsUser: 65532
+runAsGroup: 65532
+fsGroup: 65532
+fsGroupChangePolicy: OnRootMismatch
+seccompProfile: {type: RuntimeDefault}` -}}
 # Otherwise Kubernetes sets variables such as QUORATE_PORT, which are no settings.
 enableServiceLinks: false
-automountServiceAccountToken: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
-{{- with .Values.image.pullSecrets }}
-imagePullSecrets:
-  {{- range . }}
-  - name: {{ quote . }}
-  {{- end }}
+securityContext: {{ include "quorate.override" (list $security .Values.podSecurityContext) }}
+{{- $secrets := list }}
+{{- range concat .Values.image.pullSecrets (.Values.imagePullSecrets | default list) ((.Values.global).imagePullSecrets | default list) }}
+  {{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) }}
 {{- end }}
-{{- with .Values.nodeSelector }}
-nodeSelector: {{ toJson . }}
+{{- with $secrets }}
+imagePullSecrets: {{ uniq . | toJson }}
 {{- end }}
-{{- with .Values.tolerations }}
-tolerations: {{ toJson . }}
-{{- end }}
-{{- with .Values.priorityClassName }}
-priorityClassName: {{ quote . }}
-{{- end }}
-volumes:
-  - name: secret
-    secret: {secretName: {{ include "quorate.secret" . | quote }}, defaultMode: 0440}
-  {{- with .Values.tls.secret }}
-  - name: tls
-    secret: {secretName: {{ quote . }}, defaultMode: 0440}
-  {{- end }}
+{{- include "quorate.fields" (list .Values "nodeSelector" "tolerations" "priorityClassName" "runtimeClassName") }}
 {{- end }}
 
-{{/* What all containers have in common. It ends with the list of mounts. */}}
+{{/* Archivers and Jobs run on the same kind of machines as the nodes. */}}
+{{- define "quorate.nodeAffinity" -}}
+affinity: {{ pick (.Values.affinity | default dict) "nodeAffinity" | toJson }}
+{{- end }}
+
+{{/* What the specs of nodes and archivers have in common. It ends with the list of volumes. */}}
+{{- define "quorate.lastingPod" -}}
+{{ include "quorate.pod" . }}
+automountServiceAccountToken: {{ (.Values.serviceAccount).automount | default false }}
+{{- /* If the field were left out, Kubernetes would keep the last account. */}}
+serviceAccountName: {{ include "quorate.account" . | default "default" | quote }}
+volumes:
+  {{- include "quorate.volumes" . | nindent 2 }}
+  {{- with .Values.extraVolumes }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- end }}
+
+{{/* What all containers have in common. */}}
 {{- define "quorate.container" -}}
-image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+{{- $security := fromYaml "{allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}" -}}
+image: {{ include "quorate.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+securityContext: {{ include "quorate.override" (list $security .Values.securityContext) }}
+{{- end }}
+
+{{/* What the containers of nodes and archivers have in common. It ends with the list of mounts. */}}
+{{- define "quorate.lastingContainer" -}}
+{{ include "quorate.container" . }}
 volumeMounts:
-  - {name: secret, mountPath: /secret, readOnly: true}
-  {{- if .Values.tls.secret }}
-  - {name: tls, mountPath: /tls, readOnly: true}
-  {{- end }}
+  {{- include "quorate.mounts" . | nindent 2 }}
+  {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- end }}
+
+{{/* The volumes with the credentials. With "items", a pod starts only when the Secret has these keys. */}}
+{{- define "quorate.volumes" -}}
+- name: secret
+  secret:
+    secretName: {{ include "quorate.secret" . | quote }}
+    defaultMode: 0440
+    items: [{key: password, path: password}, {key: peer-secret, path: peer-secret}]
+{{- with .Values.tls.secret }}
+- name: tls
+  secret: {secretName: {{ quote . }}, defaultMode: 0440}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.mounts" -}}
+- {name: secret, mountPath: /secret, readOnly: true}
+{{- if .Values.tls.secret }}
+- {name: tls, mountPath: /tls, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{/* The variables of the user. */}}
+{{- define "quorate.extraEnv" -}}
+{{- range $name, $value := .Values.env }}
+- {name: {{ quote $name }}, value: {{ include "quorate.literal" (include "quorate.text" $value) }}}
+{{- end }}
+{{- with .Values.extraEnv }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
 {{/* The variables with which a node or a tool authenticates. */}}
@@ -137,91 +227,4 @@ volumeMounts:
 - {name: QUORATE_TLS_KEY, value: /tls/tls.key}
 - {name: QUORATE_TLS_CA, value: /tls/ca.crt}
 {{- end }}
-{{- end }}
-
-{{/* The mounts and the settings of a node, which "restore" needs, too. */}}
-{{- define "quorate.shard.node" -}}
-{{- $root := first . }}{{ $values := $root.Values }}{{ $scheme := include "quorate.scheme" $root -}}
-{{ include "quorate.container" $root }}
-  - {name: data, mountPath: /data}
-  {{- if $values.usersSecret }}
-  - {name: users, mountPath: /users, readOnly: true}
-  {{- end }}
-resources: {{ toJson $values.resources }}
-env:
-  - name: POD
-    valueFrom: {fieldRef: {fieldPath: metadata.name}}
-  - name: QUORATE_ID
-    valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-  - {name: QUORATE_DATA, value: /data}
-  - {name: QUORATE_CLUSTER, value: {{ include "quorate.shard.name" . | quote }}}
-  - {name: QUORATE_AUTO_MEMBERSHIP, value: "true"}
-  - {name: QUORATE_PEERS, value: {{ include "quorate.shard.peers" . | quote }}}
-  - {name: QUORATE_PEER, value: "{{ $scheme }}:0.0.0.0:16379"}
-  - {name: QUORATE_PEER_SECRET_FILE, value: /secret/peer-secret}
-  - {name: QUORATE_CLIENT, value: "single={{ $scheme }}:0.0.0.0:6379"}
-  - {name: QUORATE_CONNECT, value: {{ include "quorate.address" (list $root "$(POD)" 6379) | quote }}}
-  - {name: QUORATE_WATCH_PASSWORD, value: "true"}
-  {{- include "quorate.credentials" $root | nindent 2 }}
-  {{- if $values.usersSecret }}
-  - {name: QUORATE_USERS_FILE, value: /users/users.acl}
-  {{- end }}
-  {{- if $values.tls.secret }}
-  - {name: QUORATE_TLS_CLIENT_CERTIFICATES, value: {{ $values.tls.clientCertificates }}}
-  # The kubelet has no client certificate, so the probes have a port of their own.
-  - {name: QUORATE_HTTP, value: "tls:0.0.0.0:7379,tcp:0.0.0.0:7380"}
-  - {name: QUORATE_HTTP_TLS_ONLY, value: "true"}
-  {{- else }}
-  - {name: QUORATE_HTTP, value: "tcp:0.0.0.0:7379"}
-  {{- end }}
-  {{- range $name, $value := $values.settings }}
-  - name: QUORATE_{{ $name | upper | replace "-" "_" }}
-    {{- /* Helm reads all numbers of a file as floats, and would print a large one with an exponent. */}}
-    value: {{ include "quorate.literal" (toString (ternary (int64 $value) $value (kindIs "float64" $value))) }}
-  {{- end }}
-{{- end }}
-
-{{/*
-A hook that runs commands one after the other: (dict "root" $ "name" NAME "hook" EVENTS "commands" (list ARGUMENTS...)).
-With "claim", they get that volume as /data, and the resources of a node.
-*/}}
-{{- define "quorate.job" -}}
-apiVersion: batch/v1
-kind: Job
-metadata:
-  {{- include "quorate.metadata" (list .root (printf "%s-%s" .root.Release.Name .name)) | nindent 2 }}
-  annotations:
-    helm.sh/hook: {{ .hook }}
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  backoffLimit: {{ if .claim }}1{{ else }}5{{ end }}
-  template:
-    metadata:
-      labels:
-        {{- include "quorate.labels" .root | nindent 8 }}
-        app.kubernetes.io/component: hook
-    spec:
-      restartPolicy: Never
-      {{- include "quorate.pod" .root | nindent 6 }}
-        {{- with .claim }}
-        - {name: data, persistentVolumeClaim: {claimName: {{ quote . }}}}
-        {{- end }}
-      {{- range $step, $arguments := .commands }}
-      {{- if eq (add1 $step) (len $.commands) }}
-      containers:
-      {{- else if not $step }}
-      initContainers:
-      {{- end }}
-        - name: step-{{ add1 $step }}
-          args: {{ toJson $arguments }}
-          {{- include "quorate.container" $.root | nindent 10 }}
-          {{- if $.claim }}
-            - {name: data, mountPath: /data}
-          resources: {{ toJson $.root.Values.resources }}
-          {{- else }}
-          resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 256Mi}}
-          {{- end }}
-          env:
-            {{- include "quorate.credentials" $.root | nindent 12 }}
-      {{- end }}
 {{- end }}

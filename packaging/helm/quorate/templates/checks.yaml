@@ -1,6 +1,15 @@
+{{- include "quorate.prepare" $ }}
 {{/* Refuses what values.schema.json cannot express, or cannot explain. */}}
-{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,38}[a-z0-9])?$" .Release.Name) }}
-  {{- fail "the name of the release begins the names of Services: use a letter, and up to 39 more letters, digits and dashes" }}
+{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,38}[a-z0-9])?$" .name) }}
+  {{- fail (printf "%s begins the names of Services: set fullnameOverride to a letter, and up to 39 more letters, digits and dashes" .name) }}
+{{- end }}
+{{- range $name, $set := .sets }}
+  {{- if and (eq (get $set.spec.selector.matchLabels "quorate/shard") "0") (ne $name $.name) }}
+    {{- fail (printf "with the name %s, the nodes would start with empty volumes. Set fullnameOverride=%s" $.name $name) }}
+  {{- end }}
+{{- end }}
+{{- if and (.Values.etcd).enabled (or (gt (int .Values.shards) 1) (hasKey .Values.settings "etcd")) }}
+  {{- fail "etcd.enabled works only with one shard, and without settings.etcd" }}
 {{- end }}
 {{- if and (gt (int .Values.shards) 1) (not .Values.clientsUseClusterMode) }}
   {{- fail "with more than one shard, clients without cluster mode fail with MOVED. When all use it, set clientsUseClusterMode=true" }}
@@ -24,8 +33,29 @@
     {{- end }}
   {{- end }}
 {{- end }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- with get .sets .name }}
   {{- if ne (dig "metadata" "annotations" "quorate/scheme" "" . | default (include "quorate.scheme" $)) (include "quorate.scheme" $) }}
     {{- fail "nodes with and without TLS cannot reach each other. First stop all of them: delete the StatefulSets, which keeps the volumes" }}
+  {{- end }}
+{{- end }}
+{{- if .Values.skipUpgradeChecks }}
+{{- else if .offline }}
+  {{- include "quorate.checkSettings" $ }}
+{{- else }}
+  {{- /* A rolling update begins with the last pod, and does not look at those before it. */}}
+  {{- range $number := until (int .Values.shards) }}
+    {{- $shard := list $ $number }}{{ $count := include "quorate.shard.presentReplicas" $shard | int }}
+    {{- $ready := 0 }}{{ $down := "" }}{{ $overlooked := "" }}
+    {{- range $id := until $count }}
+      {{- $name := printf "%s-%d" (include "quorate.shard.name" $shard) $id }}
+      {{- $pod := lookup "v1" "Pod" $.Release.Namespace $name }}{{ $isReady := false }}
+      {{- range ($pod.status).conditions }}
+        {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) }}{{ $isReady = true }}{{ end }}
+      {{- end }}
+      {{- if $isReady }}{{ $ready = add1 $ready }}{{ $overlooked = $down }}{{ else }}{{ $down = $name }}{{ end }}
+    {{- end }}
+    {{- if and $overlooked (eq $ready (add1 (div $count 2))) (include "quorate.shard.restarts" $shard) }}
+      {{- fail (printf "%s is not ready, so a restart would cost the majority. Wait for it, or set skipUpgradeChecks=true" $overlooked) }}
+    {{- end }}
   {{- end }}
 {{- end }}

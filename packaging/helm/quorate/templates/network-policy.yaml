@@ -1,8 +1,9 @@
+{{- include "quorate.prepare" $ }}
 {{- if .Values.networkPolicy.enabled }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  {{- include "quorate.metadata" (list $ .Release.Name) | nindent 2 }}
+  {{- include "quorate.metadata" (list $ .name) | nindent 2 }}
 spec:
   podSelector:
     matchLabels:
@@ -20,7 +21,7 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "quorate.labels" $ | nindent 14 }}
-    - ports: [{port: 6379}]
+    - ports: [{port: 6379}{{ if (.Values.etcd).enabled }}, {port: 2379}{{ end }}]
       {{- with .Values.networkPolicy.clients }}
       from: {{ toJson . }}
       {{- end }}

@@ -1,6 +1,7 @@
+{{- include "quorate.prepare" $ }}
 {{- $prometheus := .Values.prometheus }}
 {{- if $prometheus.podMonitor }}
-{{- $user := $prometheus.secret | default (printf "%s-monitor" .Release.Name) }}
+{{- $user := $prometheus.secret | default (printf "%s-monitor" .name) }}
 {{- if not $prometheus.secret }}
 ---
 # The operator takes the name of the user only from a Secret.
@@ -15,8 +16,7 @@ stringData:
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  {{- include "quorate.metadata" (list $ .Release.Name) | nindent 2 }}
-    {{- with $prometheus.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "quorate.metadata" (list $ .name $prometheus.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels:
@@ -29,7 +29,7 @@ spec:
       {{- with .Values.tls.secret }}
       scheme: https
       tlsConfig:
-        serverName: {{ $.Release.Name }}.{{ $.Release.Namespace }}.svc
+        serverName: {{ $.name }}.{{ $.Release.Namespace }}.svc
         ca: {secret: {name: {{ quote . }}, key: ca.crt}}
         cert: {secret: {name: {{ quote . }}, key: tls.crt}}
         keySecret: {name: {{ quote . }}, key: tls.key}
@@ -39,7 +39,7 @@ spec:
         - action: replace
           sourceLabels: [__meta_kubernetes_pod_label_quorate_shard]
           targetLabel: job
-          replacement: quorate/{{ .Release.Namespace }}/{{ .Release.Name }}/$1
+          replacement: quorate/{{ .Release.Namespace }}/{{ .name }}/$1
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
 {{- end }}
 {{- if $prometheus.rules }}
@@ -47,8 +47,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  {{- include "quorate.metadata" (list $ .Release.Name) | nindent 2 }}
-    {{- with $prometheus.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "quorate.metadata" (list $ .name $prometheus.labels) | nindent 2 }}
 spec:
   {{- .Files.Get "files/alerts.yml" | required "files/alerts.yml is missing; it links to packaging/monitoring" | nindent 2 }}
 {{- end }}

@@ -23,8 +23,21 @@ def as_options(values: str) -> str:
     return " ".join("--set " + shlex.quote(value) for value in values.split())
 
 
+def manual_commands(heading: str) -> str:
+    """The first commands below a heading of the manual."""
+    with open(MANUAL, encoding="utf-8") as page:
+        found = re.search(rf"# {heading}\n.*?```sh\n(.*?)```", page.read(), re.DOTALL)
+    if not found:
+        raise Mismatch(f"the manual has no commands below {heading}")
+    return found.group(1)
+
+
 class Namespace:
     """The release is named `quorate`, as in the manual. `folder` is for the files of a test."""
+
+    release = "quorate"
+    # The names of the chart's objects begin with this.
+    prefix = "quorate"
 
     def __init__(self, node: str, name: str, folder: str):
         self.name, self.folder = name, folder
@@ -37,6 +50,13 @@ class Namespace:
         os.symlink(os.path.join(build.REPOSITORY, "packaging"), os.path.join(folder, "packaging"))
         self.run(f"kubectl create namespace {name}")
         self.run(f"kubectl label namespace {name} pod-security.kubernetes.io/enforce=restricted")
+        self.use_chart(CHART)
+
+    def use_chart(self, chart: str) -> None:
+        self.chart = chart
+
+    def pod(self, number: int) -> str:
+        return f"{self.prefix}-{number}"
 
     def attempt(self, line: str, text: str = "") -> tuple[bool, str]:
         """Runs a shell command with `text` as its input. Returns its success and its output."""
@@ -52,24 +72,32 @@ class Namespace:
         return output
 
     def follow_manual(self, heading: str) -> None:
-        """Runs the first commands below a heading of the manual."""
-        with open(MANUAL, encoding="utf-8") as page:
-            found = re.search(rf"# {heading}\n.*?```sh\n(.*?)```", page.read(), re.DOTALL)
-        if not found:
-            raise Mismatch(f"the manual has no commands below {heading}")
-        self.run(found.group(1))
+        self.run(manual_commands(heading))
 
     def get(self, what: str) -> Any:
         return json.loads(self.run(f"kubectl get {what} -o json"))
 
+    def options(self, values: str) -> str:
+        return as_options(values)
+
+    def helm(self, command: str, values: str) -> str:
+        return f"helm {command} {self.release} {self.chart} {self.options(values)}"
+
+    def begin(self, values: str) -> tuple[bool, str]:
+        """Attempts an install or an upgrade, and does not wait for the pods."""
+        return self.attempt(self.helm("upgrade --install --reuse-values", values))
+
     def install(self, values: str = "") -> None:
-        self.run(f"helm install quorate {CHART} {HELM_WAIT} {as_options(SMALL + ' ' + values)}")
+        self.run(self.helm(f"install {HELM_WAIT}", f"{SMALL} {values}"))
 
     def upgrade(self, values: str) -> None:
-        self.run(f"helm upgrade quorate {CHART} --reuse-values {HELM_WAIT} {as_options(values)}")
+        self.run(self.helm(f"upgrade --reuse-values {HELM_WAIT}", values))
 
     def roll_back(self, revision: int) -> None:
-        self.run(f"helm rollback quorate {revision} {HELM_WAIT}")
+        self.run(f"helm rollback {self.release} {revision} {HELM_WAIT}")
+
+    def uninstall(self) -> None:
+        self.run(f"helm uninstall {self.release}")
 
     def set_secret(self, name: str, content: dict[str, str]) -> None:
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name},
@@ -77,7 +105,7 @@ class Namespace:
         self.run("kubectl apply -f -", json.dumps(secret))
 
     def secret(self, key: str) -> str:
-        return base64.b64decode(self.get("secret quorate")["data"][key]).decode()
+        return base64.b64decode(self.get(f"secret {self.prefix}")["data"][key]).decode()
 
     def address(self, service: str) -> str:
         return str(self.get(f"service {service}")["spec"]["clusterIP"])
@@ -103,8 +131,8 @@ class Namespace:
     def describe(self) -> str:
         """What helps to understand a failure."""
         return self.attempt("kubectl get pods,pvc; for pod in $(kubectl get pods -o name); do "
-                            "echo $pod; kubectl logs --all-containers --tail 25 $pod || true; "
-                            "done")[1]
+                            "echo $pod; kubectl logs --all-containers --ignore-errors --tail 25 "
+                            "$pod || true; done")[1]
 
     def delete(self) -> None:
         self.run("kubectl delete statefulset,deployment,job --all --cascade=orphan; "

@@ -23,6 +23,8 @@ FROM_DEBIAN = ["containerd", "runc", "containernetworking-plugins"]
 # The time limits only end what hangs.
 SECONDS_MAX = 400
 LIFE_SECONDS = 7200
+# Most attempts start kubectl, which takes CPU time from the pods.
+POLL_SECONDS = 3
 CLONE_NEWNET = 0x40000000
 
 T = TypeVar("T")
@@ -35,7 +37,7 @@ def wait_for(what: str, find: Callable[[], Optional[T]]) -> T:
         found = find()
         if found:
             return found
-        time.sleep(1)
+        time.sleep(POLL_SECONDS)
     raise Mismatch(f"waited in vain until {what}")
 
 
@@ -90,9 +92,10 @@ def _network_of(process: str) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def running(program: str) -> Iterator[str]:
-    """Yields the directory of the node, which has `program` as the image `quorate`. Meanwhile, this
-    thread and all that it starts are in the network of the node, which has no route out.
+def running(program: str, old: Optional[str]) -> Iterator[str]:
+    """Yields the directory of the node, which has `program` as the image `quorate`, and `old` as
+    `last-release`. Meanwhile, this thread and all that it starts are in the network of the node,
+    which has no route out.
     """
     _check_machine()
     with tempfile.TemporaryDirectory(prefix="quorate-pods-") as folder:
@@ -103,7 +106,7 @@ def running(program: str) -> Iterator[str]:
             shutil.copytree(os.path.join(TOOLS, part), os.path.join(tools, part), symlinks=True,
                             copy_function=_link_or_copy)
         script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "node.sh")
-        words = [script, shutil.copy(program, folder), tools, work, str(LIFE_SECONDS)]
+        words = [script, shutil.copy(program, folder), tools, work, str(LIFE_SECONDS), old or ""]
         with open(log, "w", encoding="utf-8") as output:
             node = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
                                     start_new_session=True)

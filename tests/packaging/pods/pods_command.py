@@ -4,16 +4,17 @@ import argparse
 import os
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import Callable
 
 from clients.install import NotAvailable
-from developer import build
+from developer import build, last_release
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
 
 from . import node
-from .namespace import Namespace
-from .scenarios import SCENARIOS
+from .scenarios import RUN_ONCE, SCENARIOS
 from .values import check_values
+from .ways import WAYS
 
 DESCRIPTION = """\
 Starts a Kubernetes node, and installs, changes and damages a cluster in each scenario while a
@@ -22,6 +23,8 @@ without a route out. Needs root and control groups of version 1. Missing tools a
 micromamba and apt-get.
 """
 NAMES = ["values", *SCENARIOS]
+# Scenarios spend most of their time waiting.
+SCENARIOS_AT_ONCE = 4
 
 
 def passes(name: str, check: Callable[[], None]) -> bool:
@@ -30,15 +33,15 @@ def passes(name: str, check: Callable[[], None]) -> bool:
         check()
     except Exception as error:  # every exception is a failed check
         failure = f"\n      {type(error).__name__}: {error}"
-    print(f"{'FAIL' if failure else 'ok':5} {name:16} {time.monotonic() - began:.0f} s{failure}",
+    print(f"{'FAIL' if failure else 'ok':5} {name:26} {time.monotonic() - began:.0f} s{failure}",
           flush=True)
     return not failure
 
 
-def run_scenario(work: str, name: str) -> bool:
+def run_scenario(work: str, name: str, way: str) -> bool:
     with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
-        namespace = Namespace(work, name, folder)
-        has_passed = passes(name, lambda: SCENARIOS[name](namespace))
+        namespace = WAYS[way](work, f"{name}-{way}", folder)
+        has_passed = passes(namespace.name, lambda: SCENARIOS[name](namespace))
         if not has_passed:
             print(namespace.describe(), flush=True)
         namespace.delete()
@@ -52,6 +55,8 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("names", metavar="SCENARIO", nargs="*",
                         help=f"{', '.join(NAMES)} (default: all)")
     parser.add_argument("--program", help="test this quorate instead of the release build")
+    parser.add_argument("--way", choices=WAYS, action="append",
+                        help="how the chart is used; can be repeated (default: all)")
     options = parser.parse_args(arguments)
     names = list(dict.fromkeys(options.names or NAMES))
     for name in names:
@@ -62,12 +67,19 @@ def main(arguments: list[str]) -> int:
     with_pods = [name for name in names if name in SCENARIOS]
     if with_pods and not options.program and build.build_if_needed() != 0:
         raise BuildFailed()
+    old = last_release.PROGRAM if "last-release" in names else None
+    if old and last_release.build_missing({last_release.COMMIT: old}, "dev") != EXIT_PASSED:
+        raise BuildFailed()
+    runs = [(name, way) for name in with_pods
+            for way in (["helm"] if name in RUN_ONCE else dict.fromkeys(options.way or WAYS))]
     try:
         node.install()
         results = [passes("values", check_values)] if "values" in names else []
         if with_pods:
-            with node.running(options.program or build.BINARY) as work:
-                results += [run_scenario(work, name) for name in with_pods]
+            # After Ctrl-C, the node stops first, which ends the running scenarios.
+            with ThreadPoolExecutor(SCENARIOS_AT_ONCE) as threads, \
+                    node.running(options.program or build.BINARY, old) as work:
+                results += threads.map(lambda run: run_scenario(work, *run), runs)
     except NotAvailable as error:
         print(f"cannot run: {error}")
         return EXIT_FAILED

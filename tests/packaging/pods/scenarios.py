@@ -1,6 +1,7 @@
 """What an administrator does with the chart, and what happens to it, while a client writes."""
 
 import contextlib
+import itertools
 import json
 import os
 import re
@@ -13,16 +14,17 @@ from collections.abc import Iterator
 from typing import Callable, Optional
 
 from clients.results import expect, expect_true
+from developer import build, last_release
 
-from .namespace import CHART, SMALL, Namespace, as_options
-from .node import ADDRESS, TOOLS, wait_for
+from .namespace import CHART, SMALL, Namespace
+from .node import ADDRESS, SECONDS_MAX, TOOLS, wait_for
 from .spread import spread
+from .ways import Rendered
 from .writer import Client, Writer
 
 TWO_SHARDS = "shards=2 clientsUseClusterMode=true"
-S3_PORT = 9000
-S3 = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_REGION": "us-east-1",
-      "AWS_ENDPOINT_URL": f"http://{ADDRESS}:{S3_PORT}"}
+# Scenarios run at the same time, so each has its own.
+S3_PORTS = itertools.count(9000)
 
 
 @contextlib.contextmanager
@@ -42,8 +44,8 @@ def writing(namespace: Namespace,
     finally:
         writer.stop()
         client.close()
-    print(f"      {len(writer.acknowledged)} writes; longest pause {writer.longest_pause:.1f} s; "
-          f"errors: {dict(writer.errors)}", flush=True)
+    print(f"      {namespace.name}: {len(writer.acknowledged)} writes; "
+          f"longest pause {writer.longest_pause:.1f} s; errors: {dict(writer.errors)}", flush=True)
 
 
 def voters(client: Client) -> int:
@@ -60,11 +62,25 @@ def expect_majority_kept(writer: Writer) -> None:
     expect("errors of a cluster without a majority", failures, set())
 
 
+def expect_refusal(namespace: Namespace, values: str, cause: str) -> None:
+    pods = namespace.ready_pods()
+    is_done, output = namespace.begin(values)
+    output += namespace.attempt(f"kubectl logs job/{namespace.prefix}-check")[1]
+    expect_true(f"{values} is refused because of {cause}: {output}",
+                not is_done and cause in output.lower())
+    expect("pods", namespace.ready_pods(), pods)
+
+
+def secrets(namespace: Namespace) -> list[str]:
+    return [namespace.secret(key) for key in ("password", "peer-secret")]
+
+
 def upgrade(namespace: Namespace) -> None:
     namespace.follow_manual("Kubernetes")
+    first = secrets(namespace)
     with writing(namespace) as (writer, client):
         changes: list[tuple[Callable[[], None], bytes]] = [
-            (lambda: namespace.upgrade("settings.maxmemory=100000000"), b"100000000"),
+            (lambda: namespace.upgrade("settings.maxmemory=512Mi"), b"536870912"),
             (lambda: namespace.roll_back(1), b"0")]
         for change, maxmemory in changes:
             before = namespace.ready_pods()
@@ -72,12 +88,74 @@ def upgrade(namespace: Namespace) -> None:
             after = namespace.ready_pods()
             expect("new pods", len(set(after.values()) - set(before.values())), 3)
             expect("maxmemory", client.insist("CONFIG", "GET", "maxmemory")[1], maxmemory)
+        expect("secrets", secrets(namespace), first)
+        expect_refusal(namespace, "settings.nonsense=1", "nonsense")
+        expect_refusal(namespace, "settings.heartbeat=1s", "heartbeat")
         # An update stops at the first node that does not start.
-        namespace.run(f"helm upgrade quorate {CHART} --reuse-values --set settings.nonsense=1")
-        namespace.await_log("quorate-2", "QUORATE_NONSENSE")
+        namespace.begin("settings.nonsense=1 skipUpgradeChecks=true")
+        namespace.await_log(namespace.pod(2), "QUORATE_NONSENSE")
         writer.await_writes()
         namespace.roll_back(1)
         expect("old pods", len(set(namespace.ready_pods().values()) & set(after.values())), 2)
+        expect_majority_kept(writer)
+
+
+def pod_down(namespace: Namespace) -> None:
+    namespace.install()
+    with writing(namespace) as (writer, client):
+        namespace.run(f"kubectl set image pod/{namespace.pod(0)} quorate=pause:latest")
+        namespace.run(f"kubectl wait statefulset/{namespace.prefix} --timeout {SECONDS_MAX}s "
+                      "--for 'jsonpath={.status.readyReplicas}=2'")
+        expect_refusal(namespace, "podAnnotations.restart=now", "would cost the majority")
+        is_done, output = namespace.begin("service.annotations.note=new")
+        expect_true(f"a change without a restart is accepted: {output}", is_done)
+        writer.await_writes()
+        namespace.run(f"kubectl delete pod --now {namespace.pod(0)}")
+        await_voters(namespace, client, 3)
+        expect_majority_kept(writer)
+
+
+def from_last_release(namespace: Namespace) -> None:
+    namespace.run(f"mkdir old; git -C {build.REPOSITORY} archive {last_release.COMMIT} packaging | "
+                  "tar -x -C old")
+    namespace.use_chart(os.path.join(namespace.folder, "old", "packaging", "helm", "quorate"))
+    namespace.prefix = namespace.release
+    namespace.install("image.repository=last-release")
+    names = "kubectl get statefulset,service,pvc -o custom-columns=:metadata.name,:metadata.uid"
+    before = namespace.run(names), secrets(namespace)
+    namespace.use_chart(CHART)
+    with writing(namespace) as (writer, client):
+        if not isinstance(namespace, Rendered):
+            expect_refusal(namespace, "fullnameOverride=other", "empty volumes")
+            plan = namespace.helm("upgrade --dry-run=server", "image.repository=last-release")
+            expect_true("the tag stays", "last-release:latest" in namespace.run(plan))
+        namespace.upgrade("image.repository=quorate")
+        await_voters(namespace, client, 3)
+        expect("objects and secrets", (namespace.run(names), secrets(namespace)), before)
+        expect_majority_kept(writer)
+    reinstall(namespace, writer)
+
+
+def custom(namespace: Namespace) -> None:
+    """Another user id, only IPv6, the etcd port, and what else the values add to the pods."""
+    namespace.install(
+        "podSecurityContext.runAsUser=1001 podSecurityContext.runAsGroup= "
+        "podSecurityContext.fsGroup=1002 service.ipFamilies[0]=IPv6 commonLabels.team=a")
+    with writing(namespace) as (writer, client):
+        namespace.upgrade(
+            "etcd.enabled=true serviceAccount.create=true env.QUORATE_MAXMEMORY=50000000 "
+            "extraVolumes[0].name=more extraVolumes[0].emptyDir.medium=Memory podLabels.tier=b "
+            "extraVolumeMounts[0].name=more extraVolumeMounts[0].mountPath=/more")
+        expect("maxmemory", client.insist("CONFIG", "GET", "maxmemory")[1], b"50000000")
+        namespace.run(f"kubectl exec {namespace.pod(0)} -- /quorate backup /more/backup")
+        nodes = namespace.get("pods -l team=a,tier=b,app.kubernetes.io/component=node")
+        specs = [pod["spec"] for pod in nodes["items"]]
+        expect("accounts and users",
+               {(it["serviceAccountName"], it["securityContext"]["runAsUser"]) for it in specs},
+               {(namespace.prefix, 1001)})
+        for service in (namespace.prefix, namespace.pod(1)):
+            url = f"http://[{namespace.address(service)}]:2379/health"
+            expect(url, http_status(url), 200)
         expect_majority_kept(writer)
 
 
@@ -94,9 +172,9 @@ def scale(namespace: Namespace) -> None:
             namespace.upgrade(f"replicas={count}")
             await_voters(namespace, client, count)
         writer.errors.clear()
-        wait_for("an eviction is allowed", lambda: evict(namespace, "quorate-0")[0])
+        wait_for("an eviction is allowed", lambda: evict(namespace, namespace.pod(0))[0])
         expect_true("a second eviction is refused",
-                    "disruption budget" in evict(namespace, "quorate-1")[1])
+                    "disruption budget" in evict(namespace, namespace.pod(1))[1])
         await_voters(namespace, client, 3)
         expect_majority_kept(writer)
         # The removed nodes return with their old volumes.
@@ -109,7 +187,7 @@ def lost_volume(namespace: Namespace) -> None:
     namespace.install()
     with writing(namespace) as (writer, client):
         # In the end, no node has its first volume.
-        for pod in ("quorate-0", "quorate-1", "quorate-2"):
+        for pod in map(namespace.pod, range(3)):
             namespace.lose_volumes(pod)
             await_voters(namespace, client, 3)
             writer.await_writes()
@@ -122,7 +200,12 @@ def all_pods(namespace: Namespace) -> None:
             namespace.run(f"kubectl delete pod --all {option}")
             await_voters(namespace, client, 3)
             writer.await_writes()
-    namespace.run("helm uninstall quorate; kubectl delete pod --all")
+    reinstall(namespace, writer)
+
+
+def reinstall(namespace: Namespace, writer: Writer) -> None:
+    namespace.uninstall()
+    namespace.run("kubectl delete pod --all")
     namespace.install()
     with writing(namespace) as (_, client):
         writer.check(client)
@@ -147,11 +230,11 @@ def secret(namespace: Namespace) -> None:
         expect("valid old logins", [login for login in revoked if client.accepts(*login)], [])
         expect("pods", namespace.ready_pods(), pods)
         wait_for("status works", lambda: namespace.attempt(
-            "kubectl exec quorate-0 -- /quorate status")[0])
+            f"kubectl exec {namespace.pod(0)} -- /quorate status")[0])
         # Neither new nodes nor a rollback undo a change.
         client.insist("ACL", "SETUSER", "default", ">by-hand")
         namespace.upgrade("podAnnotations.restart=now")
-        namespace.lose_volumes("quorate-1")
+        namespace.lose_volumes(namespace.pod(1))
         await_voters(namespace, client, 3)
         namespace.roll_back(1)
         expect("the password of ACL SETUSER, and the first one",
@@ -175,25 +258,29 @@ def shard(namespace: Namespace) -> None:
         namespace.roll_back(1)
         namespace.await_ready(3)
         expect_true("the cluster has no shards", "no shards" in namespace.run(
-            "kubectl exec quorate-0 -- /quorate shard list"))
+            f"kubectl exec {namespace.pod(0)} -- /quorate shard list"))
 
 
 @contextlib.contextmanager
-def s3_server(namespace: Namespace) -> Iterator[None]:
-    """It listens only in the network of the node."""
+def s3_server(namespace: Namespace) -> Iterator[dict[str, str]]:
+    """It listens only in the network of the node. Yields the content of the Secret `s3`."""
+    port = next(S3_PORTS)
+    access = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret",
+              "AWS_REGION": "us-east-1", "AWS_ENDPOINT_URL": f"http://{ADDRESS}:{port}"}
+
     def listens() -> bool:
         with socket.socket() as probe:
-            return probe.connect_ex((ADDRESS, S3_PORT)) == 0
+            return probe.connect_ex((ADDRESS, port)) == 0
 
     os.makedirs(os.path.join(namespace.folder, "s3", "bucket"))
     words = [os.path.join(TOOLS, "bin", "rclone"), "serve", "s3", "s3", "--quiet", "--addr",
-             f"{ADDRESS}:{S3_PORT}", "--auth-key", "key,secret"]
+             f"{ADDRESS}:{port}", "--auth-key", "key,secret"]
     with subprocess.Popen(words, cwd=namespace.folder, env=namespace.environment,
                           stderr=subprocess.DEVNULL) as server:
         try:
             wait_for("the S3 server listens", listens)
-            namespace.set_secret("s3", S3)
-            yield
+            namespace.set_secret("s3", access)
+            yield access
         finally:
             server.terminate()
 
@@ -207,7 +294,7 @@ def await_archives(namespace: Namespace, client: Client, prefix: str, shards: in
         # They are written again, because an archive lists no write from before its base backup.
         for key in keys:
             client.insist("SET", key, 1)
-        line = ("kubectl exec deployment/quorate-backup -- /quorate archive list "
+        line = (f"kubectl exec deployment/{namespace.prefix}-backup -- /quorate archive list "
                 f"s3://bucket/{prefix}/shard-{number}")
         listed = namespace.attempt(line)[1]
         return any(key in listed for key in keys)
@@ -220,26 +307,28 @@ def restore(namespace: Namespace, shards: int = 1) -> None:
     sources = " ".join(f"restore.sources[{number}]=s3://bucket/old/shard-{number}"
                        for number in range(shards))
     values = f"{size} {sources} restore.secret=s3 backup.url=s3://bucket/new backup.secret=s3"
-    with s3_server(namespace):
+    with s3_server(namespace) as access:
         namespace.install(f"{size} backup.url=s3://bucket/old backup.secret=s3")
         with writing(namespace) as (archived, client):
             # The archiver must connect again, with the new password.
             change_password(namespace, archived, client)
-            namespace.run("kubectl delete pod quorate-0")
+            namespace.run(f"kubectl delete pod {namespace.pod(0)}")
             namespace.await_ready(3 * shards)
         await_archives(namespace, client, "old", shards)
         client.close()
-        namespace.run("helm uninstall quorate; kubectl delete pod --all --now; "
-                      "kubectl delete pvc --all; kubectl delete secret quorate")
+        namespace.uninstall()
+        namespace.run("kubectl delete pod --all --now; kubectl delete pvc --all; "
+                      f"kubectl delete secret --ignore-not-found {namespace.prefix}")
         if shards == 1:
             # No cluster starts as long as the source cannot be read.
-            namespace.set_secret("s3", {**S3, "AWS_SECRET_ACCESS_KEY": "wrong"})
-            namespace.run(f"helm install quorate {CHART} {as_options(SMALL + ' ' + values)}")
+            namespace.set_secret("s3", {**access, "AWS_SECRET_ACCESS_KEY": "wrong"})
+            namespace.begin(f"{SMALL} {values}")
             wait_for("the restore has failed", lambda: any(
-                status["restartCount"] for status in
-                namespace.get("pod quorate-0")["status"].get("initContainerStatuses", [])))
+                status["restartCount"] for pod in namespace.get("pods")["items"]
+                if pod["metadata"]["name"] == namespace.pod(0)
+                for status in pod["status"].get("initContainerStatuses", [])))
             expect("ready nodes", namespace.ready_pods(), {})
-            namespace.set_secret("s3", S3)
+            namespace.set_secret("s3", access)
         else:
             namespace.install(values)
         namespace.await_ready(3 * shards)
@@ -249,7 +338,7 @@ def restore(namespace: Namespace, shards: int = 1) -> None:
                         not client.accepts("default", old_password))
             archived.check(client)
             # The node that has restored must not do that again.
-            namespace.lose_volumes("quorate-0")
+            namespace.lose_volumes(namespace.pod(0))
             namespace.await_ready(3 * shards)
             wait_for("there are 3 voters", lambda: voters(client) == 3)
             await_archives(namespace, client, "new", shards)
@@ -261,15 +350,15 @@ def lost_majority(namespace: Namespace) -> None:
         # Writes that only the lost nodes have would be lost. After a read, the survivor has all.
         writer.stop()
         last = f"key:{writer.acknowledged[-1]}"
-        client.insist("GET", last, host=f"quorate-2.{namespace.name}.svc")
-        namespace.lose_volumes("quorate-0", "quorate-1")
+        client.insist("GET", last, host=f"{namespace.pod(2)}.{namespace.name}.svc")
+        namespace.lose_volumes(namespace.pod(0), namespace.pod(1))
         acknowledged = len(writer.acknowledged)
         writer.start()
-        for pod in ("quorate-0", "quorate-1"):
+        for pod in (namespace.pod(0), namespace.pod(1)):
             namespace.await_log(pod, "The majority is lost")
         namespace.await_ready(0)
         expect("writes without a majority", len(writer.acknowledged), acknowledged)
-        status = namespace.attempt("kubectl exec quorate-2 -- /quorate status")[1]
+        status = namespace.attempt(f"kubectl exec {namespace.pod(2)} -- /quorate status")[1]
         expect_true(f"status shows the commit index: {status}",
                     re.search(r"^2 +\S+ +\w+ +\d+ +none +\d+", status, re.MULTILINE) is not None)
         namespace.follow_manual("The majority is lost")
@@ -298,16 +387,14 @@ def tls(namespace: Namespace) -> None:
     context.load_cert_chain(*(os.path.join(namespace.folder, it) for it in ("tls.crt", "tls.key")))
     namespace.install()
     with writing(namespace) as (before, _):
-        is_done, output = namespace.attempt(
-            f"helm upgrade quorate {CHART} --reuse-values --set tls.secret=tls")
-        expect_true("TLS needs a stop", not is_done and "without TLS" in output)
+        expect_refusal(namespace, "tls.secret=tls", "without tls")
     namespace.run("kubectl delete statefulset --cascade=foreground "
-                  "-l app.kubernetes.io/instance=quorate")
+                  f"-l app.kubernetes.io/instance={namespace.release}")
     namespace.upgrade("tls.secret=tls")
     with writing(namespace, context) as (_, client):
         before.check(client)
-        namespace.run("kubectl exec quorate-1 -- /quorate status")
-        pod = namespace.get("pod quorate-0")["status"]["podIP"]
+        namespace.run(f"kubectl exec {namespace.pod(1)} -- /quorate status")
+        pod = namespace.get(f"pod {namespace.pod(0)}")["status"]["podIP"]
         expect("the port for probes",
                [http_status(f"http://{pod}:7380/{it}") for it in ("readyz", "metrics")], [200, 403])
         namespace.upgrade(TWO_SHARDS)
@@ -331,6 +418,9 @@ def manifest(namespace: Namespace) -> None:
 
 SCENARIOS: dict[str, Callable[[Namespace], None]] = {
     "upgrade": upgrade,
+    "pod-down": pod_down,
+    "last-release": from_last_release,
+    "custom": custom,
     "scale": scale,
     "lost-volume": lost_volume,
     "all-pods": all_pods,
@@ -343,3 +433,5 @@ SCENARIOS: dict[str, Callable[[Namespace], None]] = {
     "manifest": manifest,
     "spread": spread,
 }
+# These do not depend on the way in which the chart is used.
+RUN_ONCE = ("manifest", "spread")

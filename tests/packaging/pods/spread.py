@@ -5,7 +5,7 @@ from typing import Optional
 
 from clients.results import expect
 
-from .namespace import CHART, Namespace, as_options
+from .namespace import Namespace
 from .node import wait_for
 
 # The label and the taint of these machines.
@@ -37,13 +37,13 @@ def machines_of_pods(namespace: Namespace) -> Optional[set[str]]:
 
 def spread(namespace: Namespace) -> None:
     """The first machine is much larger, so the scheduler would prefer it for all pods."""
-    values = as_options(f"nodeSelector.{MARK}=machine tolerations[0].operator=Exists")
+    values = f"nodeSelector.{MARK}=machine tolerations[0].operator=Exists secret=none"
     for layout, machine_count, zone_count in LAYOUTS:
         zones = {f"machine-{number}": zone for number, zone in enumerate(layout)}
         try:
             for name, zone in zones.items():
                 add_machine(namespace, name, zone, 64 if name == "machine-0" else 2)
-            namespace.run(f"helm template quorate {CHART} --no-hooks {values} | kubectl apply -f -")
+            namespace.run(namespace.helm("template --no-hooks", values) + " | kubectl apply -f -")
             used = wait_for("the pods have machines", lambda: machines_of_pods(namespace))
             expect(f"machines and zones in use with {layout}",
                    (len(used), len({zones[name] for name in used})), (machine_count, zone_count))

@@ -1,14 +1,18 @@
 """Checks what the chart makes of valid and invalid values. This needs no Kubernetes."""
 
+import json
 import os
 import re
 import subprocess
+import tempfile
+from pathlib import Path
 
 from clients.results import expect, expect_true
 from developer import build
 
 from .namespace import CHART, as_options
 from .node import TOOLS
+from .ways import write_parent
 
 EVERYTHING = ("shards=2 clientsUseClusterMode=true tls.secret=tls usersSecret=users replicas=5 "
               "backup.url=s3://b/$(x) backup.secret=s3 prometheus.podMonitor=true spread=required "
@@ -37,15 +41,71 @@ INVALID = [
     ("restore.sources[0]=s3://b/p/shard-0 restore.secret=s backup.url=s3://b/p/ backup.secret=s",
      "another backup.url"),
     ("recover=other-0", "must name a pod"),
+    ("fullnameOverride=1st", "fullnameOverride"),
+    ("etcd.enabled=true shards=2 clientsUseClusterMode=true", "one shard"),
+    ("settings.maxmemroy=1gb", "no setting maxmemroy"),
+    ("settings.maxmemory=80%", "0 to 1048576g bytes"),
+    ("settings.maxmemory=1.5", "0 to 1048576g bytes"),
+    ("settings.value-bytes-max=0.5Gi", "64k to 64m"),
+    ("settings.election-timeout=5", "50 to 60000"),
+    ("settings.maxmemory-policy=lru", "allkeys-lru"),
+    ("settings.leases=or", "true or false"),
+]
+ANTI_AFFINITY = "affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution"
+# Values, and a part of their objects.
+VALID = [
+    ("nameOverride=cache", 'serviceName: "quorate-cache"'),
+    ("fullnameOverride=cache", "1=tcp:cache-1."),
+    ("global.imageRegistry=a.test image.registry=b.test image.tag=v", '"a.test/quorate:v"'),
+    ("global.imageRegistry=a.test image.repository=b.test/q image.tag=v", '"b.test/q:v"'),
+    ("global.imagePullSecrets[0]=a imagePullSecrets[0].name=b", '[{"name":"b"},{"name":"a"}]'),
+    ("global.storageClass=fast", 'storageClassName: "fast"'),
+    (f"{ANTI_AFFINITY}[0].weight=7", '"weight":50},{"weight":7}]'),
+    ("topologySpreadConstraints[0].maxSkew=2", 'topologySpreadConstraints: [{"maxSkew":2}]'),
+    ("podSecurityContext.runAsUser=", '"runAsNonRoot":true,"seccompProfile"'),
+    ("securityContext.readOnlyRootFilesystem=false", '"readOnlyRootFilesystem":false'),
+    ("podLabels.quorate/shard=x podLabels.z=y", '"quorate/shard":"0","z":"y"'),
+    ("extraInitContainers[0].name=a extraContainers[0].name=b", "- name: a\n      containers:"),
+    ("service.port=7000 service.nodePort=30001", "7000, targetPort: redis, nodePort: 30001"),
+    ("settings.maxmemory=1.5Gi settings.heartbeat=1s settings.election-timeout=3S", '"1.5GiB"'),
+    ("settings.io-threads=0 settings.maxmemory-policy=Volatile-Random", "QUORATE_IO_THREADS"),
+    ("recover=quorate-2", 'claimName: "data-quorate-2"'),
 ]
 
 
-def render(values: str) -> "subprocess.CompletedProcess[str]":
-    line = f"{TOOLS}/bin/helm template quorate {CHART} {as_options(values)}"
+def render(values: str, chart: str = CHART) -> "subprocess.CompletedProcess[str]":
+    line = f"{TOOLS}/bin/helm template {os.path.basename(chart)} {chart} {as_options(values)}"
     return subprocess.run(line, shell=True, capture_output=True, text=True, check=False)
 
 
+def check_dependencies() -> None:
+    with tempfile.TemporaryDirectory() as folder:
+        parent = write_parent(folder, CHART, ("cache", "jobQueue"))
+        objects = render("", parent).stdout
+        names = re.findall(r'^  name: "([^-"]*-?[^-"]*)', objects, re.MULTILINE)
+        expect("names", set(names), {"shop-cache", "shop-jobqueue"})
+        expect("selectors", set(re.findall(r'io/name: "(.*)"', objects)), {"cache", "jobQueue"})
+        expect_true("a release that 0.5.0 may have rendered needs a name",
+                    "cache.fullnameOverride" in render("cache.secret=own", parent).stderr)
+
+
+def check_table_of_settings() -> None:
+    schema = json.loads(Path(CHART, "values.schema.json").read_bytes())
+    reserved = schema["properties"]["settings"]["propertyNames"]["not"]["enum"]
+    table = Path(CHART, "files", "settings.yaml").read_text("utf-8").splitlines()
+    manual = Path(build.REPOSITORY, "docs", "configuration.md").read_text("utf-8")
+    rows = re.findall(r"^\| `--([a-z-]+)` \| `\w+` \| (.*?) \|", manual, re.MULTILINE)
+    missing = [name for name, valid in rows if name not in reserved
+               and f"  {name}: {valid}" not in table and f"  {name}: any" not in table]
+    expect_true(f"files/settings.yaml has {missing} as in the manual", bool(rows) and not missing)
+
+
 def check_values() -> None:
+    check_dependencies()
+    check_table_of_settings()
+    for values, part in VALID:
+        done = render(values)
+        expect_true(f"{values} results in {part}: {done.stderr}", part in done.stdout)
     for values, part in INVALID:
         done = render(values)
         expect_true(f"{values} is refused because of {part}: {done.stderr}",
@@ -54,7 +114,10 @@ def check_values() -> None:
     expect("errors", done.stderr.partition("Error:")[2], "")
     expect("objects", set(re.findall(r"^kind: (\w+)", done.stdout, re.MULTILINE)),
            {"Service", "StatefulSet", "PodDisruptionBudget", "NetworkPolicy", "PodMonitor",
-            "PrometheusRule", "Deployment", "Job", "Secret"})
+            "PrometheusRule", "Deployment", "Job", "Secret", "ConfigMap", "ServiceAccount", "Role",
+            "RoleBinding"})
+    expect_true("the objects are the same each time", render(EVERYTHING).stdout == done.stdout)
+    expect_true("the image has a version", ":latest" not in done.stdout)
     for part in ("alert: QuorateNoLeader", '"s3://b/$$(x)/shard-1"', 'value: "false"'):
         expect_true(f"the objects contain {part}", part in done.stdout)
     with open(os.path.join(build.REPOSITORY, "Cargo.toml"), encoding="utf-8") as cargo, \

@@ -35,7 +35,7 @@ class Client:
 
     def __init__(self, namespace: Namespace, tls: Optional[ssl.SSLContext] = None):
         self._namespace, self._tls = namespace, tls
-        self._service = f"quorate.{namespace.name}.svc"
+        self._service = f"{namespace.prefix}.{namespace.name}.svc"
         self._addresses: dict[str, str] = {}
         self._connections: dict[str, Connection] = {}
         self.password = namespace.secret("password")

@@ -81,12 +81,12 @@ def render(values: str, chart: str = CHART) -> "subprocess.CompletedProcess[str]
 def check_dependencies() -> None:
     with tempfile.TemporaryDirectory() as folder:
         parent = write_parent(folder, CHART, ("cache", "jobQueue"))
-        objects = render("", parent).stdout
+        objects = render("cache.nameOverride=cache jobQueue.nameOverride=jobqueue", parent).stdout
         names = re.findall(r'^  name: "([^-"]*-?[^-"]*)', objects, re.MULTILINE)
         expect("names", set(names), {"shop-cache", "shop-jobqueue"})
-        expect("selectors", set(re.findall(r'io/name: "(.*)"', objects)), {"cache", "jobQueue"})
-        expect_true("a release that 0.5.0 may have rendered needs a name",
-                    "cache.fullnameOverride" in render("cache.secret=own", parent).stderr)
+        expect("selectors", set(re.findall(r'io/name: "(.*)"', objects)), {"cache", "jobqueue"})
+        expect_true("a release that 0.5.0 may have rendered keeps its name",
+                    "1=tcp:shop-1." in render("jobQueue.nameOverride=jobs", parent).stdout)
 
 
 def check_table_of_settings() -> None:

@@ -37,9 +37,9 @@ Sets these fields of $. Each file calls it first.
   {{- $long }}
 {{- else if not (contains "/charts/" .Template.BasePath) }}
   {{- $release }}
-{{- else if and .offline .Values.secret }}
-  {{- /* Offline, 0.5.0 needed "secret". A guess could replace such a release with an empty cluster. */}}
-  {{- fail (printf "set %s.fullnameOverride: to %s if chart 0.5.0 has installed this release, else to %s" .Chart.Name $release $long) }}
+{{- else if .offline }}
+  {{- /* It may be such a release, which another name would replace with an empty cluster. */}}
+  {{- $release }}
 {{- else }}
   {{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace $release }}
   {{- range until 7 }}

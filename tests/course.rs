@@ -182,9 +182,14 @@ fn a_replica_exits_when_its_simulator_is_gone() {
 
 #[test]
 fn a_stream_socket_is_detected_and_messages_end_with_line_feeds() {
+    check_stream_socket(&[]);
+    check_stream_socket(&[("TEST_PORTABLE", "1")]);
+}
+
+fn check_stream_socket(variables: &[(&str, &str)]) {
     let folder = Folder::new("course-stream");
     let listener = UnixListener::bind(folder.path("0001")).expect("a socket file");
-    let mut replica = start(quorate(&["course", "0001"]).current_dir(&folder.0));
+    let mut replica = start(quorate(&["course", "0001"]).envs(variables.to_vec()).current_dir(&folder.0));
     let (mut stream, _) = listener.accept().expect("the replica connects");
     let get = r#"{"src":"0015","dst":"0001","leader":"FFFF","type":"get","MID":"A","key":"k"}"#;
     let (head, tail) = get.split_at(40);

@@ -91,6 +91,7 @@ mod faults {
     mod packet_loss;
     mod pauses;
     mod peer_port;
+    mod portable;
     mod random_imports;
     mod random_values;
     mod recovery;

@@ -16,6 +16,7 @@ use std::os::fd::AsRawFd;
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
 use quorate_base::limits::{COURSE_OUTBOX_MAX, DATAGRAM_BYTES_MAX};
+use quorate_system::socket::{allow_datagrams, connect_seqpacket};
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::adapter::Urgency;
@@ -65,20 +66,23 @@ impl Link {
         let (socket, framing) = match simulator {
             SimulatorAddress::File(path) => {
                 let address = SockAddr::unix(path)?;
-                match connect(Domain::UNIX, Type::SEQPACKET, &address) {
-                    Err(error) if error.raw_os_error() == Some(EPROTOTYPE) => {
+                match connect_seqpacket(&address)? {
+                    Some(socket) => (socket, Framing::Packets),
+                    None => {
                         (connect(Domain::UNIX, Type::STREAM, &address)?, Framing::Lines(Lines::default()))
                     }
-                    connected => (connected?, Framing::Packets),
                 }
             }
             // The UDP socket is connected. So the kernel drops datagrams from other senders, and reports an
             // error when the simulator has exited.
             SimulatorAddress::Udp(port) => {
                 let address = SocketAddr::from((Ipv4Addr::LOCALHOST, *port)).into();
-                (connect(Domain::IPV4, Type::DGRAM, &address)?, Framing::Datagrams)
+                let socket = connect(Domain::IPV4, Type::DGRAM, &address)?;
+                allow_datagrams(&socket, DATAGRAM_BYTES_MAX)?;
+                (socket, Framing::Datagrams)
             }
         };
+        socket.set_nonblocking(true)?;
         let buffer = vec![0; DATAGRAM_BYTES_MAX].into_boxed_slice();
         Ok(Link { socket, framing, buffer, outbox: VecDeque::new(), closed: false })
     }
@@ -173,13 +177,8 @@ impl Lines {
 fn connect(domain: Domain, kind: Type, address: &SockAddr) -> io::Result<Socket> {
     let socket = Socket::new(domain, kind, None)?;
     socket.connect(address)?;
-    socket.set_nonblocking(true)?;
     Ok(socket)
 }
-
-/// The error number of `connect` if the socket file has a different type than the socket, here SOCK_STREAM
-/// instead of SOCK_SEQPACKET. `std::io::ErrorKind` has no name for it.
-const EPROTOTYPE: i32 = 91;
 
 /// Whether an error means that the simulator has closed the connection.
 fn is_closed(error: &io::Error) -> bool {

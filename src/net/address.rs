@@ -15,6 +15,7 @@ use mio::event::Source;
 use mio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use mio::{Interest, Registry, Token};
 use quorate_base::escape::is_printable;
+use quorate_system::socket::ignore_if_closed;
 
 use super::keepalive::Keepalive;
 use super::socket_file;
@@ -488,7 +489,7 @@ const LISTEN_BACKLOG: i32 = 1024;
 
 /// Disables Nagle's algorithm, because the application already combines messages.
 fn configure_tcp(stream: TcpStream) -> io::Result<TcpStream> {
-    stream.set_nodelay(true)?;
+    stream.set_nodelay(true).or_else(ignore_if_closed)?;
     Ok(stream)
 }
 
@@ -625,7 +626,7 @@ impl Stream {
     /// Those of the operating system.
     pub fn set_keepalive(&self, keepalive: Keepalive) -> io::Result<()> {
         let Some(stream) = self.tcp() else { return Ok(()) };
-        socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive.to_options())
+        socket2::SockRef::from(stream).set_tcp_keepalive(&keepalive.to_options()).or_else(ignore_if_closed)
     }
 
     /// Sets `TCP_USER_TIMEOUT`: if sent data is not acknowledged, the connection is closed after 5 s instead
@@ -637,7 +638,7 @@ impl Stream {
     /// Those of the operating system.
     pub fn set_user_timeout(&self) -> io::Result<()> {
         let Some(stream) = self.tcp() else { return Ok(()) };
-        socket2::SockRef::from(stream).set_tcp_user_timeout(Some(USER_TIMEOUT))
+        quorate_system::socket::set_user_timeout(stream, USER_TIMEOUT)
     }
 
     /// Registers for notifications when the stream is readable or writable.
@@ -706,9 +707,8 @@ impl Stream {
     /// Acknowledges the data that was received so far (`TCP_QUICKACK`). The system resets this option, so it
     /// has to be set after every read. If that fails, the acknowledgement is only late.
     pub(super) fn acknowledge(&self) {
-        #[cfg(target_os = "linux")]
         if let Some(stream) = self.tcp() {
-            let _ = socket2::SockRef::from(stream).set_tcp_quickack(true);
+            quorate_system::socket::acknowledge(stream);
         }
     }
 
@@ -719,9 +719,8 @@ impl Stream {
             // The kernel doubles this size.
             let _ = socket2::SockRef::from(stream).set_send_buffer_size(bytes as usize / 2);
         }
-        #[cfg(target_os = "linux")]
         if let Some(stream) = self.tcp() {
-            let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes);
+            quorate_system::socket::limit_unsent(stream, bytes);
         }
     }
 

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use quorate_system::socket::can_share_bound_port;
 use socket2::{Domain, Socket, Type};
 
 /// A free port of 127.0.0.1, held by a socket that is bound but does not listen.
@@ -24,6 +25,6 @@ impl ReservedPort {
         socket.set_reuse_address(true)?;
         socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
         let address = socket.local_addr()?.as_socket().expect("the socket has an IP address");
-        Ok(ReservedPort { address, _socket: cfg!(target_os = "linux").then_some(socket) })
+        Ok(ReservedPort { address, _socket: can_share_bound_port().then_some(socket) })
     }
 }

@@ -33,9 +33,7 @@ pub(super) fn listen(path: &Path, mode: Option<u32>) -> io::Result<UnixListener>
 fn bind(path: &Path, mode: u32) -> io::Result<Socket> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
-    if cfg!(target_os = "linux") {
-        fs::File::from(OwnedFd::from(socket.try_clone()?)).set_permissions(Permissions::from_mode(mode))?;
-    }
+    quorate_system::socket::limit_file_mode(&socket, mode)?;
     socket.bind(&SockAddr::unix(path)?)?;
     Ok(socket)
 }

@@ -30,10 +30,7 @@ const BACKGROUND_NICENESS: i32 = 10;
 
 /// Gives the calling thread a lower priority, because its work is rarely urgent.
 pub fn run_in_background() {
-    // Other systems than Linux would change the whole process. An error is ignored, because the priority is
-    // not essential, and some containers forbid the call.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::process::nice(BACKGROUND_NICENESS);
+    quorate_system::process::lower_thread_priority(BACKGROUND_NICENESS);
 }
 
 /// Starts a named thread. If the thread fails or panics, the process ends: a node does not work without one

@@ -13,12 +13,13 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use std::{env, fs, io, thread};
+use std::{env, io, thread};
 
 use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_purge_delay};
 use quorate_base::time::{Instant, Span};
 use quorate_node::{Node, Task};
 use quorate_store::ClusterTime;
+use quorate_system::process::{allow_huge_pages, has_huge_pages, huge_page_bytes, kernel_file};
 
 use super::defragmenter::Defragmenter;
 
@@ -33,6 +34,10 @@ pub(super) const IDLE_AFTER: Span = Span::milliseconds(5_000);
 
 /// With more data than this, in bytes, the process uses huge pages.
 const HUGE_PAGES_FROM_BYTES: usize = 2 << 20;
+
+/// Larger huge pages would be mostly empty. They have 32 MiB on arm64 with pages of 16 KiB, and 512 MiB with
+/// pages of 64 KiB.
+const HUGE_PAGE_BYTES_MAX: usize = 2 << 20;
 
 /// After this time without a write, the process gets no new huge pages, and returns the gaps in them.
 const QUIET_AFTER: Span = Span::milliseconds(3_000);
@@ -125,6 +130,9 @@ impl Pages {
         mimalloc::option_set(mi_option_purge_delay, PURGE_DELAY_MS);
         let may_be_huge = has_huge_pages() || env::var_os(IS_RESTARTED).is_some();
         let mut pages = Pages { is_managed: true, may_be_huge, ..Pages::unmanaged() };
+        if huge_page_bytes().is_some_and(|bytes| bytes > HUGE_PAGE_BYTES_MAX) {
+            pages.forbid_huge();
+        }
         pages.choose_size(data_bytes > HUGE_PAGES_FROM_BYTES);
         quorate_runtime::spawn("memory", || -> io::Result<()> {
             loop {
@@ -139,8 +147,7 @@ impl Pages {
     /// blocks without a delay.
     pub(super) fn save_memory(&mut self) {
         if self.is_managed {
-            self.choose_size(false);
-            self.may_be_huge = false;
+            self.forbid_huge();
             self.record_spare_memory(0);
         }
     }
@@ -234,6 +241,11 @@ impl Pages {
         }
     }
 
+    fn forbid_huge(&mut self) {
+        self.choose_size(false);
+        self.may_be_huge = false;
+    }
+
     /// Chooses the size of new pages and of those that are returned.
     fn choose_size(&mut self, wants_huge: bool) {
         if std::mem::replace(&mut self.wants_huge, wants_huge) != wants_huge {
@@ -246,31 +258,9 @@ impl Pages {
 
 /// The resident memory of this process, in bytes; 0 if the operating system does not provide it.
 fn resident_bytes() -> usize {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = kernel_file(Path::new("/proc/self/status"));
     let kilobytes = super::process_info::kilobytes(&status, "VmRSS:").unwrap_or(0);
     usize::try_from(kilobytes * 1024).unwrap_or(usize::MAX)
-}
-
-/// Whether this process may get transparent huge pages.
-#[cfg(target_os = "linux")]
-fn has_huge_pages() -> bool {
-    rustix::thread::transparent_huge_pages_are_disabled() == Ok(false)
-}
-
-/// Allows or forbids new transparent huge pages in this process. Returns whether that was possible.
-#[cfg(target_os = "linux")]
-fn allow_huge_pages(are_allowed: bool) -> bool {
-    rustix::thread::disable_transparent_huge_pages(!are_allowed).is_ok()
-}
-
-#[cfg(not(target_os = "linux"))]
-fn has_huge_pages() -> bool {
-    false
-}
-
-#[cfg(not(target_os = "linux"))]
-fn allow_huge_pages(_: bool) -> bool {
-    false
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! its next segment, the process ends. So the client limit is the limit of the operating system minus a
 //! reserve.
 
-use std::{fs, io};
+use std::io;
 
 use mio::{Registry, Token};
 use quorate_base::limits::{CLIENT_CONNECTIONS_MAX, HTTP_CONNECTIONS_MAX};
@@ -115,7 +115,7 @@ impl Listeners {
 /// Maximum number of clients of the Redis port. The etcd port can have as many. The connections of the HTTP
 /// port and of other nodes need file descriptors, too. `nodes` is the number of nodes in the settings.
 pub(super) fn clients_max(nodes: usize, io_threads: usize, has_http: bool, has_etcd: bool) -> usize {
-    let Some(descriptors) = descriptors() else { return CLIENT_CONNECTIONS_MAX };
+    let Some(descriptors) = quorate_system::process::descriptors_max() else { return CLIENT_CONNECTIONS_MAX };
     // Every cluster can grow to `MEMBERS_MAX` nodes. The setting `peers` can contain more.
     let nodes = nodes.max(MEMBERS_MAX);
     let http = if has_http { HTTP_CONNECTIONS_MAX } else { 0 };
@@ -125,30 +125,4 @@ pub(super) fn clients_max(nodes: usize, io_threads: usize, has_http: bool, has_e
         + RESERVED_DESCRIPTORS_PER_IO_THREAD * io_threads;
     let ports = 1 + usize::from(has_etcd);
     (descriptors.saturating_sub(reserved) / ports).clamp(1, CLIENT_CONNECTIONS_MAX)
-}
-
-/// The soft limit for the open files of this process. `None` if it is unlimited, or there is no `/proc`.
-fn descriptors() -> Option<usize> {
-    descriptors_in(&fs::read_to_string("/proc/self/limits").ok()?)
-}
-
-/// Finds the maximum number of open files in the contents of `/proc/self/limits`.
-fn descriptors_in(limits: &str) -> Option<usize> {
-    let numbers = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
-    numbers.split_whitespace().next()?.parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_limit_is_found_among_the_others() {
-        let limits = "Limit                     Soft Limit           Hard Limit           Units     \n\
-                      Max processes             100                  200                  processes \n\
-                      Max open files            1024                 20000                files     \n";
-        assert_eq!(descriptors_in(limits), Some(1024));
-        assert_eq!(descriptors_in(&limits.replace("1024 ", "unlimited ")), None);
-        assert_eq!(descriptors_in(""), None);
-    }
 }

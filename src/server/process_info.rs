@@ -2,7 +2,6 @@
 //! that the operating system does not provide are zero.
 
 use std::cell::{Cell, RefCell};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,6 +11,7 @@ use quorate_base::pool::to_usize;
 use quorate_commands::ProcessInfo;
 use quorate_node::{DiskSpace, Measurement};
 use quorate_runtime::{Clock, file_call};
+use quorate_system::process::kernel_file;
 use rustix::fs::statvfs;
 
 use crate::allocator;
@@ -74,10 +74,11 @@ static STARTED_AT: OnceLock<u64> = OnceLock::new();
 /// Reads the present values, for monitoring. The node calls this through a function pointer, because it does
 /// no I/O itself.
 pub(super) fn read() -> ProcessInfo {
-    let text = |path: &str| content(Path::new(path));
+    let text = |path: &str| kernel_file(Path::new(path));
     let (status, stat) = (text("/proc/self/status"), text("/proc/self/stat"));
-    let uptime = uptime(&text("/proc/uptime"), &stat).unwrap_or(0);
+    let uptime = uptime(&text("/proc/uptime"), &stat);
     let now = Clock::start().present().wall.0 / 1_000;
+    let started_at = *STARTED_AT.get_or_init(|| now.saturating_sub(uptime.unwrap_or(0)));
     let machine = text("/proc/meminfo");
     let system_memory = kilobytes(&machine, "MemTotal:").unwrap_or(0) * 1024;
     ProcessInfo {
@@ -87,20 +88,16 @@ pub(super) fn read() -> ProcessInfo {
         resident_files: kilobytes(&status, "RssFile:").unwrap_or(0) * 1024,
         peak: kilobytes(&status, "VmHWM:").unwrap_or(0) * 1024,
         system_memory,
-        memory_max: memory_max(system_memory, &control_group::find(content)).unwrap_or(0),
+        memory_max: memory_max(system_memory, &control_group::find(kernel_file)).unwrap_or(0),
         memory_available: kilobytes(&machine, "MemAvailable:").map_or(system_memory, |free| free * 1024),
         certificate_expires_at: CERTIFICATE_EXPIRES_AT.load(Ordering::Relaxed),
-        uptime,
-        started_at: *STARTED_AT.get_or_init(|| now.saturating_sub(uptime)),
+        uptime: uptime.unwrap_or(now.saturating_sub(started_at)),
+        started_at,
         cpu: processor_time(&stat).unwrap_or_default(),
         disk: DATA
             .with_borrow(|data| file_call(|| statvfs(data)))
             .map_or((0, 0), |found| (found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)),
     }
-}
-
-fn content(path: &Path) -> String {
-    fs::read_to_string(path).unwrap_or_default()
 }
 
 /// The lowest limit for the memory of the node on this thread, in bytes.
@@ -116,7 +113,10 @@ pub(super) fn measure_memory(trims: bool) -> Measurement {
     }
     GROUPS.with_borrow_mut(|known| {
         known.take_if(|(found_at, _)| found_at.elapsed() >= GROUPS_LIFETIME);
-        measurement(&known.get_or_insert_with(|| (Instant::now(), control_group::find(content))).1, content)
+        measurement(
+            &known.get_or_insert_with(|| (Instant::now(), control_group::find(kernel_file))).1,
+            kernel_file,
+        )
     })
 }
 

@@ -3,12 +3,12 @@
 //! process exists.
 
 use std::ffi::OsStr;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::{env, io};
 
 use log::warn;
+use quorate_system::socket::abstract_address;
 
 /// The socket of the service manager. Unset if there is none.
 const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
@@ -55,14 +55,16 @@ pub(super) fn notify(state: ServiceState) {
 fn send(socket: &OsStr, state: ServiceState) -> io::Result<()> {
     // An abstract address starts with a zero, which is written as @.
     let address = match socket.as_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
+        Some(name) => abstract_address(name)?,
         None => SocketAddr::from_pathname(socket)?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.message().as_bytes(), &address).map(drop)
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use std::os::linux::net::SocketAddrExt;
+
     use super::*;
 
     #[test]

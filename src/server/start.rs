@@ -319,6 +319,7 @@ fn limit_clients(
     wanted: usize,
 ) -> (usize, usize) {
     let (has_http, has_etcd) = (!listeners.http.is_empty(), !listeners.etcd.is_empty());
+    quorate_system::process::raise_descriptors_max();
     let possible = clients_max(peers.addresses.len(), io_threads, has_http, has_etcd);
     log_addresses(listeners, possible.min(wanted));
     (possible.min(wanted), possible * (1 + usize::from(has_etcd)))

@@ -34,6 +34,14 @@ fn circles_of_imports_are_small() {
 }
 
 #[test]
+fn only_one_crate_depends_on_the_operating_system() {
+    for (path, text) in sources("src", "rs").iter().filter(|(path, _)| !path.starts_with("src/system/")) {
+        let code = product_code(text).replace("test, target_os", "");
+        assert!(!code.contains("target_os"), "{path}: code for one system belongs into src/system");
+    }
+}
+
+#[test]
 fn the_form_of_all_files_is_right() {
     let mut breaches = Vec::new();
     for folder in ["src", "bin", "tests", "benches", "fuzz/src", "fuzz/fuzz_targets"] {

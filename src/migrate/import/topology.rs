@@ -1,7 +1,5 @@
 //! Which server a source is, and whether it receives all writes of its clients.
 
-use std::fs;
-
 use quorate_console::Failure;
 use quorate_net::Address;
 
@@ -11,13 +9,11 @@ use super::syntax::field;
 /// Distinguishes a source from others, also after it has restarted. A path or a loopback address means
 /// another server on each machine, so the text names this machine.
 pub(super) fn identify(address: &Address) -> String {
-    // Other systems than Linux have no such file.
-    let machine = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let address = match address {
         Address::Unix(path) => Address::Unix(std::path::absolute(path).unwrap_or_else(|_| path.clone())),
         other => other.clone(),
     };
-    format!("{address} (from {})", machine.trim())
+    format!("{address} (from {})", quorate_system::process::host_name())
 }
 
 /// Checks that no client can write anywhere when this server stops its writes. `info` is its reply to INFO.

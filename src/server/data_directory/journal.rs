@@ -9,6 +9,7 @@ use log::warn;
 use quorate_node::recovery::journal::{CacheId, Executor, Journal, JournalFile};
 use quorate_runtime::file_call;
 use quorate_storage::disk::permissions::file_mode;
+use quorate_system::process::kernel_file;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(super) const NAME: &str = "journal";
@@ -45,8 +46,8 @@ pub(super) fn open(data: &Path, executor: Executor) -> Journal {
 
 /// Changes when the machine restarts, and in a copy of the file, which may be older than the copy of the log.
 fn cache_id(file: &File) -> Option<CacheId> {
-    let boot = fs::read(BOOT_ID).ok().filter(|boot| !boot.is_empty())?;
-    CacheId::new(xxh3_64_with_seed(&boot, file.metadata().ok()?.ino()))
+    let boot = Some(kernel_file(Path::new(BOOT_ID))).filter(|boot| !boot.is_empty())?;
+    CacheId::new(xxh3_64_with_seed(boot.as_bytes(), file.metadata().ok()?.ino()))
 }
 
 impl JournalFile for Stored {

@@ -19,9 +19,9 @@ use std::io::{
 };
 use std::os::unix::fs::FileExt;
 
-use rustix::fs::{OFlags, fcntl_setfl};
+use quorate_system::file::set_direct;
 
-/// Alignment of direct writes. Sufficient for all common disks, and equal to the page size.
+/// Alignment of direct writes. Sufficient for all common disks, also with larger memory pages.
 const BLOCK_BYTES: usize = 4096;
 
 /// Maximum size of a direct write. For larger ones the page cache is faster, because it writes several parts
@@ -128,9 +128,9 @@ impl AppendBuffer {
 /// Writes whole blocks with direct I/O. It is enabled only for this write, because readers use the same open
 /// file.
 fn write_directly(file: &File, blocks: &[u8], offset: u64) -> io::Result<()> {
-    fcntl_setfl(file, OFlags::DIRECT)?;
+    set_direct(file, true)?;
     let written = file.write_all_at(blocks, offset);
-    fcntl_setfl(file, OFlags::empty())?;
+    set_direct(file, false)?;
     written
 }
 

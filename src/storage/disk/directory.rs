@@ -154,17 +154,8 @@ impl Disk for Directory {
         file.file.read_exact_at(buffer, offset)
     }
 
-    #[cfg(target_os = "linux")]
     fn read_uncached(&mut self, file: &OpenFile, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        use rustix::fs::{Advice, fadvise};
-
-        // The kernel drops only whole pages, and large ones if the file system uses them. These calls are
-        // only advice: if they fail, the bytes come from the cache.
-        const PAGE_BYTES_MAX: u64 = 2 << 20;
-        let start = offset - offset % PAGE_BYTES_MAX;
-        let length = (offset + buffer.len() as u64).next_multiple_of(PAGE_BYTES_MAX) - start;
-        let _ = fadvise(&file.file, 0, None, Advice::Random);
-        let _ = fadvise(&file.file, start, std::num::NonZeroU64::new(length), Advice::DontNeed);
+        quorate_system::file::drop_cached(&file.file, offset, buffer.len());
         self.read_at(file, offset, buffer)
     }
 
@@ -192,17 +183,8 @@ impl Disk for Directory {
         write_pieces(self, file, offset, pieces)
     }
 
-    #[cfg(target_os = "linux")]
     fn allocate(&mut self, file: &OpenFile, length: u64) -> io::Result<bool> {
-        use rustix::fs::{FallocateFlags, fallocate};
-        use rustix::io::{Errno, retry_on_intr};
-
-        match retry_on_intr(|| fallocate(&file.file, FallocateFlags::empty(), 0, length)) {
-            Ok(()) => Ok(true),
-            // The file system does not support the call, or a sandbox forbids it.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
+        quorate_system::file::allocate(&file.file, length)
     }
 
     fn sync(&mut self, file: &OpenFile) -> io::Result<()> {

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use mio::{Events, Poll, Token};
 use quorate_runtime::{Clock, await_events};
+use quorate_system::process::thread_cpu_time;
 use quorate_wire::resp::ReplyView;
 use quorate_wire::resp::hash_slot::hash_slot;
 
@@ -25,7 +26,7 @@ use super::routes::Routes;
 use super::timer::Timer;
 use super::wait::Wait;
 use super::workload::{Stage, TIMEOUT, Workload};
-use super::{BenchError, Outcome, Progress, cpu_time};
+use super::{BenchError, Outcome, Progress};
 
 /// Interval of progress reports and of checks for timeouts, in nanoseconds.
 const REPORT_INTERVAL: u64 = 1_000_000_000;
@@ -90,7 +91,8 @@ pub(crate) fn run_with_wait(
     let mut events = Events::with_capacity(EVENTS_MAX);
     driver.open_connections(0)?;
     while driver.workload.stage != Stage::Done {
-        let timeout = Duration::from_nanos(driver.deadline().saturating_sub(driver.clock.nanoseconds()));
+        let deadline = driver.deadline().min(driver.timer.take_deadline().unwrap_or(u64::MAX));
+        let timeout = Duration::from_nanos(deadline.saturating_sub(driver.clock.nanoseconds()));
         await_events(&mut driver.poll, &mut events, timeout).map_err(BenchError::EventLoop)?;
         for event in events.iter().filter(|event| event.token() != TIMER) {
             driver.handle(event)?;
@@ -365,7 +367,7 @@ impl<'p> Driver<'p> {
         }
         while self.workload.advance(now) {
             if self.workload.stage == Stage::Measuring {
-                self.cpu_time_before = cpu_time::of_this_thread();
+                self.cpu_time_before = thread_cpu_time();
             }
             self.fill_pipelines(now)?;
         }
@@ -404,8 +406,7 @@ impl<'p> Driver<'p> {
         // If no connection was lost, but all are closed, the user has stopped the program before one was
         // open.
         let is_abandoned = self.lost > 0 && self.closed == self.connections.len();
-        let cpu_time =
-            cpu_time::of_this_thread().zip(self.cpu_time_before).map(|(after, before)| after - before);
+        let cpu_time = thread_cpu_time().zip(self.cpu_time_before).map(|(after, before)| after - before);
         let now = self.clock.nanoseconds();
         for connection in &mut self.connections {
             for pending in connection.close(now, self.poll.registry()) {

@@ -28,7 +28,6 @@
 //! commands with several keys, and `ASK` is not followed.
 
 mod connection;
-mod cpu_time;
 mod driver;
 mod history;
 mod keys;

@@ -6,16 +6,16 @@
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::time::Duration;
 
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};
-use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
-};
+use quorate_system::timer;
 
 #[derive(Debug)]
 pub(super) struct Timer {
-    timer: OwnedFd,
+    /// `None` on a system without timerfd.
+    timer: Option<OwnedFd>,
     /// The time to which the timer was set last, in nanoseconds.
     at: Option<u64>,
 }
@@ -23,25 +23,40 @@ pub(super) struct Timer {
 impl Timer {
     /// Creates a timer whose events have the `token`.
     pub(super) fn new(registry: &Registry, token: Token) -> io::Result<Timer> {
-        let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK)?;
-        registry.register(&mut SourceFd(&timer.as_raw_fd()), token, Interest::READABLE)?;
+        let timer = timer::create()?;
+        if let Some(timer) = &timer {
+            registry.register(&mut SourceFd(&timer.as_raw_fd()), token, Interest::READABLE)?;
+        }
         Ok(Timer { timer, at: None })
     }
 
-    /// Sets the timer to a time in nanoseconds. An expired timer need not be read: setting it again rearms
-    /// it.
+    /// Sets the timer to a time in nanoseconds. To be called before each wait that the timer should end.
     pub(super) fn set(&mut self, at: u64, now: u64) -> io::Result<()> {
-        if self.at == Some(at) {
-            return Ok(());
+        let before = self.at.replace(at);
+        match &self.timer {
+            Some(timer) if before != Some(at) => {
+                timer::set(timer, Duration::from_nanos(at.saturating_sub(now)))
+            }
+            _ => Ok(()),
         }
-        self.at = Some(at);
-        // Zero would disarm the timer.
-        let delay = at.saturating_sub(now).max(1);
-        let to_i64 = |number: u64| i64::try_from(number).expect("it is far below 2^63");
-        let delay =
-            Timespec { tv_sec: to_i64(delay / 1_000_000_000), tv_nsec: to_i64(delay % 1_000_000_000) };
-        let setting = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: delay };
-        timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &setting)?;
-        Ok(())
+    }
+
+    /// When the next wait must end, if this timer has no events.
+    pub(super) fn take_deadline(&mut self) -> Option<u64> {
+        self.at.take_if(|_| self.timer.is_none())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timer_without_events_ends_only_the_next_wait() {
+        let mut timer = Timer { timer: None, at: None };
+        for _ in 0..2 {
+            timer.set(7, 0).unwrap();
+            assert_eq!([timer.take_deadline(), timer.take_deadline()], [Some(7), None]);
+        }
     }
 }

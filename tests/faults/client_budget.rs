@@ -266,14 +266,18 @@ fn etcd_clients_stay_within_the_budget() {
 }
 
 #[test]
-fn forwarded_scripts_that_only_read_get_their_long_replies() {
-    let nodes = start(Nodes::new("budget-forwarded", 3), "64m", "0");
-    let (follower, value) = (nodes.followers()[0], "v".repeat(200_000));
+fn forwarded_reads_and_scripts_get_their_long_replies() {
+    // With this policy, the leader executes all reads.
+    let nodes = Nodes::new("budget-forwarded", 3).with(&["--maxmemory-policy", "allkeys-lru"]);
+    let nodes = start(nodes, "64m", "0");
+    let (follower, value) = (nodes.followers()[0], "v".repeat(400_000));
     assert_eq!(nodes.client(follower).run(&["SET", "k", &value]), Reply::ok());
-    let (script, expected) = (["EVAL", "return redis.call('get', KEYS[1])", "1", "k"], &Reply::bulk(&value));
-    thread::scope(|scope| {
-        for mut client in (0..48).map(|_| nodes.client(follower)) {
-            scope.spawn(move || (0..2).for_each(|_| assert!(client.run_once(&script) == *expected)));
-        }
-    });
+    let expected = &Reply::bulk(&value);
+    for read in [&["GET", "k"][..], &["EVAL", "return redis.call('get', KEYS[1])", "1", "k"]] {
+        thread::scope(|scope| {
+            for mut client in (0..48).map(|_| nodes.client(follower)) {
+                scope.spawn(move || (0..2).for_each(|_| assert!(client.run_once(read) == *expected)));
+            }
+        });
+    }
 }

@@ -1,7 +1,8 @@
 //! Limits the output that waits for a slow or frozen node (R24).
 //!
 //! From half of the limit on, a connection is *congested*: requests wait on their node, and long responses
-//! are dropped. The other half remains for the messages of the consensus core, which limits them itself.
+//! are dropped, so that the other node repeats its reads. The other half remains for the messages of the
+//! consensus core, which limits them itself.
 
 use quorate_base::codec;
 use quorate_raft::NodeId;

@@ -71,7 +71,13 @@ impl PendingRequests {
         executed: Option<Index>,
     ) {
         let Some(number) = self.request_of(attempt, from) else { return };
-        if let Response::NotLeader(_) | Response::Overwritten = response {
+        let had_no_effect = match response {
+            Response::NotLeader(_) | Response::Overwritten => true,
+            // The pause lets the leader send the output that waits for this node.
+            Response::Dropped => self.requests().get(&number).is_some_and(|it| !it.may_take_effect()),
+            _ => false,
+        };
+        if had_no_effect {
             self.record_denial(now, from);
             self.repeat(now, attempt);
         } else {

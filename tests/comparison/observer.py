@@ -9,6 +9,7 @@ from .outcome import Harm, Symptom
 
 NAME = "small client"
 PAUSE_SECONDS = 0.1
+REFUSED_WRITE = Symptom(Harm.REFUSED, NAME, "write")
 
 
 class Observer:

@@ -46,6 +46,10 @@ class Outcome:
         return sum(amount for other, amount in self.amounts.items()
                    if other._replace(detail=symptom.detail) == symptom)
 
+    def discard_like(self, symptom: Symptom) -> None:
+        self.amounts = {other: amount for other, amount in self.amounts.items()
+                        if other._replace(detail=symptom.detail) != symptom}
+
     @property
     def broken_guarantees(self) -> list[Symptom]:
         return [symptom for symptom in self.amounts

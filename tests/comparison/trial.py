@@ -20,7 +20,7 @@ from .client import Site
 from .loads import LOADS
 from .machine import Skipped
 from .nodes import Node, NodeFailed, Nodes, PreviousFailed, Program
-from .observer import Observer
+from .observer import REFUSED_WRITE, Observer
 from .outcome import Outcome
 from .plan import FREEZES, Disk, Event, Plan
 from .verdict import ETCD, VALKEY
@@ -84,6 +84,7 @@ class Trial:
         self._plan = plan
         self._site = site
         self._recorder = self._site.recorder
+        self._was_previous_full = False
         name = nodes.program.name
         self._observer = None if name == ETCD else Observer(self._site, plan.maxmemory)
         self._loads = [LOADS[load.name](load, plan, self._site) for load in plan.loads
@@ -113,6 +114,7 @@ class Trial:
         if program.previous != program.path:
             if broken:
                 raise PreviousFailed(str(broken[0]))
+            self._was_previous_full = self._recorder.outcome.amount_like(REFUSED_WRITE) > 0
             self._recorder.discard_phase()
 
     def _by_role(self) -> list[Node]:
@@ -153,6 +155,9 @@ class Trial:
                 # Not every build has a new version, and a full cluster postpones it.
                 self._nodes.wait_until(lambda: first.info()["cluster_version"] != version,
                                        VERSION_SECONDS_MAX)
+        if self._was_previous_full:
+            # Its capacity holds until its last node has stopped.
+            self._recorder.outcome.discard_like(REFUSED_WRITE)
 
     def _freeze(self, event: Event, work: Sequence[Task]) -> None:
         nodes, leader = self._by_role(), self._nodes.leader()

@@ -146,6 +146,11 @@ impl Pool {
     /// What an account may hold at present. Below [`Pool::held`], its owner must give bytes back.
     pub fn limit(&self, account: Account) -> usize {
         let (used, left) = match account {
+            // Very many can arrive before a buffer drains. They also leave the keys a little room to grow.
+            Account::Subscriptions => {
+                let of_buffers = (self.used() - self.lasting()).max(self.working_bytes());
+                (self.lasting(), of_buffers + self.working_bytes() / 2)
+            }
             _ if Account::LASTING.contains(&account) => (self.lasting(), self.working_bytes()),
             // They make room for everything else.
             Account::EtcdHistory | Account::TrackedKeys => (self.used(), self.spare() / 2),
@@ -250,13 +255,13 @@ mod tests {
             [Account::Subscriptions, Account::RedisBuffers, Account::EtcdBuffers, Account::TrackedKeys]
                 .map(|account| pool.limit(account) / MIB)
         };
-        assert_eq!(limits(&pool), [125, 105, 105, 70]);
+        assert_eq!(limits(&pool), [117, 105, 105, 70]);
         pool.hold(Account::RedisBuffers, 105 * MIB);
-        assert_eq!(limits(&pool), [125, 105, 3, 1], "buffers drain, so they refuse no subscription");
+        assert_eq!(limits(&pool), [28, 105, 3, 1]);
         assert_eq!((pool.free() / MIB, pool.spare() / MIB), (36, 141));
         pool.hold(Account::RedisBuffers, 0);
-        pool.hold(Account::Subscriptions, 125 * MIB);
-        assert_eq!(limits(&pool), [125, 12, 12, 8]);
+        pool.hold(Account::Subscriptions, 117 * MIB);
+        assert_eq!(limits(&pool), [117, 18, 18, 12]);
     }
 
     #[test]

@@ -87,7 +87,7 @@ impl Buffers {
 
     /// Makes room for this many more bytes of input, and for a few short arguments after them.
     pub fn reserve_input(&mut self, bytes: usize) {
-        self.input.reserve(bytes + KEPT_BYTES);
+        self.input.reserve(bytes + KEPT_BYTES.min((self.input().len() + bytes) / 2));
     }
 
     /// Input that is not parsed yet.

@@ -21,6 +21,9 @@ use quorate_group::{ClientPort, ConnectionId, ConnectionKind, Notice, Read, arri
 
 use super::Node;
 
+/// The input that is read ahead can have the spare memory divided by this. Its buffers can be twice as large.
+const READ_AHEAD_DIVISOR: usize = 5;
+
 /// Detects pauses, and decides how long requests are held after them.
 #[derive(Debug)]
 pub struct PauseDetector {
@@ -44,8 +47,8 @@ struct Hold {
     had_events: bool,
     /// How much was read since the last turn, in bytes.
     new_bytes: usize,
-    /// How much more may be read ahead from all connections together, in bytes.
-    room_bytes: usize,
+    /// How much was read ahead from all connections together, in bytes.
+    read_bytes: usize,
 }
 
 impl PauseDetector {
@@ -65,7 +68,7 @@ impl PauseDetector {
         {
             hold.has_new_events = true;
             hold.new_bytes += bytes;
-            hold.room_bytes = hold.room_bytes.saturating_sub(bytes);
+            hold.read_bytes += bytes;
         }
     }
 
@@ -86,7 +89,7 @@ impl PauseDetector {
                 has_new_events: true,
                 had_events: false,
                 new_bytes: 0,
-                room_bytes: CLIENTS_BYTES_MAX,
+                read_bytes: 0,
             });
         }
         let hold = self.hold.as_mut()?;
@@ -155,7 +158,8 @@ impl Node {
     pub(super) fn read_ahead(&self, reads: &mut Vec<Read>) {
         let Some(hold) = &self.pause.hold else { return };
         let readable: Vec<ConnectionId> = self.ports.for_clients().flat_map(ClientPort::readable).collect();
-        let budget = (hold.room_bytes / readable.len().max(1)).min(READ_BYTES_PER_TURN);
+        let room = CLIENTS_BYTES_MAX.min(self.group.pool().spare() / READ_AHEAD_DIVISOR);
+        let budget = (room.saturating_sub(hold.read_bytes) / readable.len().max(1)).min(READ_BYTES_PER_TURN);
         if budget > 0 {
             reads.extend(readable.into_iter().map(|connection| Read { connection, budget }));
         }

@@ -1,5 +1,7 @@
 //! Memory that no estimate knows, in real control groups.
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use super::client::{Client, Reply, command};
 use super::control_group::ControlGroup;
 use super::nodes::{Nodes, wait_until};
@@ -149,4 +151,44 @@ fn a_cache_whose_values_grow_survives_and_refuses_nothing() {
         let used: u64 = nodes.info(1, "used_memory").parse().unwrap();
         assert!(used > 30 << 20, "only {used} bytes are left");
     }
+}
+
+/// Lets a request of each of 3,000 clients arrive at once at a node that is almost full. Returns the first
+/// reply to each.
+fn survives_burst(name: &str, request: impl Fn(usize) -> Vec<u8>) -> Option<Vec<Reply>> {
+    let group = ControlGroup::new(name, 64 << 20)?;
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    let mut nodes = start(name, 1, &group, &[]);
+    let mut client = nodes.client(1);
+    (0..2_400).step_by(20).for_each(|first| set_all(&mut client, first..first + 20, 12_000).unwrap());
+    let mut crowd: Vec<Client> = (0..3_000).map(|_| nodes.client(1)).collect();
+    wait_until("all are connected", || nodes.info(1, "connected_clients") == "3002");
+    nodes.signal(1, "STOP");
+    crowd.iter_mut().enumerate().for_each(|(number, client)| client.send(&request(number)).unwrap());
+    // After a long pause, the node also reads ahead.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    nodes.signal(1, "CONT");
+    let replies = crowd.iter_mut().map(|client| client.read_reply().expect("the node is alive")).collect();
+    assert_eq!(client.run(&["DBSIZE"]), Reply::Integer(2_400));
+    Some(replies)
+}
+
+#[test]
+fn thousands_of_clients_can_send_values_at_once() {
+    let set = |number| command(&["SET", &format!("key:{:012}", number % 1_000), &"w".repeat(12_000)]);
+    let Some(replies) = survives_burst("burst-of-values", set) else { return };
+    assert_eq!(replies.iter().find(|reply| **reply != Reply::ok()), None);
+}
+
+#[test]
+fn thousands_of_clients_can_subscribe_at_once_until_the_memory_is_used() {
+    let subscribe = |number| {
+        let channels = (0..300).map(|topic| format!("user:{number}:{topic}"));
+        command(&["SUBSCRIBE".to_owned()].into_iter().chain(channels).collect::<Vec<_>>())
+    };
+    let Some(replies) = survives_burst("burst-of-subscribers", subscribe) else { return };
+    let refused = replies.iter().filter(|reply| reply.is_error("ERR the clients of this node have too many"));
+    let confirmed = replies.iter().filter(|reply| matches!(reply, Reply::Array(_))).count();
+    assert!(confirmed >= 50 && confirmed + refused.count() == replies.len(), "{confirmed}");
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::rc::Rc;
 
-use quorate_base::limits::SUBSCRIPTIONS_BYTES_MAX;
+use quorate_base::limits::{SUBSCRIBER_REPORT_BYTES, SUBSCRIPTIONS_BYTES_MAX};
 use quorate_raft::NodeId;
 use quorate_store::Message;
 use quorate_store::subscribers::Count;
@@ -43,8 +43,10 @@ pub struct Subscriptions {
     /// The names whose number of subscribers differs from that in the reports for the log, with the reported
     /// number.
     unreported: BTreeMap<(Kind, Rc<[u8]>), usize>,
-    /// The clients that have added a subscription since [`Subscriptions::take_new_subscribers`].
+    /// The clients that have added a subscription since [`Subscriptions::take_new_subscribers`], or wait to.
     new_subscribers: BTreeSet<u64>,
+    /// The part of `bytes` that was added for the next report.
+    added_bytes: usize,
 }
 
 /// A client with subscriptions.
@@ -77,6 +79,10 @@ const SUBSCRIBER_MEMORY: usize = 512;
 
 /// The memory of a name in `unreported`, in bytes.
 const UNREPORTED_MEMORY: usize = 64;
+
+/// The subscriptions of one report can have the remaining memory divided by this. With their confirmations
+/// and their copies in the store, those of two reports then need about half of it.
+const REPORT_DIVISOR: usize = 16;
 
 /// The memory for a name with this number of subscribers, in bytes. The nodes of the trees are half full.
 fn name_memory(name: &[u8], subscribers: usize) -> usize {
@@ -111,6 +117,14 @@ impl Subscriptions {
             && self.memory_max.is_none_or(|bytes| self.memory() + added <= bytes)
     }
 
+    /// Lets a client wait for the next report before it subscribes, if that is full. Returns whether it is.
+    pub fn wait_if_report_is_full(&mut self, client: u64) -> bool {
+        let left = self.memory_max.unwrap_or(usize::MAX).saturating_sub(self.memory());
+        let is_full = self.added_bytes > (left / REPORT_DIVISOR).max(SUBSCRIBER_REPORT_BYTES);
+        self.new_subscribers.extend(is_full.then_some(client));
+        is_full
+    }
+
     /// The limit for the names of the other nodes, in bytes.
     fn others_bytes_max(&self) -> usize {
         let own = self.memory() - self.others.bytes;
@@ -127,6 +141,7 @@ impl Subscriptions {
             let entry = entry.and_modify(|clients| _ = Rc::make_mut(clients).insert(client));
             let count = entry.or_insert_with(|| Rc::clone(&subscriber.alone)).len();
             self.bytes += name.len() + SUBSCRIPTION_BYTES;
+            self.added_bytes += name.len() + SUBSCRIPTION_BYTES;
             self.common[kind as usize] += usize::from(count == 1 && self.others.contains(kind, &name));
             self.note_change(kind, name, count - 1, count);
             self.new_subscribers.insert(client);
@@ -242,6 +257,11 @@ impl Subscriptions {
     /// The clients that have added a subscription since the last call.
     pub fn take_new_subscribers(&mut self) -> BTreeSet<u64> {
         std::mem::take(&mut self.new_subscribers)
+    }
+
+    /// Records that no client waits for the next report yet.
+    pub fn begin_report(&mut self) {
+        self.added_bytes = 0;
     }
 
     /// Whether [`Subscriptions::take_new_subscribers`] would return this client.

@@ -450,6 +450,7 @@ impl Client {
 
     /// The size of buffers, queued requests and replies in bytes. Messages for subscribers do not count, so
     /// that slow subscribers take no memory from others.
+    #[inline]
     pub(super) fn held_bytes(&self) -> usize {
         // Besides replies, the output buffer can contain messages, up to this size; see
         // `PushQueue::move_short`.
@@ -457,18 +458,20 @@ impl Client {
             self.state().is_subscriber() || self.state().is_tracking || self.state().is_monitor;
         let message_bytes_max = if has_messages { COMBINED_BYTES_MAX } else { 0 };
         let reply_bytes = self.buffers.unsent().len().saturating_sub(message_bytes_max);
-        self.buffers.input().len() + self.deferred_bytes() + reply_bytes + self.queued_bytes() + self.reserved
+        self.buffers.input().len() + reply_bytes + self.queued_bytes() + self.reserved
     }
 
     /// The size of the deferred request, in bytes. During CLIENT PAUSE, it can wait for long.
     fn deferred_bytes(&self) -> usize {
-        self.deferred.as_ref().map_or(0, |request| request.view().iter().map(<[u8]>::len).sum())
+        let with_position = |word: &[u8]| word.len() + size_of::<usize>();
+        self.deferred.as_ref().map_or(0, |request| request.view().iter().map(with_position).sum())
     }
 
     /// The memory outside of the buffers, without shared replies, in bytes.
     fn queued_bytes(&self) -> usize {
         let after_reads = self.after_reads.as_ref().map_or(0, |batch| batch.bytes());
         after_reads
+            + self.deferred_bytes()
             + self.session.held_bytes()
             + self.large_replies.as_ref().map_or(0, |queue| queue.own_bytes())
     }
@@ -484,7 +487,7 @@ impl Client {
             true => held.saturating_sub(self.reserved),
             false => self.buffers.capacity() + self.pushes.capacity_bytes() + self.queued_bytes(),
         };
-        Usage { held, allocated, pipelines: usize::from(self.is_pipeline) }
+        Usage { held, allocated: allocated + self.parser.memory(), pipelines: usize::from(self.is_pipeline) }
     }
 
     /// The memory outside of its reservation, in bytes. A shared reply is divided among its readers.
@@ -505,6 +508,7 @@ impl Client {
             self.buffers.free_parsed();
             if is_scarce && self.remaining.is_none() {
                 self.buffers.shrink();
+                self.parser.shrink();
                 self.pushes.free_empty();
             }
         }

@@ -28,6 +28,12 @@ const REQUEST_COPIES: usize = 4;
 /// The input of a connection in one turn when the buffers have reached their limit, in bytes.
 const TURN_BYTES_MIN: usize = 2 << 10;
 
+/// A request of this size never needs a reservation, in bytes.
+const REQUEST_BYTES_MIN: usize = 512;
+
+/// A turn handles the requests of this many connections, however little memory is free.
+const TURN_CONNECTIONS_MIN: usize = 16;
+
 /// The limits of one connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Share {
@@ -35,8 +41,11 @@ pub(super) struct Share {
     pub(super) turn_bytes: usize,
     /// The number of commands after which the others wait for the next turn.
     pub(super) turn_operations: usize,
-    /// The limit for buffers, queued requests and replies without a reservation, in bytes.
+    /// The limit for buffers and replies without a reservation, in bytes.
     pub(super) memory_bytes: usize,
+    /// The limit for a request or a transaction without a reservation, in bytes. It is below `memory_bytes`
+    /// only if the node cannot give every connection [`CLIENT_SHARE_BYTES_MIN`].
+    pub(super) request_bytes: usize,
 }
 
 impl Default for Share {
@@ -45,6 +54,7 @@ impl Default for Share {
             turn_bytes: CLIENT_SHARE_BYTES_MIN,
             turn_operations: CLIENT_OPERATIONS_MIN,
             memory_bytes: CLIENT_SHARE_BYTES_MIN,
+            request_bytes: CLIENT_SHARE_BYTES_MIN,
         }
     }
 }
@@ -72,6 +82,8 @@ pub(super) struct ClientMemory {
     pub(super) unpromised: usize,
     /// Whether buffers must drain before the smallest limit for a reply fits.
     pub(super) is_exhausted: bool,
+    /// The size of a request that all connections can send at once.
+    guaranteed: usize,
 }
 
 impl Default for ClientMemory {
@@ -82,16 +94,19 @@ impl Default for ClientMemory {
             spare: UNLIMITED,
             unpromised: UNLIMITED,
             is_exhausted: false,
+            guaranteed: CLIENT_SHARE_BYTES_MIN,
         }
     }
 }
 
 impl ClientMemory {
     /// Changes the limits. Connections keep what they have.
-    pub(super) fn set_pool(&mut self, pool: &Pool) {
+    pub(super) fn set_pool(&mut self, pool: &Pool, connections: usize) {
         self.room = pool.limit(Account::RedisBuffers);
         let least = REPLY_COPIES * SINGLE_BYTES_MIN;
         self.spare = pool.spare().max(least);
+        let for_each = self.spare / 2 / REQUEST_COPIES / connections.max(1);
+        self.guaranteed = for_each.clamp(REQUEST_BYTES_MIN, CLIENT_SHARE_BYTES_MIN);
         self.is_exhausted =
             pool.free() < least && pool.held(Account::RedisBuffers) + pool.held(Account::Replication) > least;
     }
@@ -116,6 +131,12 @@ impl ClientMemory {
         (self.room / 16).max(CLIENT_BATCH_BYTES)
     }
 
+    /// For how many connections a turn has memory, if each gets a reply that fills the smallest share.
+    pub(super) fn connections_per_turn(&self) -> usize {
+        let unused = self.room.saturating_sub(self.used.held.max(self.used.allocated));
+        (unused / (2 * REPLY_COPIES * CLIENT_SHARE_BYTES_MIN)).max(TURN_CONNECTIONS_MIN)
+    }
+
     /// The share of each connection when `busy` connections have work.
     pub(super) fn share(&self, busy: usize) -> Share {
         let (busy, buffers) = (busy.max(1), self.buffers_max());
@@ -124,10 +145,12 @@ impl ClientMemory {
         let turn_bytes = bounded((CLIENTS_BYTES_PER_TURN / busy).min(of_batch(CLIENT_BATCH_BYTES)));
         let unallocated = buffers.saturating_sub(self.used.allocated) / busy;
         let operations = (CLIENTS_OPERATIONS_PER_TURN / busy).min(of_batch(CLIENT_BATCH_OPERATIONS_MAX));
+        let unused = CLIENTS_BYTES_MAX.min(buffers).saturating_sub(self.used.held) / busy;
         Share {
-            turn_bytes: turn_bytes.min(unallocated.max(TURN_BYTES_MIN)),
+            turn_bytes: turn_bytes.min(unallocated.max(TURN_BYTES_MIN.min(self.guaranteed))),
             turn_operations: operations.clamp(CLIENT_OPERATIONS_MIN, CLIENT_BATCH_OPERATIONS_MAX),
-            memory_bytes: bounded(CLIENTS_BYTES_MAX.min(buffers).saturating_sub(self.used.held) / busy),
+            memory_bytes: bounded(unused),
+            request_bytes: unused.clamp(self.guaranteed, CLIENT_BATCH_BYTES),
         }
     }
 
@@ -176,9 +199,19 @@ mod tests {
     #[test]
     fn a_small_node_reads_less_from_many_connections() {
         let mut memory = ClientMemory::default();
-        memory.set_pool(&Pool::new(40 << 20));
+        memory.set_pool(&Pool::new(40 << 20), 1_000);
         assert_eq!(memory.share(1).turn_bytes, CLIENT_BATCH_BYTES);
         assert_eq!(memory.share(1_000).turn_bytes, TURN_BYTES_MIN);
         assert_eq!(memory.share(1_000).memory_bytes, CLIENT_SHARE_BYTES_MIN);
+    }
+
+    #[test]
+    fn the_unreserved_requests_of_all_connections_fit_the_spare_memory() {
+        for (total, connections) in [(40 << 20, 100), (40 << 20, 3_000), (256 << 20, 10_000)] {
+            let (mut memory, pool) = (ClientMemory::default(), Pool::new(total));
+            memory.set_pool(&pool, connections);
+            assert!(REQUEST_COPIES * connections * memory.share(connections).request_bytes < pool.spare());
+            assert_eq!(memory.share(1).request_bytes, CLIENT_BATCH_BYTES, "idle connections take nothing");
+        }
     }
 }

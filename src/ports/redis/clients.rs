@@ -256,7 +256,7 @@ impl Clients {
         let lacking = (self.used_bytes() + room).saturating_sub(self.memory.room).min(room);
         room -= lacking;
         let reserve = self.stall_reserve().saturating_sub(lacking);
-        for connection in &self.busy {
+        for connection in self.busy.iter().take(self.memory.connections_per_turn()) {
             let Some(client) = self.connections.get_mut(connection) else { continue };
             client.share =
                 if client.has_closed() { self.memory.share_after_close(self.busy.len()) } else { share };
@@ -273,6 +273,13 @@ impl Clients {
         self.busy.iter().copied().filter(can_read)
     }
 
+    /// Moves the connections that this turn serves to the end of `busy`. Returns the position of the first.
+    fn rotate_busy(&mut self) -> usize {
+        let count = self.memory.connections_per_turn().min(self.busy.len());
+        self.busy.rotate_left(count);
+        self.busy.len() - count
+    }
+
     /// Handles the requests that were received, and passes those that need the store to `submit`, which
     /// returns their numbers.
     pub(super) fn handle_requests(
@@ -283,7 +290,8 @@ impl Clients {
     ) {
         self.modes.memory_bytes_max.set(node.keyspace.memory_limit.bytes);
         let (mut clients_requests, mut tls_node) = (Vec::new(), None);
-        for connection in &self.busy {
+        let first = self.rotate_busy();
+        for connection in self.busy.range(first..) {
             let Some(client) = self.connections.get_mut(connection) else { continue };
             let node =
                 if client.state().is_tls { tls_node.get_or_insert_with(|| node.for_tls()) } else { node };
@@ -521,7 +529,7 @@ impl Clients {
     /// it to `busy` if it has work. Returns whether it has unsent output.
     fn update(&mut self, connection: ConnectionId, actions: &mut Vec<Action>) -> bool {
         let Some(client) = self.connections.get_mut(&connection) else { return false };
-        for (command, error) in client.session.errors.replies.drain(..) {
+        for (command, error) in std::mem::take(&mut client.session.errors.replies) {
             self.statistics.borrow_mut().record_error(command, &error);
         }
         client.update_reservation(self.turn_began, connection, &mut self.reservations);

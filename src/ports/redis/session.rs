@@ -293,7 +293,7 @@ impl Session {
             Run::Subscription(_) if self.transaction.is_some() && self.keeps_replies_on(command, words) => {
                 self.queue_request(request, LOCAL_REPLY_BYTES, output);
             }
-            Run::Subscription(run) => return self.subscribe(run, words, node, output),
+            Run::Subscription(run) => return self.subscribe((command, run), words, node, output),
             Run::Special(special) => return self.handle_special(special, request, batch, node, output),
             Run::Local(_) if sets_password(command, words) => self.set_password(words[3], batch, output),
             // CONFIG SET of a setting of the whole cluster becomes a command that changes the store.
@@ -427,7 +427,7 @@ impl Session {
     /// no message must precede them.
     fn subscribe(
         &mut self,
-        run: fn(&mut Call<'_, '_>),
+        (command, run): (&Command, fn(&mut Call<'_, '_>)),
         words: &[&[u8]],
         node: &NodeInfo,
         output: &mut Vec<u8>,
@@ -437,6 +437,10 @@ impl Session {
         } else if !self.queue.is_empty() {
             return Handled::Deferred;
         } else {
+            let adds = matches!(command.name, "subscribe" | "psubscribe" | "ssubscribe");
+            if adds && node.subscriptions.borrow_mut().wait_if_report_is_full(self.state.id) {
+                return Handled::Deferred;
+            }
             let before = (self.state.subscriptions, self.state.is_monitor);
             let reply = self.call(run, words, node);
             self.write(reply, output);

@@ -2,6 +2,7 @@
 //!
 //! The reply to SUBSCRIBE waits for the report; that to UNSUBSCRIBE does not. One report is in progress at a
 //! time, so the changes of many clients share a log entry. A report that has failed is repeated unchanged.
+//! If very many clients subscribe at once, they take turns, because waiting replies need memory.
 //!
 //! While the log takes no reports, subscriptions are confirmed without them, and are **uncounted**. The group
 //! lets scripts wait for them afterwards. If a script has published nevertheless, or the leader has removed
@@ -98,6 +99,9 @@ impl RedisPort {
             self.confirm_uncounted(cluster.time(now.monotonic));
         }
         let SubscriberReports { current, later, .. } = &self.reports;
+        if later.held.is_empty() {
+            self.clients.subscriptions.borrow_mut().begin_report();
+        }
         cluster.set_uncounted_subscribers(!current.uncounted.is_empty() || !later.uncounted.is_empty());
     }
 
@@ -137,11 +141,15 @@ impl RedisPort {
         if self.reports.rest.is_empty() {
             self.check_series(cluster);
             let reports = &mut self.reports;
-            reports.rest = self.clients.subscriptions.borrow_mut().take_unreported();
-            reports.current = std::mem::take(&mut reports.later);
             let has_old_series = reports.next_number == 0
                 && cluster.store().subscribers().of_node(node).is_some_and(|it| !it.is_empty());
-            if reports.rest.is_empty() && !has_old_series {
+            let has_news = has_old_series || self.clients.subscriptions.borrow().has_unreported();
+            if !has_news && reports.later.held.is_empty() && reports.later.uncounted.is_empty() {
+                return;
+            }
+            reports.rest = self.clients.subscriptions.borrow_mut().take_unreported();
+            reports.current = std::mem::take(&mut reports.later);
+            if !has_news {
                 // Any new subscribers have replaced others, so the log has the right numbers.
                 return self.confirm_counted(None, cluster);
             }

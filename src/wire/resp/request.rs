@@ -371,6 +371,18 @@ impl RequestParser {
         self.next_length.map_or(0, |length| (self.cursor + length + END_BYTES).saturating_sub(available))
     }
 
+    /// The memory for the positions of the arguments, in bytes.
+    pub fn memory(&self) -> usize {
+        self.spans.capacity() * size_of::<Span>()
+    }
+
+    /// Frees that memory, unless a request was parsed in part.
+    pub fn shrink(&mut self) {
+        if self.cursor == 0 {
+            self.spans = Vec::new();
+        }
+    }
+
     /// Before a new request, removes the previous one, and frees its memory if it was large.
     fn free_memory(&mut self) {
         if self.cursor == 0 {

@@ -1,6 +1,6 @@
 //! When a connection needs a [`Reservation`], and when it gives that back.
 
-use quorate_base::limits::READ_REPLY_BYTES;
+use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, READ_REPLY_BYTES};
 use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Span};
 use quorate_group::{ClientBatch, ConnectionId, Outcome};
@@ -45,19 +45,21 @@ impl Client {
     #[inline]
     fn needed_reservation(&self) -> Reservation {
         let input = if self.needs_input { self.buffers.input().len() + self.missing_bytes() } else { 0 };
-        let (announced, share) = (input + self.session.held_bytes(), self.share.memory_bytes);
+        let (announced, share) = (input + self.session.held_bytes(), self.share.request_bytes);
+        // With smaller reservations, many requests would begin, and few would have the memory to end.
+        let rounded = |bytes: usize| bytes.max(CLIENT_SHARE_BYTES_MIN);
         let mut request_bytes = self.reservation.request_bytes;
         if request_bytes > 0 {
             let needed = announced + self.deferred_bytes();
             request_bytes = match &self.remaining {
                 Some(batch) if batch.bytes() > share || self.reply_size.is_some() => request_bytes,
-                _ if needed > share => request_bytes.min(needed),
+                _ if needed > share => request_bytes.min(rounded(needed)),
                 _ => 0,
             };
         }
         let claim = match self.remaining {
             Some(_) => self.reply_size.map(Claim::Reply),
-            None => (announced > share.max(request_bytes)).then_some(Claim::Request(announced)),
+            None => (announced > share.max(request_bytes)).then_some(Claim::Request(rounded(announced))),
         };
         Reservation { request_bytes, reply_bytes: None, claim: claim.filter(|_| self.takes_requests()) }
     }
@@ -67,7 +69,7 @@ impl Client {
     pub(crate) fn must_postpone(&self, batch: &ClientBatch) -> bool {
         self.has_large_request()
             && self.reservation.reply_bytes.is_none()
-            && batch.bytes() > self.share.memory_bytes.min(self.reservation.request_bytes / 2)
+            && batch.bytes() > self.share.memory_bytes
             && batch.blocks_until.is_none()
             && self.session.questions.is_empty()
     }

@@ -44,7 +44,7 @@ impl Clients {
         self.account_connections(pool);
         let (mut subscriptions, mut tracking) = (self.subscriptions.borrow_mut(), self.tracking.borrow_mut());
         quorate_commands::share_pool(pool, &mut subscriptions, &mut tracking);
-        self.memory.set_pool(pool);
+        self.memory.set_pool(pool, self.connections.len());
         let request_max = self.memory.request_max();
         self.bounds.request_bytes_max = bounds(self.bounds.bulk_bytes_max).request_bytes_max.min(request_max);
         self.modes.request_bytes_max.set(Some(request_max));

@@ -40,7 +40,7 @@ pub(super) struct Stalls {
 impl Stalls {
     /// Called after a change of a connection.
     pub(super) fn update(&mut self, connection: ConnectionId, client: &mut Client) {
-        let is_listed = client.is_stalled() && client.needs_stall_checks();
+        let is_listed = client.needs_stall_checks() && client.is_stalled();
         client.stall.is_parked |= client.large_replies.is_some();
         client.stall.is_parked &= is_listed;
         if let Some(queue) = &mut client.large_replies {

@@ -724,3 +724,21 @@ fn a_blocked_client_gives_up_its_reservation() {
     end_turn(&mut clients);
     assert_eq!(clients.reservations.holders().count(), 0);
 }
+
+#[test]
+fn connections_take_turns_if_the_memory_is_too_small_for_all_their_replies() {
+    let (mut clients, mut served) = (Clients::new(2_000, 1 << 20, 1 << 20, 0), Vec::new());
+    for connection in (1..=2_000).map(ConnectionId) {
+        clients.accept(Instant(0), connection, "");
+        clients.mark_readable(connection);
+        clients.receive(connection, &b"PING\r\n".repeat(100), Received::All);
+    }
+    let pool = Pool::new(64 << 20);
+    clients.fit_into(&pool);
+    for _ in 0..5 {
+        batches(&mut clients);
+        clients.end_turn(&mut Vec::new(), &mut Vec::new());
+        served.push(clients.iter().filter(|(_, client)| client.has_output()).count());
+    }
+    assert!(served[0] * CLIENT_SHARE_BYTES_MIN < pool.free() / 2 && served[4] == 2_000, "{served:?}");
+}

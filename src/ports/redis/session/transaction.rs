@@ -107,7 +107,7 @@ impl Transaction {
 impl Session {
     /// Removes all watched keys.
     pub(super) fn unwatch(&mut self) {
-        self.watched.clear();
+        self.watched = Vec::new();
         self.watched_bytes = 0;
     }
 

@@ -1,5 +1,8 @@
 #!/bin/sh
-# Builds everything that users install, in target/package:
+# Usage: build.sh [x86_64|aarch64 [PROFILE]]
+#
+# Builds the packages for Linux in target/package. For another processor than this machine's, the folder is
+# target/package-ARCHITECTURE, and `./run.py package --target` installs the tools.
 #
 #   quorate-VERSION-ARCHITECTURE-linux.tar.gz   a static program for every Linux, with its documentation
 #   quorate_VERSION_ARCHITECTURE.deb            the Debian package
@@ -10,9 +13,22 @@
 # it looks up a host name, if /etc/nsswitch.conf names modules of another version of glibc.
 set -eu
 cd "$(dirname "$0")/.."
-machine=$(uname -m)
+machine=${1:-$(uname -m)}
+profile=${2:-release}
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
 out=target/package
+# These remain empty for this machine's processor.
+triple= emulator= architecture=
+if [ "$machine" != "$(uname -m)" ]; then
+    case $machine in
+    x86_64) architecture=amd64 ;;
+    aarch64) architecture=arm64 ;;
+    *) echo "build.sh: the processor is $machine, must be x86_64 or aarch64" >&2 && exit 64 ;;
+    esac
+    triple=$machine-unknown-linux-gnu emulator=qemu-$machine out=$out-$machine
+    export TARGET_CC="$machine-linux-gnu-gcc"
+    export "CARGO_TARGET_$(echo "$triple" | tr a-z- A-Z_)_LINKER=$TARGET_CC"
+fi
 stage=$out/stage
 rm -rf "$out"
 mkdir -p "$out" "$stage"
@@ -20,8 +36,9 @@ mkdir -p "$out" "$stage"
 # Both programs consist of the same compiled libraries, and are only linked differently.
 program=$stage/quorate
 static=$stage/quorate-static
-built=${CARGO_TARGET_DIR:-target}/release/quorate
-only_quorate="--release --locked --package quorate --no-default-features --bin quorate"
+built=${CARGO_TARGET_DIR:-target}/$triple/$profile/quorate
+only_quorate="--profile $profile ${triple:+--target $triple} --locked --package quorate --no-default-features
+    --bin quorate"
 cargo rustc $only_quorate -- -C target-feature=+crt-static
 install "$built" "$static"
 cargo build $only_quorate
@@ -36,11 +53,11 @@ install_documentation() { # DIRECTORY
     cp -R packaging/monitoring packaging/container packaging/helm packaging/kubernetes \
         packaging/one-address "$1/doc/quorate/packaging"
     chmod -R u=rwX,go=rX "$1/doc/quorate"
-    "$static" generate config > "$1/doc/quorate/quorate.toml"
-    "$static" generate man | gzip -9n > "$1/man/man1/quorate.1.gz"
-    "$static" generate bash > "$1/bash-completion/completions/quorate"
-    "$static" generate zsh > "$1/zsh/vendor-completions/_quorate"
-    "$static" generate fish > "$1/fish/vendor_completions.d/quorate.fish"
+    $emulator "$static" generate config > "$1/doc/quorate/quorate.toml"
+    $emulator "$static" generate man | gzip -9n > "$1/man/man1/quorate.1.gz"
+    $emulator "$static" generate bash > "$1/bash-completion/completions/quorate"
+    $emulator "$static" generate zsh > "$1/zsh/vendor-completions/_quorate"
+    $emulator "$static" generate fish > "$1/fish/vendor_completions.d/quorate.fish"
 }
 
 build_archive() {
@@ -54,17 +71,20 @@ build_archive() {
 
 # Prints the Debian packages with the shared libraries of a program, for the field Depends. dpkg-shlibdeps
 # works only in the directory of a source package.
-libraries() { # PROGRAM
+libraries() ( # PROGRAM
     source=$stage/source
     install -d "$source/debian"
     printf 'Source: quorate\n\nPackage: quorate\nArchitecture: any\n' > "$source/debian/control"
     path=$(realpath "$1")
-    (cd "$source" && dpkg-shlibdeps -O "$path") | sed 's/^shlibs:Depends=//'
-}
+    cd "$source"
+    found=$(DEB_HOST_ARCH=$architecture dpkg-shlibdeps ${triple:+"-l/usr/$machine-linux-gnu/lib"} -O "$path")
+    # The libraries of a cross compiler are in packages with other names.
+    echo "$found" | sed "s/^shlibs:Depends=//; s/:$architecture//g; s/-$architecture-cross//g"
+)
 
 build_debian_package() {
     root=$stage/debian
-    architecture=$(dpkg --print-architecture)
+    architecture=${architecture:-$(dpkg --print-architecture)}
     install -D "$program" "$root/usr/bin/quorate"
     install_documentation "$root/usr/share"
     install -d "$root/DEBIAN" "$root/etc/quorate"
@@ -76,9 +96,10 @@ build_debian_package() {
     install -m 644 packaging/debian/copyright "$root/usr/share/doc/quorate"
     gzip -9nc CHANGELOG.md > "$root/usr/share/doc/quorate/CHANGELOG.md.gz"
 
+    depends=$(libraries "$root/usr/bin/quorate")
     size=$(du -sk --exclude DEBIAN "$root" | cut -f 1)
     sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/" \
-        -e "s/@LIBRARIES@/$(libraries "$root/usr/bin/quorate")/" \
+        -e "s/@LIBRARIES@/$depends/" \
         packaging/debian/control.in > "$root/DEBIAN/control"
     install -m 755 packaging/debian/postinst packaging/debian/prerm packaging/debian/postrm "$root/DEBIAN"
     echo /etc/quorate/quorate.toml > "$root/DEBIAN/conffiles"
@@ -91,20 +112,35 @@ prepare_image() {
     install -m 644 packaging/container/Containerfile "$out/image"
 }
 
+# Unpacks the shells for another processor. apt gets its own lists, so this needs no root and changes nothing.
+download_shells() ( # DIRECTORY
+    mkdir -p "$1/lists/partial" "$1/usr/bin"
+    cd "$1"
+    ln -s usr/bin bin
+    set -- -qq -o "Dir::State::Lists=$PWD/lists" -o "Dir::Cache=$PWD" -o Dir::State::Status=/dev/null \
+        -o "APT::Architecture=$architecture" -o "APT::Architectures=$architecture"
+    apt-get "$@" update
+    apt-get "$@" download busybox-static bash-static
+    for package in *.deb; do
+        dpkg-deb --fsys-tarfile "$package" | tar -x --keep-directory-symlink
+    done
+)
+
 # Health checks and commands of Redis' containers use a shell and its tools.
-prepare_redis_image() {
+prepare_redis_image() { # DIRECTORY_WITH_SHELLS
     root=$stage/redis
     install -d "$root/bin" "$root/usr/local/bin" "$root/etc" "$root/run" "$root/var/log"
     install -d -m 1777 "$root/data" "$root/tmp"
     ln -s ../bin "$root/usr/bin"
     ln -s ../run "$root/var/run"
-    install /bin/busybox "$root/bin"
-    install /bin/bash-static "$root/bin/bash"
-    for tool in $(/bin/busybox --list | grep -vx busybox); do
+    install "$1/bin/busybox" "$root/bin"
+    install "$1/bin/bash-static" "$root/bin/bash"
+    tools=$($emulator "$root/bin/busybox" --list | grep -vx busybox)
+    for tool in $tools; do
         ln -s busybox "$root/bin/$tool"
     done
     for package in busybox-static bash-static; do
-        install -Dm 644 "/usr/share/doc/$package/copyright" "$root/usr/share/doc/$package/copyright"
+        install -Dm 644 "$1/usr/share/doc/$package/copyright" "$root/usr/share/doc/$package/copyright"
     done
     install "$static" "$root/usr/local/bin/quorate"
     install packaging/container/redis/docker-entrypoint.sh "$root/usr/local/bin"
@@ -124,8 +160,11 @@ prepare_redis_image() {
 
 build_archive
 prepare_image
-if [ -e /usr/share/doc/busybox-static ] && [ -e /bin/bash-static ]; then
-    prepare_redis_image
+if [ -n "$triple" ]; then
+    download_shells "$stage/shells"
+    prepare_redis_image "$stage/shells"
+elif [ -e /usr/share/doc/busybox-static ] && [ -e /bin/bash-static ]; then
+    prepare_redis_image /
 else
     echo "no image that replaces Redis, because busybox-static or bash-static is not installed" >&2
 fi

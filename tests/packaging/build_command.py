@@ -1,28 +1,36 @@
 """`run.py package`: builds everything that users install."""
 
-import os
-import platform
 import subprocess
-from pathlib import Path
+import sys
 from typing import List
 
-from developer import build
+from clients.install import NotAvailable
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, Parser
 
-from . import language_packages
+from . import language_packages, targets
 
-PACKAGES = os.path.join(build.REPOSITORY, "target", "package")
+PACKAGES = str(targets.folder(targets.NATIVE))
 DESCRIPTION = """\
 Builds a static program, the Debian package and the content of the container images in
-target/package, with packaging/build.sh. Adds the packages for pip and npm.
+target/package, with packaging/build.sh. Adds the packages for pip and npm. For macOS, it builds
+only these two and the program.
 """
 
 
 def main(arguments: List[str]) -> int:
-    Parser(prog="run.py package", description=DESCRIPTION).parse_args(arguments)
-    script = os.path.join(build.REPOSITORY, "packaging", "build.sh")
-    if subprocess.run([script], check=False).returncode != 0:
+    parser = Parser(prog="run.py package", description=DESCRIPTION)
+    parser.add_argument("--target", choices=targets.NAMES, default=targets.NATIVE,
+                        help="Linux on this processor, or macOS on Apple silicon. For another "
+                        "system than this one, the folder is target/package-TARGET, and missing "
+                        "tools are installed with apt-get as root, pip and micromamba")
+    parser.add_argument("--profile", choices=["release", "cluster", "quick"], default="release",
+                        help="the profile in Cargo.toml. With another than release, the build is "
+                        "faster and the program is slower")
+    options = parser.parse_args(arguments)
+    try:
+        program = targets.build_for(options.target, options.profile)
+    except (NotAvailable, subprocess.CalledProcessError) as error:
+        print(f"run.py: cannot build for {options.target}: {error}", file=sys.stderr)
         return EXIT_FAILED
-    program = Path(PACKAGES, "image", "quorate")
-    language_packages.build_all({platform.machine(): program}, Path(PACKAGES))
+    language_packages.build_all({options.target: program}, targets.folder(options.target))
     return EXIT_PASSED

@@ -1,0 +1,2 @@
+/* The only result of CCRandomGenerateBytes that mimalloc names. */
+#define kCCSuccess 0

@@ -24,6 +24,7 @@ mod faults {
     mod archive;
     mod archive_health;
     mod archive_origin;
+    mod arm64;
     mod auto_membership;
     mod backup;
     mod backup_places;

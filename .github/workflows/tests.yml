@@ -36,6 +36,7 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
+          rustup target add aarch64-apple-darwin
           apt-get update
           apt-get install --yes --no-install-recommends nodejs npm python3-venv
       - run: .ci/run

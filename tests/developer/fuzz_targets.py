@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import sys
+from collections.abc import Mapping
 
 from .build import REPOSITORY
 from .command_options import EXIT_FAILED, EXIT_PASSED
@@ -13,13 +14,13 @@ CARGO_CHECK = ["cargo", "check", "--manifest-path", "fuzz/Cargo.toml", "--target
                "--no-default-features"]
 
 
-def main() -> int:
+def check(options: list[str], environment: Mapping[str, str]) -> int:
     # With the same versions, cargo can reuse dependencies that it has checked for clippy.
     shutil.copy(os.path.join(REPOSITORY, "Cargo.lock"), os.path.join(REPOSITORY, "fuzz"))
-    status = subprocess.call(CARGO_CHECK, cwd=REPOSITORY,
-                             env=dict(os.environ, CARGO_INCREMENTAL="0"))
+    status = subprocess.call(CARGO_CHECK + options, cwd=REPOSITORY,
+                             env=dict(environment, CARGO_INCREMENTAL="0"))
     return EXIT_PASSED if status == 0 else EXIT_FAILED
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(check([], os.environ))

@@ -42,6 +42,7 @@ CARGO_TEST = ["cargo", "test", "--profile", "checked", "--locked", "--all-featur
 WRAPPER = {"RUSTC_WRAPPER": os.path.join(build.TESTS, "developer", "rustc_wrapper.sh")}
 BUILD = "building the tests"
 LAST_RELEASE = "building the last release"
+ARM64 = "building the packages for arm64"
 CLIENTS = ("clients --quick --require raw redis-cli quorate-cli redis-py ioredis etcd3gw etcdctl "
            "etcd3-py etcd3-js examples sentinel")
 ON_REQUEST = [
@@ -90,8 +91,11 @@ def _build(cargo: Sequence[str], is_chosen: Filter,
         # Unit tests are the shortest, so they fill the gaps at the end.
         tests = sorted(rust_tests.find(output), key=lambda test: test.is_unit_test)
         chosen = [job for job in then(tests) if is_chosen(job)]
-        if any(LAST_RELEASE in job.needs for job in chosen if not job.left_out):
+        needs = {name for job in chosen if not job.left_out for name in job.needs}
+        if LAST_RELEASE in needs:
             chosen.append(_module(LAST_RELEASE, "-m developer.last_release", COMPILER))
+        if ARM64 in needs:
+            chosen.insert(0, _module(ARM64, "run.py package --target aarch64", WHOLE_MACHINE))
         return chosen
 
     command = [*cargo, "--no-run", "--message-format", "json-render-diagnostics"]
@@ -104,6 +108,8 @@ def _rust(test: Test, *needs: str) -> Job:
         queue = DEFAULT_PORTS
     if needs and "last_release::" in test.path:
         needs += (LAST_RELEASE,)
+    if needs and "::arm64::" in test.path:
+        needs += (ARM64,)
     # These run hundreds of seeds at a low priority.
     seconds = 2 * TEST_SECONDS if test.suite in ("pairs", "simulation") else TEST_SECONDS
     return Job(test.name, test.command, queue, seconds, folder=test.folder, needs=needs)
@@ -136,7 +142,7 @@ CHECKS = [
     FORMAT,
     _step("cargo clippy --locked --all-targets --all-features -- -Dwarnings", LINTER,
           CARGO_TARGET_DIR="target", CARGO_INCREMENTAL="0"),
-    _module("compiling the fuzz targets", "-m developer.fuzz_targets", LINTER),
+    _module("compiling the fuzz targets and the workspace for macOS", "-m developer.macos", LINTER),
     _module("public items of earlier releases", "-m developer.public_items", LINTER),
 ]
 

@@ -63,7 +63,7 @@ fn send_all_commands(nodes: &Nodes, id: u16, prng: &mut Prng) {
     assert!(errors.len() < commands.len() / 2, "node {id}: {errors:?}");
 }
 
-fn assert_equal_data(nodes: &Nodes) {
+pub(super) fn assert_equal_data(nodes: &Nodes) {
     let number = |id, field| nodes.info(id, field).parse::<u64>().unwrap();
     let committed = number(nodes.leader(), "commit");
     for id in 1..=3 {

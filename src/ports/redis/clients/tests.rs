@@ -644,7 +644,7 @@ fn blocked_readers_share_one_copy_of_an_entry() {
         let mut all = on_small_node(&[0; 100], 4);
         let readers = || (0..100).map(ConnectionId);
         readers().for_each(|id| all.0.receive(id, b"XREAD BLOCK 0 STREAMS s $\r\n", Received::All));
-        assert_eq!(batches(&mut all.0).len(), 100);
+        assert_eq!((0..3).flat_map(|_| batches(&mut all.0)).count(), 100, "they take turns");
         let entry = Value::Array(vec![Value::bytes(&vec![0; bytes])]);
         readers().for_each(|id| all.0.reply(NOW, id, Outcome::Done(vec![entry.clone()])));
         run_for(&mut all, Instant(0), stalls::STALL_TIMEOUT.times(2), None);

@@ -92,9 +92,9 @@ class OldValue:
         for put in suspects:
             holders = before(evidence.spread(put).possible, end_of(put))
             if len(holders) < evidence.majority:
-                return ("%s acknowledged a put that at most %s had. Reply only when a majority of "
+                return ("%s acknowledged %s put that at most %s had. Reply only when a majority of "
                         "all replicas has confirmed this very entry (Raft, 5.3)." % (
-                            put.replier, listed(holders)))
+                            put.replier, "a" if put is self.put else "another", listed(holders)))
         return None
 
     def _uncommitted_read(self) -> Optional[str]:

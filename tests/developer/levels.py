@@ -54,7 +54,8 @@ ON_REQUEST = [
     "clients --require haproxy single-server etcd-administration etcd-failover",
     "clients --require kubernetes kube-apiserver control-plane",
     "monitoring --require", "queue", "shards move large wait cost", "patroni",
-    "packages --require", "clients --require secured-hosts", "pods",
+    "packages --require", "clients --require secured-hosts",
+    "pods --way helm", "pods --way template", "pods --way dependency",
     "compare --first 0 --seeds 30", "compare --seeds 20",
     # A cache on shared disks is upgraded while a node of release 0.5.0 leads.
     "compare --first 46 --seeds 1",
@@ -169,6 +170,9 @@ def _third_tests(tests: list[Test]) -> Iterator[Job]:
             yield dataclasses.replace(_rust(test, RELEASE.name), queue=WHOLE_MACHINE,
                                       seconds_max=STEP_SECONDS, environment=program)
     yield from (_run_py(line, WHOLE_MACHINE, "release", RELEASE.name) for line in ON_REQUEST)
+    yield Job("hints in all stages of the scenarios",
+              [*PYTHON, "-m", "unittest", "course.simulator.tests.slow_test_hints"], WHOLE_MACHINE,
+              STEP_SECONDS, _programs("release") | {"SCENARIO_RUNS": "1"}, needs=(RELEASE.name,))
     yield _module("known vulnerabilities", "-m developer.dependencies --advisories", INSTALLER)
     yield _step("cargo doc --locked --no-deps --lib", LINTER, RUSTDOCFLAGS="-Dwarnings")
 

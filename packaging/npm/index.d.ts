@@ -16,7 +16,7 @@ export interface ClusterOptions {
   /** Uses TLS with new certificates. */
   tls?: boolean;
   /** Settings of `quorate serve`, such as `{ maxmemory: "10m" }`. */
-  settings?: Record<string, string | number | boolean>;
+  settings?: Record<string, string | number | boolean | undefined>;
 }
 
 /** A cluster ends with `stop`, the block of an `await using`, or this process. */

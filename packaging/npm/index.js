@@ -61,7 +61,7 @@ async function startCluster({ nodes = 3, shards = 1, etcd = false, tls = false, 
     ...(etcd ? ["--etcd"] : []),
     ...(tls ? ["--tls"] : []),
     "--",
-    ...Object.entries(settings).map(([name, value]) => `--${name}=${value}`),
+    ...Object.entries(settings).flatMap(([name, value]) => (value === undefined ? [] : `--${name}=${value}`)),
   ]);
   /** @type {{ nodes: Record<string, any>[], ca_file: string | null }} */
   const description = await request("");

@@ -16,7 +16,7 @@ test("a cluster without stop does not keep Node.js running", () => {
 });
 
 test("concurrent requests get their own replies", async () => {
-  const cluster = await startCluster({ nodes: 1, etcd: true, tls: true });
+  const cluster = await startCluster({ nodes: 1, etcd: true, tls: true, settings: { maxmemory: undefined } });
   const [node] = cluster.nodes;
   assert.ok(existsSync(cluster.caFile) && Object.values(node).every(Boolean));
   const results = await Promise.allSettled([node.freeze(), cluster.leader(), node.resume(), cluster.leader()]);

@@ -25,7 +25,7 @@ Usage: ./run.py cluster [--quick] [--exec COMMAND] [OPTIONS] [-- SERVE-OPTIONS]
                   the path of the program in CLUSTER_PROGRAM
 
 The other options are those of 'quorate demo', whose help describes them: --nodes N, --shards N,
---dir DIR (default: data/cluster), --port PORT, --etcd, --tcp, --tls and --program PATH.
+--dir DIR (default: data/cluster), --port PORT, --etcd, --tcp, --tls, --control and --program PATH.
 """
 
 BUILD_NOTICES = {

@@ -417,10 +417,15 @@ fn raft(node: &NodeInfo) -> String {
             change.term.0, change.cause,
         );
     }
-    if !statistics.stalled_disks.is_empty() {
-        let ids: Vec<String> = statistics.stalled_disks.iter().map(|id| id.0.to_string()).collect();
-        let _ = write!(text, "stalled_disks:{}\r\n", ids.join(","));
+    for (name, nodes) in [
+        ("stalled_disks", &statistics.stalled_disks),
+        ("missing_members", &statistics.members.missing),
+        ("foreign_nodes", &statistics.members.foreign),
+    ] {
+        let ids: Vec<String> = nodes.iter().map(|id| id.0.to_string()).collect();
+        text.extend((!ids.is_empty()).then(|| format!("{name}:{}\r\n", ids.join(","))));
     }
+    text.extend(statistics.members.is_superseded.then_some("superseded:1\r\n"));
     if let Some(count) = node.tolerated_failures() {
         let _ = write!(text, "tolerated_failures:{count}\r\n");
     }

@@ -103,8 +103,8 @@ pub use connection::{Credentials, Handshake, Hello};
 pub use context::{
     AuthenticatedUser, Call, ClientState, ClientTotals, ClientsInfo, ClockInfo, CommandCounts, Condition,
     DenialLog, DenialSource, FileHealth, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link,
-    ListenerRole, Member, Modes, NodeHealth, NodeInfo, NodeProcess, OutputLimit, OutputLimits, Pause,
-    PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SaveFiles, SavedFile, Scope,
+    ListenerRole, Member, MemberHealth, Modes, NodeHealth, NodeInfo, NodeProcess, OutputLimit, OutputLimits,
+    Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SaveFiles, SavedFile, Scope,
     SentinelAddresses, ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking,
     SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions, SyncOptions, Tracking,
     id_in_cluster, node_and_connection, redirect_of, share_pool,

@@ -66,13 +66,14 @@ impl FileChecks {
         // Damage after that entry is found again.
         if self.damaged_log.is_none_or(|known| last < known) {
             self.damaged_log = Some(last);
-            self.note_damage(format!("log/{what}"));
+            self.note_damage(Notice::FileDamaged(format!("log/{what}")));
         }
     }
 
-    fn note_damage(&mut self, what: String) {
+    /// Counts a damage, and tells the operator.
+    pub(crate) fn note_damage(&mut self, notice: Notice) {
         self.damages += 1;
-        self.notices.push(Notice::FileDamaged(what));
+        self.notices.push(notice);
     }
 
     /// Handles a report of the snapshot worker. If a new snapshot contains the damaged entries, changes the
@@ -141,7 +142,7 @@ impl Group {
             }
             CheckProgress::Damaged(what) => {
                 checks.has_damaged_snapshot = true;
-                checks.note_damage(format!("snapshots/{what}"));
+                checks.note_damage(Notice::FileDamaged(format!("snapshots/{what}")));
             }
         }
     }

@@ -3,7 +3,7 @@
 //! Any node accepts any command. If this node leads, its replica executes the command; otherwise the command
 //! is sent to the leader (see `forwarding`).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Access, AuthenticatedUser, Condition};
@@ -12,7 +12,7 @@ use quorate_replica::{
     AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
 };
 use quorate_store::{BlockedId, Rule, Value};
-use quorate_wire::resp::errors::REMOVED;
+use quorate_wire::resp::errors::{REMOVED, SUPERSEDED};
 use smallvec::SmallVec;
 
 use super::archive::Archives;
@@ -21,12 +21,14 @@ use super::backup::{
 };
 use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
+use crate::auto_membership::changes;
 use crate::forwarded_writes::ForwardedWrites;
 use crate::late_reports::LateReports;
 use crate::log_repair::LogRepair;
 use crate::request::{Requester, check_administration};
 use crate::resources::Resources;
 use crate::stalled_disks::StalledDisks;
+use crate::succession::Succession;
 use crate::workers::{LogReport, LogRequest, SnapshotReport, SnapshotRequest};
 use crate::{
     BackupRequest, ClientBatch, ConnectionId, FileChecks, FollowerReads, Integrity, Job, Notice, Silence,
@@ -67,6 +69,9 @@ pub struct Group {
     /// The requests of these two for the log worker. The caller removes them when it executes them.
     pub log_requests: VecDeque<LogRequest>,
     pub(crate) resources: Resources,
+    pub(crate) succession: Succession,
+    /// The last committed entry that each node has acknowledged while this one was its leader.
+    pub(crate) acknowledged: BTreeMap<NodeId, Index>,
     pub(crate) forwarded_writes: ForwardedWrites,
     pub(crate) late_reports: LateReports,
     /// The output of the replica's last turn, until it is delivered.
@@ -140,6 +145,8 @@ impl Group {
             log_repair: LogRepair::default(),
             log_requests: VecDeque::new(),
             resources: Resources::default(),
+            succession: Succession::new(seed),
+            acknowledged: BTreeMap::new(),
             forwarded_writes: ForwardedWrites::default(),
             late_reports: LateReports::default(),
             output: Output::default(),
@@ -259,6 +266,9 @@ impl Group {
 
     /// Passes a message of another node's consensus core to the replica.
     pub fn receive_raft(&mut self, now: Now, from: NodeId, envelope: Envelope, clocks: ClockReading) {
+        if self.is_superseded() {
+            return;
+        }
         if matches!(envelope.message, Message::PreVote { .. }) {
             self.removed_candidates.extend(self.replica.removed_at(from).map(|index| (from, index)));
         }
@@ -322,6 +332,7 @@ impl Group {
             PeerMessage::State(report) => self.integrity.receive(now.monotonic, from, report),
             PeerMessage::StateAfterExecution(it) => self.integrity.receive_doubt(now.monotonic, from, it),
             PeerMessage::FirstEntry(index) => peers.receive_first_entry(index),
+            PeerMessage::Listed(nodes) => peers.record_list(from, nodes),
             PeerMessage::Removed(index) => self.replica.report_removal(index),
             PeerMessage::Repair(message) => self.receive_repair(now.monotonic, from, message),
             // `Node` or `Peers` handles these.
@@ -339,6 +350,7 @@ impl Group {
             | PeerMessage::EtcdUrl(_)
             | PeerMessage::NoLeases(_)
             | PeerMessage::Progress(_)
+            | PeerMessage::Committed(_)
             | PeerMessage::Raft(..) => {}
         }
     }
@@ -363,6 +375,7 @@ impl Group {
         if let Some(index) = self.replica.first_entry_of(peer) {
             send_if_supported(peer, Rule::FirstEntries, &PeerMessage::FirstEntry(index), peers);
         }
+        self.report_commit(peer, peers);
         peers.send(peer, &PeerMessage::DiskFull(self.is_disk_full));
         self.resources.connected(peer);
         if self.has_caches {
@@ -463,6 +476,9 @@ impl Group {
         if self.replica.is_removed() {
             return self.pending.fail(number, REMOVED);
         }
+        if self.is_superseded() {
+            return self.pending.fail(number, SUPERSEDED);
+        }
         if let Some(request) = batch.backup {
             return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max, peers);
         }
@@ -529,7 +545,7 @@ impl Group {
                 let response = Response::Done(vec![error.into()]);
                 self.output.replies.push(Reply { reply_to, response });
             }
-            _ => self.replica.on(now, Event::Admin(reply_to, request)),
+            _ => self.output.replies.extend(changes::administrate(now, reply_to, request, &mut self.replica)),
         }
     }
 
@@ -743,6 +759,7 @@ impl Group {
         self.handle_blocking_events(now.monotonic);
         self.recover_lost_requests(now, peers);
         self.forget_lost_subscribers(now, peers);
+        self.record_acknowledgements();
         self.report_disk(peers);
         self.report_unresponsive(now.monotonic, peers);
         // A node that was down when it was removed does not know it.
@@ -824,6 +841,7 @@ impl Group {
     pub fn configure(&mut self, peers: &[NodeId]) {
         peers.clone_into(&mut self.log_repair.peers);
         self.resources.members_changed();
+        self.acknowledged.retain(|id, _| peers.contains(id));
         self.full_peers.retain(|id| peers.contains(id));
         self.peers_with_caches.retain(|id| peers.contains(id));
     }
@@ -840,6 +858,7 @@ impl Group {
             .chain(self.reads.deadline(now))
             .chain(self.integrity_deadline())
             .chain(self.repair_deadline())
+            .chain(self.succession.deadline())
             .chain(self.resources.deadline())
             .chain(self.file_checks.deadline())
             .min()

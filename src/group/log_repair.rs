@@ -40,6 +40,8 @@ pub(crate) struct LogRepair {
     pub(crate) peers: Vec<NodeId>,
     /// The lost end at the start of this process. Unlike that of the replica, it remains after the repair.
     pub(crate) former_end: Position,
+    /// How far the log must reach, after another node has reported that it lacks acknowledged entries (R41).
+    reported_end: Option<Position>,
     /// Whether the log of this node lacked entries in the last turn.
     was_incomplete: bool,
     /// The highest lost end of another node, and until when it counts.
@@ -63,6 +65,26 @@ impl Group {
         self.log_repair.was_incomplete = damage.lost_end.is_some();
         self.log_repair.next_warning = now + election_timeout.times(FIRST_WARNING);
         self.file_checks.start(now, election_timeout, damage.is_found);
+    }
+
+    /// Whether the log lacks entries that it once had.
+    pub fn lacks_entries(&self) -> bool {
+        self.needed_end().is_some()
+    }
+
+    fn needed_end(&self) -> Option<Position> {
+        self.replica
+            .lost_end()
+            .or(self.log_repair.reported_end.filter(|end| self.replica.status().last < *end))
+    }
+
+    /// Counts the log as damaged until it has reached `end`.
+    pub(crate) fn record_older_copy(&mut self, now: Instant, end: Position) {
+        let repair = &mut self.log_repair;
+        (repair.reported_end, repair.former_end) = (Some(end), repair.former_end.max(end));
+        repair.next_warning = now + self.integrity.election_timeout.times(FIRST_WARNING);
+        repair.was_incomplete = true;
+        self.file_checks.note_damage(Notice::OlderCopy { last: self.replica.status().last.index });
     }
 
     /// Whether this node asks for entries.
@@ -149,7 +171,7 @@ impl Group {
         peers: &mut Peers,
         notices: &mut Vec<Notice>,
     ) -> FileHealth {
-        let (repair, lost_end) = (&mut self.log_repair, self.replica.lost_end());
+        let (lost_end, repair) = (self.needed_end(), &mut self.log_repair);
         for (to, message) in repair.outbox.drain(..) {
             send_if_supported(to, Rule::LogRepair, &PeerMessage::Repair(message), peers);
         }

@@ -9,8 +9,11 @@ use quorate_storage::snapshot::{SnapshotError, Snapshots};
 use quorate_storage::wal::{Identity, WriteError, Writer};
 use quorate_store::Store;
 
+use crate::Roster;
+
 /// Writes the first snapshot of a cluster whose only voter has this identity. `store` is the result of all
-/// log entries up to `last`. Its revisions are raised above those of the old cluster.
+/// log entries up to `last`. Its revisions are raised above those of the old cluster. `roster` says which
+/// cluster it succeeds.
 ///
 /// # Errors
 ///
@@ -20,6 +23,7 @@ pub fn write_first_snapshot<D: Disk>(
     identity: Identity,
     last: Position,
     store: &mut Store,
+    roster: Option<&Roster>,
     now: WallClock,
 ) -> Result<(), SnapshotError> {
     store.raise_revisions(now);
@@ -30,7 +34,9 @@ pub fn write_first_snapshot<D: Disk>(
     // initial voter, but the identity file of this node lists no initial voters. So the node would take the
     // voter for an earlier node with the same id, and never start an election.
     let added_at = last.index.max(Index(1));
-    snapshots.begin(last, &codec::encode(&Membership::of_single_voter(identity.node, added_at)))?;
+    let note = roster.map(Roster::to_note).unwrap_or_default();
+    let membership = Membership::of_single_voter(identity.node, added_at).with_note(&note);
+    snapshots.begin(last, &codec::encode(&membership))?;
     store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
     while let Some(block) = store.next_snapshot_block() {
         snapshots.append_block(&block)?;

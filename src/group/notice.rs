@@ -60,6 +60,8 @@ pub enum Notice {
     FilesReplaced,
     EntriesMissing { first: Index, last: Index },
     LogRepaired,
+    OlderCopy { last: Index },
+    Superseded { by: Box<str> },
 }
 
 /// Why a node no longer has a leader.
@@ -149,6 +151,8 @@ impl Notice {
                 | Notice::ShardProblem(_)
                 | Notice::FileDamaged(_)
                 | Notice::EntriesMissing { .. }
+                | Notice::OlderCopy { .. }
+                | Notice::Superseded { .. }
         )
     }
 }
@@ -189,8 +193,12 @@ impl Notice {
                 format!("node {} has another data directory than before; removing it to add it again", node.0)
             }
             Notice::RemovingUnlisted { node } => {
-                format!("removing node {}, which is down and not in the setting peers", node.0)
+                format!("removing node {}, which is down and was taken out of the setting peers", node.0)
             }
+            Notice::Superseded { by } => format!(
+                "the cluster at {by} was recovered or restored from this one, and has superseded it. This \
+                 node keeps its data, and does not serve; see 'The majority is lost' in docs/operations.md"
+            ),
             Notice::NotAdded(text) => text.clone(),
             _ => return None,
         })
@@ -351,6 +359,11 @@ impl Notice {
                  node that is connected has a good copy, and there is no leader. Start the members that \
                  are down; if all run, see 'Damaged files' in docs/repair.md",
                 first.0, last.0
+            ),
+            Notice::OlderCopy { last } => format!(
+                "the log ends at entry {}, but this node has acknowledged later ones: its directory is an \
+                 older copy, or its disk has lost writes. It does not lead until it has them again",
+                last.0
             ),
             Notice::LogRepaired => "repaired the log with the entries of other nodes".to_owned(),
             _ => return None,

@@ -259,7 +259,7 @@ impl ClusterView<'_> {
 
     /// The key with which shards prove to each other that they have the secret of this cluster.
     pub fn key_for_shards(&self) -> ClusterKey {
-        self.peers.key_for_shards()
+        self.peers.key_for(crate::peers::BETWEEN_SHARDS)
     }
 
     /// All members with their addresses, this node included.

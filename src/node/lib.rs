@@ -34,8 +34,8 @@ use quorate_group::peers::{ClientAddresses, PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
     Action, Buffers, ConnectionId, ConnectionKind, DiskRecord, DiskRecordFile, DiskSpace, Group, Job,
-    JobResult, LeaderLoss, Measurement, Notice, Read, Received, SnapshotSchedule, StorageRequests, Task,
-    auto_membership, peers, recovery, test_faults, workers,
+    JobResult, LeaderLoss, Lineage, Measurement, Notice, Read, Received, Roster, SnapshotSchedule,
+    StorageRequests, Task, auto_membership, is_probe, peers, recovery, test_faults, workers,
 };
 use quorate_group::{
     ClientBatch, ClientPort, ClockCheck, ClusterView, Integrity, Port, Requester, Shared, Silence,

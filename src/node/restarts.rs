@@ -73,7 +73,8 @@ impl Node {
         let is_wanted = |member: &&Member| {
             membership.will_vote(member.id) || member.role == MemberRole::Staging { replaces: None }
         };
-        let wanted = membership.members().iter().filter(is_wanted).count();
+        let wanted = membership.members().iter().filter(is_wanted).count()
+            + self.group.member_health(&self.peers).missing.len();
         (membership.has_quorum(|node| node != own) || wanted >= 3)
             && membership.has_quorum(|node| node == own || others.contains(&node))
             && !membership.has_quorum(|node| others.contains(&node))

@@ -88,7 +88,7 @@ impl Raft {
 
     /// Starts a pre-vote, if this node can become leader.
     pub(super) fn become_pre_candidate(&mut self, now: Instant) {
-        if self.is_disk_stalled(now) || !self.can_campaign() || self.must_abstain() {
+        if self.is_disk_stalled(now) || !self.can_campaign() {
             // A node with a stalled disk would be useless as a leader (R8). Learners and removed nodes never
             // lead (R13). A node that has lost its data must not elect a leader (R18).
             return self.become_follower(now, None);
@@ -107,8 +107,7 @@ impl Raft {
     /// win (thesis 4.2.2).
     pub(super) fn can_campaign(&self) -> bool {
         let me = self.config.id;
-        if self.lost_end.is_some() {
-            // Its log may lack committed entries (R38).
+        if !self.eligibility.may_lead(self.log.last()) {
             return false;
         }
         // A node that joined later may read old memberships in the log. If one contains this node's id as an
@@ -190,8 +189,8 @@ impl Raft {
     /// voters receive their requests after the vote was stored.
     pub(super) fn advance_if_won(&mut self, now: Instant) {
         match &self.role {
-            // The campaign began before this node learned that it has lost its data (R18).
-            Role::PreCandidate(_) | Role::Candidate(_) if self.must_abstain() => {
+            // The campaign began before this node learned that it has lost data (R18, R41).
+            Role::PreCandidate(_) | Role::Candidate(_) if !self.eligibility.may_lead(self.log.last()) => {
                 self.become_follower(now, None);
             }
             Role::PreCandidate(campaign) if campaign.is_won(self.memberships.voters()) => {
@@ -231,8 +230,9 @@ impl Raft {
         campaign: u64,
     ) {
         // The election would be in the term after `term`, so an equal term is sufficient.
-        let is_up_to_date = term >= self.hard_state.term && last >= self.last_for_votes();
-        let granted = is_up_to_date && !self.has_recent_leader(now) && !self.must_abstain();
+        let is_up_to_date =
+            term >= self.hard_state.term && self.eligibility.may_vote_for(self.log.last(), last);
+        let granted = is_up_to_date && !self.has_recent_leader(now);
         self.send_reply(from, Message::PreVoteReply { campaign, granted, commit: self.commit });
         if granted {
             self.defer_to(now, from, last);
@@ -264,7 +264,7 @@ impl Raft {
     /// Replies to a vote request. `receive` ignores such requests while a leader is active (R6).
     pub(super) fn on_vote(&mut self, now: Instant, from: NodeId, last: Position) {
         let can_vote = self.hard_state.vote.is_none_or(|vote| vote == from);
-        let granted = can_vote && last >= self.last_for_votes() && !self.must_abstain();
+        let granted = can_vote && self.eligibility.may_vote_for(self.log.last(), last);
         if granted {
             assert!(
                 !matches!(self.role, Role::Candidate(_) | Role::Leader(_)),

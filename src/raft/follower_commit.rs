@@ -134,7 +134,7 @@ impl Raft {
         if let Some((leader, progress)) = self.usable_progress()
             && progress.delegated > leader_commit
             // An earlier process may have committed entries that are lost (R38).
-            && self.lost_end.is_none()
+            && self.lost_end().is_none()
         {
             let stamp = MessageStamp { is_copy: true, ..stamp };
             self.send(

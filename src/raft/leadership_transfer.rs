@@ -70,7 +70,7 @@ impl Raft {
     /// Handles the leader's request to take over: starts an election without a pre-vote.
     pub(super) fn on_timeout_now(&mut self, now: Instant, from: NodeId) {
         let is_from_leader = matches!(&self.role, Role::Follower { leader, .. } if *leader == Some(from));
-        if is_from_leader && self.can_campaign() && !self.must_abstain() {
+        if is_from_leader && self.can_campaign() {
             self.become_candidate(now, self.commit, true);
         }
     }

@@ -16,14 +16,16 @@ use std::sync::Arc;
 use quorate_base::limits::REPLICAS_MAX;
 use serde::{Deserialize, Serialize};
 
+use super::membership_format::StoredMembership;
 use super::quorum::Voters;
 use super::types::{Index, NodeId};
 
 /// The members of a cluster, sorted by id.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "StoredMembership", into = "StoredMembership")]
 pub struct Membership {
-    #[serde(deserialize_with = "quorate_base::bounded::list")]
-    members: Vec<Member>,
+    pub(super) members: Vec<Member>,
+    pub(super) note: Arc<str>,
 }
 
 /// A member.
@@ -141,13 +143,24 @@ impl Membership {
     /// A membership with one voter, which the entry at `since` has added. For a new cluster that one node
     /// creates from a backup, or from the data of an old cluster.
     pub fn of_single_voter(id: NodeId, since: Index) -> Membership {
-        Membership { members: vec![Member { id, since, role: MemberRole::Voter, note: "".into() }] }
+        Membership::new(vec![Member { id, since, role: MemberRole::Voter, note: "".into() }])
     }
 
     fn new(mut members: Vec<Member>) -> Membership {
         members.sort_by_key(|member| member.id);
         members.dedup_by_key(|member| member.id);
-        Membership { members }
+        Membership { members, note: "".into() }
+    }
+
+    /// Information of the caller about the whole cluster. Raft does not interpret it, and passes it on to the
+    /// next membership.
+    pub fn note(&self) -> &str {
+        &self.note
+    }
+
+    /// The same members with another [`Membership::note`].
+    pub fn with_note(self, note: &str) -> Membership {
+        Membership { note: note.into(), ..self }
     }
 
     /// Whether a correct leader can have proposed this membership: it is sorted, not larger than an initial
@@ -275,7 +288,7 @@ impl Membership {
                 }
             }
         }
-        Membership::new(members)
+        Membership::new(members).with_note(&self.note)
     }
 
     /// The changes that make staging members voters.
@@ -303,13 +316,13 @@ impl Membership {
             MemberRole::Joining => Member { role: MemberRole::Voter, ..member.clone() },
             _ => member.clone(),
         });
-        Membership { members: members.collect() }
+        Membership { members: members.collect(), note: self.note.clone() }
     }
 
     /// Approximate size on the wire and in memory, in bytes.
     pub(super) fn size(&self) -> usize {
         const OVERHEAD: usize = 24;
-        self.members.iter().map(|member| OVERHEAD + member.note.len()).sum()
+        self.members.iter().map(|member| OVERHEAD + member.note.len()).sum::<usize>() + self.note.len()
     }
 }
 

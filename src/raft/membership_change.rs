@@ -125,7 +125,7 @@ impl Raft {
     /// Starts a membership change for an administrator. If a staging member is to replace another member, but
     /// cannot become a voter yet, the other member is removed later, when it does.
     pub fn change(&mut self, now: Instant, change: &Change) -> ChangeOutcome {
-        let outcome = self.change_now(now, change);
+        let outcome = self.change_now(now, change, None);
         if let ChangeOutcome::Rejected(ChangeRejection::NotCaughtUp(_) | ChangeRejection::NoQuorum) = outcome
             && let Some(next) = self.memberships.active().with_replacement(change)
         {
@@ -134,8 +134,9 @@ impl Raft {
         outcome
     }
 
-    /// Starts a membership change, if it is possible now.
-    fn change_now(&mut self, now: Instant, change: &Change) -> ChangeOutcome {
+    /// Starts a membership change, if it is possible now. A `note` replaces [`Membership::note`] in the same
+    /// entry.
+    pub fn change_now(&mut self, now: Instant, change: &Change, note: Option<&str>) -> ChangeOutcome {
         let Role::Leader(leader) = &self.role else { return ChangeOutcome::NotLeader };
         // A leader that was removed from the cluster is about to transfer its leadership.
         if leader.transfer.is_some() || self.memberships.active().get(self.config.id).is_none() {
@@ -151,6 +152,7 @@ impl Raft {
             return ChangeOutcome::Rejected(rejection);
         }
         let next = membership.with_change(change, self.log.last().index.next());
+        let next = next.with_note(note.unwrap_or(membership.note()));
         ChangeOutcome::Started(self.append_membership(now, next))
     }
 
@@ -192,7 +194,7 @@ impl Raft {
     pub(super) fn promote_staging_member(&mut self, now: Instant) {
         let changes: Vec<Change> = self.memberships.active().promotions().collect();
         for change in changes {
-            if matches!(self.change_now(now, &change), ChangeOutcome::Started(_)) {
+            if matches!(self.change_now(now, &change, None), ChangeOutcome::Started(_)) {
                 return;
             }
         }

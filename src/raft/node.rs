@@ -9,6 +9,7 @@ use quorate_base::time::Instant;
 use super::config::{Config, ConfigError, ReadMode};
 use super::effects::{Committed, Effects, LogStart, LogWrite, SnapshotChunk, WriteAck};
 use super::election::Campaign;
+use super::eligibility::Eligibility;
 use super::failover::Failover;
 use super::flow_control::MemoryLimits;
 use super::follower_commit::LeaderProgress;
@@ -73,12 +74,8 @@ pub struct Raft {
     pub(super) last_contact: Option<Instant>,
     /// `None` unless [`Raft::enable_fast_failover`] was called.
     pub(super) failover: Option<Failover>,
-    /// Whether another node has detected that this node has lost its data (R18).
-    has_lost_data: bool,
-    /// See [`Raft::abstain`].
-    abstains: bool,
-    /// See [`Raft::lost_end`].
-    pub(super) lost_end: Option<Position>,
+    /// Whether this node may vote and lead.
+    pub(super) eligibility: Eligibility,
     /// The last term in which this process has followed a leader.
     pub(super) followed_in: Option<Term>,
     /// Election priority, as assigned by the last leader; 0 is highest. Initially by node id.
@@ -206,9 +203,7 @@ impl Raft {
             role: Role::Follower { leader: None, deadline: now },
             last_contact: (!is_new).then_some(now),
             failover: None,
-            has_lost_data: false,
-            abstains: false,
-            lost_end: None,
+            eligibility: Eligibility::default(),
             followed_in: None,
             prng: Prng::new(seed ^ u64::from(config.id.0)),
             send_after_write: Vec::new(),
@@ -261,26 +256,32 @@ impl Raft {
 
     /// Reports that another node has detected that this node has lost its data (R18).
     pub fn data_lost(&mut self) {
-        self.has_lost_data = true;
+        self.eligibility.record_lost_data();
     }
 
     /// Keeps this node out of elections, whatever its log contains, or ends that and the effect of
     /// [`Raft::data_lost`]. A leader or candidate becomes a follower at once (R18). The caller repeats this
     /// after a restart.
     pub fn abstain(&mut self, now: Instant, abstains: bool) {
-        if std::mem::replace(&mut self.abstains, abstains) != abstains {
-            self.has_lost_data = abstains;
-            if abstains {
-                self.become_follower(now, None);
-            }
+        if self.eligibility.abstain(abstains) {
+            self.become_follower(now, None);
         }
     }
 
-    /// Whether this node takes no part in elections (R18). If it has lost its data and has received nothing
-    /// since, it could elect a leader together with other such nodes. That would be a new, empty cluster
-    /// beside the node that still has the data.
-    pub(super) fn must_abstain(&self) -> bool {
-        self.abstains || self.has_lost_data && self.log.last() == Position::default()
+    /// The position of the last entry that is known to be committed.
+    pub fn commit_position(&self) -> Position {
+        self.log.position(self.commit).expect("the log reaches back to the commit index (S12)")
+    }
+
+    /// Reports the [`Raft::commit_position`] of another node. From now on, no log without that entry gets
+    /// the vote of this node, which may have acknowledged the entry, and then lost it unnoticed (R41).
+    pub fn record_commit(&mut self, now: Instant, commit: Position) {
+        if self.validate_term(commit.term).is_ok() {
+            self.eligibility.record_commit(commit);
+            if self.is_leader() && self.log.last() < commit {
+                self.become_follower(now, None);
+            }
+        }
     }
 
     /// Whether this node is the leader of its term.

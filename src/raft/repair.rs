@@ -43,28 +43,25 @@ impl Raft {
     /// Reports that the log ended at this position before it was damaged, or withdraws that with `None`.
     /// Must be called before the first message, and after each restart until [`Raft::lost_end`] is `None`.
     pub fn set_lost_end(&mut self, end: Option<Position>) {
-        self.lost_end = end;
+        self.eligibility.set_lost_end(end);
         self.check_repair();
     }
 
     /// Where the log ended before it was damaged; `None` as soon as the log on disk is as up to date.
     pub fn lost_end(&self) -> Option<Position> {
-        self.lost_end
+        self.eligibility.lost_end()
     }
 
     /// Ends the repair if it is complete.
     pub(super) fn check_repair(&mut self) {
-        self.lost_end.take_if(|end| self.log.position(self.log.durable()) >= Some(*end));
-    }
-
-    /// A candidate gets the vote of this node only if its log is as up to date as this position.
-    pub(super) fn last_for_votes(&self) -> Position {
-        self.log.last().max(self.lost_end.unwrap_or_default())
+        if self.lost_end().is_some_and(|end| self.log.position(self.log.durable()) >= Some(end)) {
+            self.eligibility.set_lost_end(None);
+        }
     }
 
     /// Describes the log, for a node that may have the entries after it.
     pub fn log_outline(&self) -> LogOutline {
-        let commit = self.log.position(self.commit).expect("the log reaches back to the commit index (S12)");
+        let commit = self.commit_position();
         let earlier = |end: &Position| {
             let term = Term(end.term.0.checked_sub(1)?);
             self.log.find_conflict_by_term(end.index, term).filter(|end| end.index >= commit.index)
@@ -106,7 +103,7 @@ impl Raft {
     /// Whether nothing depends on the uncommitted entries: votes use the lost end instead, and the leader of
     /// this term has no acknowledgement from this process.
     fn may_replace_entries(&self) -> bool {
-        self.lost_end.is_some_and(|end| self.log.last() < end)
+        self.lost_end().is_some_and(|end| self.log.last() < end)
             && self.followed_in != Some(self.hard_state.term)
     }
 }

@@ -1,7 +1,7 @@
 //! Changes of the membership and transfers of the leadership that an administrator requests.
 
 use quorate_base::time::Now;
-use quorate_raft::{Change, ChangeOutcome, ChangeRejection, Membership, NodeId};
+use quorate_raft::{Change, ChangeOutcome, ChangeRejection, Membership, NodeId, Position};
 use quorate_store::Value;
 
 use crate::events::{ReplyTo, Response};
@@ -14,12 +14,7 @@ impl Replica {
     /// Starts a membership change for an administrator, or queues it until the current one has ended.
     pub(super) fn request_change(&mut self, now: Now, reply_to: ReplyTo, change: Change) {
         match self.raft.change(now.monotonic, &change) {
-            ChangeOutcome::Started(position) => self.wait_for(PendingWrite {
-                position: (position.index, position.term),
-                reply_to,
-                whole: None,
-                content: None,
-            }),
+            ChangeOutcome::Started(position) => self.wait_for_change(position, reply_to),
             ChangeOutcome::Rejected(ChangeRejection::Busy)
                 if self.raft.is_changing_members() && self.waiting_changes.len() < WAITING_CHANGES_MAX =>
             {
@@ -34,6 +29,26 @@ impl Replica {
     /// Starts a membership change if that is possible now. Unlike a request, it is not queued or answered.
     pub fn try_change(&mut self, now: Now, change: &Change) -> ChangeOutcome {
         self.raft.change(now.monotonic, change)
+    }
+
+    /// Like [`Replica::try_change`], with a new [`Membership::note`]. If the change has started, `reply_to`
+    /// gets the reply when it has ended.
+    pub fn try_change_with_note(
+        &mut self,
+        now: Now,
+        change: &Change,
+        note: Option<&str>,
+        reply_to: Option<ReplyTo>,
+    ) -> ChangeOutcome {
+        let outcome = self.raft.change_now(now.monotonic, change, note);
+        if let (ChangeOutcome::Started(position), Some(reply_to)) = (outcome, reply_to) {
+            self.wait_for_change(position, reply_to);
+        }
+        outcome
+    }
+
+    fn wait_for_change(&mut self, Position { index, term }: Position, reply_to: ReplyTo) {
+        self.wait_for(PendingWrite { position: (index, term), reply_to, whole: None, content: None });
     }
 
     /// Starts a leadership transfer for an administrator. `finish_transfer` replies when it has ended.

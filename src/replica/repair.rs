@@ -17,6 +17,16 @@ impl Replica {
         self.raft.lost_end()
     }
 
+    /// See [`quorate_raft::Raft::commit_position`].
+    pub fn commit_position(&self) -> Position {
+        self.raft.commit_position()
+    }
+
+    /// See [`quorate_raft::Raft::record_commit`].
+    pub fn record_commit(&mut self, now: Instant, commit: Position) {
+        self.raft.record_commit(now, commit);
+    }
+
     /// See [`quorate_raft::Raft::log_outline`].
     pub fn log_outline(&self) -> LogOutline {
         self.raft.log_outline()

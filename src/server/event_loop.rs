@@ -630,6 +630,10 @@ impl Surroundings for EventLoop {
         self.files.write_peers(identities).map_err(|error| error.to_string())
     }
 
+    fn store_successor(&mut self, address: &str) -> bool {
+        self.files.write_successor(Some(address)).inspect_err(|error| log::debug!("{error}")).is_ok()
+    }
+
     /// Opens, half-closes or closes a connection, as the node has requested.
     fn carry_out(&mut self, now: Now, action: Action) {
         match action {

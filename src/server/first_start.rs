@@ -12,7 +12,7 @@ use quorate_base::time::Span;
 use quorate_net::{Address, Socket, TlsConnector};
 use quorate_node::auto_membership::message::{INQUIRIES, MESSAGE_BYTES_MAX, is_complete};
 use quorate_node::auto_membership::{FirstStart, InquirySettings, Newcomer, Question, Reply};
-use quorate_node::peers::handshake::{NotForUs, cluster_of_caller, rejection};
+use quorate_node::peers::handshake::{NotForUs, hello_of_caller, rejection};
 use quorate_raft::NodeId;
 use quorate_runtime::{Mailbox, MailboxSender, arbitrary_seed, await_events, mailbox};
 use quorate_wire::frame::cluster_of;
@@ -38,9 +38,17 @@ pub(super) struct Inquiring<'a> {
 }
 
 impl Inquiring<'_> {
-    pub(super) fn new(settings: InquirySettings, new_cluster: ClusterId, secret: &[u8]) -> Inquiring<'_> {
+    /// `is_reachable`: the node listens for other nodes.
+    pub(super) fn new(
+        settings: InquirySettings,
+        new_cluster: ClusterId,
+        secret: &[u8],
+        is_reachable: bool,
+    ) -> Inquiring<'_> {
         let id = settings.id;
         let newcomer = Newcomer::new(settings, new_cluster, arbitrary_seed()).with_first_pause(FIRST_PAUSE);
+        let is_test = cfg!(debug_assertions) && std::env::var_os("TEST_NO_CREATION_DELAY").is_some();
+        let newcomer = if is_reachable && !is_test { newcomer } else { newcomer.without_creation_delay() };
         Inquiring { newcomer, id, secret, is_overdue: false, replies: mailbox(REPLICAS_MAX, None) }
     }
 }
@@ -53,8 +61,9 @@ impl Waiter for Inquiring<'_> {
             return Ok(is_complete(input).then(|| self.newcomer.answer(input)));
         }
         // A member connects again, and is accepted when this node has started.
-        let reply = |cluster| if self.is_overdue { rejection(cluster, WAITING) } else { Vec::new() };
-        Ok(cluster_of_caller(input, self.id, self.secret)?.map(reply))
+        let Some((cluster, hello)) = hello_of_caller(input, self.id, self.secret)? else { return Ok(None) };
+        self.newcomer.record_call(hello.from, &hello.address);
+        Ok(Some(if self.is_overdue { rejection(cluster, WAITING) } else { Vec::new() }))
     }
 
     fn turn(

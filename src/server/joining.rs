@@ -11,6 +11,8 @@ use quorate_base::identity::ClusterId;
 use quorate_base::time::Instant;
 use quorate_net::Socket;
 use quorate_node::auto_membership::message::INQUIRIES;
+use quorate_node::is_probe;
+use quorate_node::peers::ClusterKey;
 use quorate_node::peers::handshake::{NotForUs, cluster_of_caller};
 use quorate_raft::NodeId;
 use quorate_runtime::{Clock, await_events};
@@ -65,6 +67,9 @@ impl Waiter for Joining<'_> {
 
     fn read(&mut self, input: &[u8]) -> Result<Option<Vec<u8>>, NotForUs> {
         if cluster_of(input) == Some(INQUIRIES) {
+            if is_probe(input, &ClusterKey::new(INQUIRIES, self.secret)) {
+                return Ok(Some(Vec::new()));
+            }
             let reason = "the other node has the setting auto-membership, and this one has join".to_owned();
             return Err(NotForUs { reason, reply: Vec::new() });
         }
@@ -226,7 +231,7 @@ mod tests {
     use quorate_base::identity::Incarnation;
     use quorate_net::Address;
     use quorate_node::peers::handshake::Greeting;
-    use quorate_node::peers::{ClusterKey, PeerIdentities, PeerMessage, Process};
+    use quorate_node::peers::{PeerIdentities, PeerMessage, Process};
     use quorate_wire::frame::append_frame;
     use signal_hook::consts::{SIGUSR1, SIGUSR2};
     use signal_hook::low_level::raise;

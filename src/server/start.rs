@@ -196,7 +196,7 @@ fn snapshot_schedule(growth_min: u64, data: &Path, storage: &Storage<Directory>)
 
 /// Runs a node on this thread until it has shut down or halted.
 pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Result<()> {
-    let Setup { config, peers, files, storage, listeners, signals, on_ready, pages, .. } = setup;
+    let Setup { config, peers, mut files, storage, listeners, signals, on_ready, pages, .. } = setup;
     let (clock, seed) = (Clock::start(), arbitrary_seed());
     let schedule = snapshot_schedule(setup.snapshot_bytes, &setup.data, &storage);
     process_info::set_data_directory(setup.data);
@@ -243,7 +243,7 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
         versions: setup.versions,
         seed,
     };
-    let node = create_node(node, (findings, damage), clock, &options);
+    let node = create_node(node, (findings, damage), &mut files, clock, &options)?;
     let (snapshots, host_names) = (to_snapshots, HostNames::new(to_lookups));
     EventLoop {
         host,
@@ -283,9 +283,10 @@ fn start_declarations(
 fn create_node(
     setup: quorate_node::Setup,
     (findings, damage): (Findings, DamageAtStart),
+    files: &mut NodeFiles<Directory>,
     clock: Clock,
     options: &Options,
-) -> Node {
+) -> io::Result<Node> {
     static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
     let mut node = Node::new(setup, clock.present());
     node.group.watch_memory(process_info::measure_memory);
@@ -301,13 +302,16 @@ fn create_node(
     node.auto_membership.is_enabled = options.auto_membership;
     node.ports.has_certificate_users = options.has_certificate_users;
     node.ports.announce_dashboard(options.http_url.clone());
+    if let Some(address) = files.read_successor().map_err(io::Error::other)? {
+        node.group.start_superseded(&address, &mut node.peers);
+    }
     findings.hand_to(&mut node.group.replica);
     node.group.protect_files(clock.now(), damage);
     node.group.replica.entry_time.clock = Some(|| CLOCK.now());
     let modes = node.ports.redis.state().modes;
     modes.tcp_keepalive.set(options.tcp_keepalive);
     modes.socket_mode.set(options.socket_mode);
-    node
+    Ok(node)
 }
 
 /// Logs and returns the limit for the clients of each port. Also returns the number of file descriptors for

@@ -79,7 +79,7 @@ impl World {
         (0..self.machines.len()).for_each(|other| self.forget_directory(other));
         self.format_directory(at, self.cluster(), Vec::new(), last.index);
         let (data, now) = (&self.machines[at].data, self.local_time(at).wall);
-        write_first_snapshot(data.snapshot_disk.clone(), data.settings.identity, last, &mut store, now)
+        write_first_snapshot(data.snapshot_disk.clone(), data.settings.identity, last, &mut store, None, now)
             .expect("an empty disk has space for a snapshot");
         let log = wal::create(data.log_disk.clone(), data.settings.identity, data.settings.options);
         begin_first_log(&mut log.expect("the log is unused"), last).expect("an empty disk has space");

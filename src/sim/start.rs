@@ -9,6 +9,7 @@ use quorate_group::recovery::{Storage, StorageError};
 use quorate_node::Node;
 use quorate_raft::{Index, NodeId, Recovered};
 use quorate_storage::disk::{DurabilityBug, SimDisk, Survival};
+use quorate_storage::node_files::NodeFiles;
 
 use crate::bug::Bug;
 use crate::clients::ADMINISTRATOR_PASSWORD;
@@ -234,6 +235,9 @@ impl World {
         };
         let mut node = Node::new(setup, self.local_time(at));
         node.auto_membership.is_enabled = self.settings.has_auto_membership();
+        if let Ok(Some(address)) = NodeFiles::new(self.machines[at].data.file_disk.fork()).read_successor() {
+            node.group.start_superseded(&address, &mut node.peers);
+        }
         findings.hand_to(&mut node.group.replica);
         self.protect_files(at, &mut node, damage);
         Process { node, workers }

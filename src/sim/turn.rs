@@ -207,6 +207,11 @@ impl Surroundings for SimulatedMachine<'_> {
         Ok(())
     }
 
+    fn store_successor(&mut self, address: &str) -> bool {
+        let disk = self.world.machines[self.at].data.file_disk.clone();
+        NodeFiles::new(disk).write_successor(Some(address)).is_ok()
+    }
+
     fn carry_out(&mut self, _: Now, action: Action) {
         let SimulatedMachine { world, at, .. } = self;
         if world.is_dropped_by_bug(*at, &action) {

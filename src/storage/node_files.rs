@@ -1,4 +1,4 @@
-//! The two small files in a data directory. Each data directory has a random id, its incarnation. The file
+//! The small files in a data directory. Each data directory has a random id, its incarnation. The file
 //! `identity` contains the incarnation, the cluster and the initial voters; `peers` contains the incarnations
 //! of the other members. A member whose incarnation has changed has lost its disk (R18).
 //!
@@ -33,6 +33,9 @@ pub const PEERS: &str = "peers";
 
 /// The name of the file with the incarnation of a directory that is not formatted yet.
 pub const INCARNATION: &str = "incarnation";
+
+/// The name of the file that keeps a node from serving, because another cluster has superseded its own.
+pub const SUCCESSOR: &str = "successor";
 
 /// The temporary name of a file until it replaces the old one.
 const UNFINISHED: &str = "unfinished";
@@ -154,11 +157,32 @@ impl<D: Disk> NodeFiles<D> {
     /// Removes the file of [`NodeFiles::keep_incarnation`] from a formatted directory. Otherwise the
     /// directory could lose its other files, and keep its incarnation.
     pub fn remove_incarnation(&mut self) -> Result<(), FileError> {
-        match self.disk.remove(INCARNATION) {
+        self.remove(INCARNATION)
+    }
+
+    /// Where the successor of this node's cluster was found; `None` if it has none.
+    pub fn read_successor(&mut self) -> Result<Option<String>, FileError> {
+        match self.read(SUCCESSOR) {
+            // The text is only for the operator.
+            Err(FileError::Damaged { .. }) => Ok(Some("an unknown address".to_owned())),
+            text => Ok(text?.map(|text| text.body.trim_end().to_owned())),
+        }
+    }
+
+    /// Records where the successor was found, or with `None` that there is none.
+    pub fn write_successor(&mut self, address: Option<&str>) -> Result<(), FileError> {
+        match address {
+            Some(address) => self.write(SUCCESSOR, &format!("{address}\n")),
+            None => self.remove(SUCCESSOR),
+        }
+    }
+
+    fn remove(&mut self, file: &'static str) -> Result<(), FileError> {
+        match self.disk.remove(file) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed
                 .and_then(|()| self.disk.sync_directory())
-                .map_err(|error| FileError::Failed { file: INCARNATION, error }),
+                .map_err(|error| FileError::Failed { file, error }),
         }
     }
 

@@ -260,5 +260,9 @@ rules! {
         MemoryPool,
         /// Nodes tell a new member which log entries are about earlier members with its id.
         FirstEntries,
+        /// A membership names the data directories, and the nodes that should be members.
+        Rosters,
+        /// Nodes tell each other on every new connection which entries are committed.
+        CommitReports,
     }
 }

@@ -111,6 +111,8 @@ class Cluster(Demo):
                  options: Optional[List[str]] = None):
         arguments = ["--program", program, "--nodes", str(nodes)]
         arguments += ["--tcp"] if tcp_peers else []
-        # Benchmarks also run earlier releases, which lack the setting.
-        arguments += ["--", "--auto-membership"] if program == build.BINARY else ["--"]
+        # Benchmarks also run earlier releases, which lack the setting. With it, fewer than three
+        # nodes would wait for others.
+        is_automatic = program == build.BINARY and nodes >= 3
+        arguments += ["--", "--auto-membership"] if is_automatic else ["--"]
         super().__init__(build.BINARY, directory, [*arguments, *(options or [])])

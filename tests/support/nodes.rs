@@ -315,6 +315,10 @@ impl Nodes {
         if let Some(latest) = self.versions.get(&id) {
             command.env("TEST_CLUSTER_VERSION", latest.to_string());
         }
+        if self.size < 3 {
+            // Otherwise, each such cluster would wait for seconds whether other members call it.
+            command.env("TEST_NO_CREATION_DELAY", "1");
+        }
         if env::var_os("QUORATE_IO_THREADS").is_none() {
             command.env("QUORATE_IO_THREADS", if self.setup.has_io_threads { "2" } else { "0" });
         }

@@ -45,8 +45,8 @@ pub use output_limits::{OutputLimit, OutputLimits};
 pub use shard_counts::ShardCounts;
 pub use slow_log::SlowCommand;
 pub use statistics::{
-    CommandCounts, FileHealth, KeyCounts, LeaderChange, RecentLatencies, Rejection, SharedStatistics,
-    Statistics,
+    CommandCounts, FileHealth, KeyCounts, LeaderChange, MemberHealth, RecentLatencies, Rejection,
+    SharedStatistics, Statistics,
 };
 pub use subscriptions::{
     Kind as SubscriptionKind, Scope, SharedSubscriptions, SubscriptionCounts, Subscriptions,

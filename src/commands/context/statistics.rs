@@ -44,11 +44,24 @@ pub struct FileHealth {
     pub lacks_entries: bool,
 }
 
+/// What a node knows about nodes that should be members of its cluster, and are not.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct MemberHealth {
+    /// The nodes that are wanted as voters, and are no members at present.
+    pub missing: Vec<NodeId>,
+    /// The nodes that run with the data of another cluster.
+    pub foreign: Vec<NodeId>,
+    /// Whether a recovered or restored cluster has replaced that of this node.
+    pub is_superseded: bool,
+}
+
 /// Counters and latencies of a node since its start.
 #[derive(Debug, Default)]
 pub struct Statistics {
     /// Damage in the files.
     pub files: FileHealth,
+    /// Nodes that are missing, or belong to another cluster.
+    pub members: MemberHealth,
     /// The nodes at which a write to the log does not end.
     pub stalled_disks: Vec<NodeId>,
     /// What was refused for lack of memory or disk space.
@@ -427,7 +440,7 @@ impl Statistics {
         (self.leader_changes, self.last_leader_changes) = (old.leader_changes, old.last_leader_changes);
         (self.slow_log, self.latency_events) = (old.slow_log, old.latency_events);
         self.archive = old.archive;
-        self.link_failures = old.link_failures;
+        (self.link_failures, self.members) = (old.link_failures, old.members);
         let before = old.key_counts_before;
         self.key_counts_before = KeyCounts {
             evicted: before.evicted + counts.evicted,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_base::limits::REPLICAS_MAX;
 use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Span};
 use quorate_net::{Address, Url};
@@ -49,6 +50,9 @@ pub(super) struct Inquirer {
     pub(super) pause: Span,
     /// The leader that another node has named. It need not be in `peers`.
     leader: Option<(NodeId, Address)>,
+    /// Nodes with data that have called this one, and are not in `peers`. They are asked until they are
+    /// empty, so one without an address never answers.
+    callers: BTreeMap<NodeId, Option<Address>>,
 }
 
 impl Inquirer {
@@ -62,6 +66,14 @@ impl Inquirer {
             next_step: Instant(0),
             pause: PAUSE_MAX,
             leader: None,
+            callers: BTreeMap::new(),
+        }
+    }
+
+    /// Asks this node, too, from the next round on.
+    pub(super) fn add_caller(&mut self, id: NodeId, address: &str) {
+        if !self.settings.ids().contains(&id) && self.callers.len() < REPLICAS_MAX {
+            self.callers.insert(id, Address::parse_only(address, Url::Peer).ok());
         }
     }
 
@@ -74,8 +86,10 @@ impl Inquirer {
         let until = now + election_timeout.times(2).max(ANSWER_TIMEOUT_MIN);
         (self.answers, self.next_step) = (Some(Answers::new()), until);
         let own = peers.iter().find(|(id, _)| id == from).map(|(_, address)| address.to_string());
-        let leader = self.leader.take().filter(|(leader, _)| peers.iter().all(|(id, _)| id != leader));
-        let others = peers.iter().cloned().chain(leader).filter(|(id, _)| id != from);
+        let callers = self.callers.iter().filter_map(|(id, address)| Some((*id, address.clone()?)));
+        // The last address of a node counts.
+        let nodes: BTreeMap<_, _> = callers.chain(self.leader.take()).chain(peers.iter().cloned()).collect();
+        let others = nodes.into_iter().filter(|(id, _)| id != from);
         let ask = |(to, address)| {
             let inquiry = Inquiry {
                 nonce: self.prng.next_u64(),
@@ -99,6 +113,9 @@ impl Inquirer {
         if let Ok(Answer::AskLeader(leader, address)) = &answer {
             self.leader = Address::parse_only(address, Url::Peer).ok().map(|address| (*leader, address));
         }
+        if let Ok(Answer::Empty(..)) = answer {
+            self.callers.remove(&node);
+        }
         self.answers.as_mut()?.insert(node, answer.clone());
         answer.ok()
     }
@@ -108,6 +125,9 @@ impl Inquirer {
         let mut answers = self.answers.take_if(|_| self.open.is_empty() || self.next_step <= now)?;
         let silent = std::mem::take(&mut self.open).into_values();
         answers.extend(silent.map(|node| (node, Err("no answer".to_owned()))));
+        for node in self.callers.keys() {
+            answers.entry(*node).or_insert_with(|| Err("it has data, and is not in peers".to_owned()));
+        }
         self.next_step = now + self.settings.election_timeout.divided(5).min(self.pause);
         self.pause = self.pause.times(2).min(PAUSE_MAX);
         Some(answers)

@@ -129,13 +129,13 @@ impl Answer {
     }
 }
 
-fn frame(message: &impl Serialize) -> Vec<u8> {
+pub(crate) fn frame(message: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
     append_frame(&mut bytes, INQUIRIES, |buffer| codec::encode_into(message, buffer));
     bytes
 }
 
-fn body(bytes: &[u8]) -> Result<&[u8], String> {
+pub(crate) fn body(bytes: &[u8]) -> Result<&[u8], String> {
     match Frames::new(bytes, INQUIRIES, MESSAGE_BYTES_MAX).next() {
         Some(Ok(body)) => Ok(body),
         Some(Err(FrameError::WrongCluster(_))) => Err("it runs a release without auto-membership".to_owned()),

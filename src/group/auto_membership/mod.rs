@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! empty node       leader
-//! Inquiry    ->             removes the member with this id, if that has stopped replying
+//! Inquiry    ->             removes the member with this id, if that has stopped replying, and keeps its seat
 //! Inquiry    ->
 //!            <-    Join     the cluster, and the first log entry that may add the node
 //! (formats its directory, and starts)
@@ -15,10 +15,10 @@
 //!
 //! All of these are ordinary membership changes, so they need a majority, and cannot cost it.
 
+pub(crate) mod changes;
 mod inquirer;
 pub mod message;
 mod newcomer;
-mod removals;
 mod running;
 mod waiting;
 

@@ -4,6 +4,9 @@
 //! empty directories on all nodes. A directory never becomes empty again without a new incarnation, so they
 //! were all empty at one moment between these rounds. The cluster consists of exactly these directories: a
 //! node that loses its disk afterwards is no founder, and needs a majority to return.
+//!
+//! The cluster may have grown beyond the setting `peers` of this node. So the nodes that call it must be
+//! empty, too.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +19,10 @@ use super::InquirySettings;
 use super::inquirer::{Answers, Inquirer, Question, Reply};
 use super::message::{Answer, Inquiry};
 use super::waiting::Waiting;
+use crate::peers::call_interval_max;
+
+/// With fewer nodes in `peers`, their empty disks say too little, so the node waits for calls of others.
+const CONCLUSIVE_PEERS_MIN: usize = 3;
 
 /// How to format the data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -39,6 +46,9 @@ pub struct Newcomer {
     empty: Option<Vec<(NodeId, Option<Incarnation>)>>,
     /// The last directory with which the node with the lowest id has asked.
     creator: Option<Incarnation>,
+    /// How long after its first turn this node creates no cluster.
+    creation_delay: Span,
+    started_at: Option<Instant>,
     /// The decision, which never changes.
     pub first_start: Option<FirstStart>,
     /// Why this node waits. The caller takes the text, and logs it.
@@ -48,7 +58,14 @@ pub struct Newcomer {
 impl Newcomer {
     /// The incarnation in the settings must be on the disk, so that it is the same after a restart.
     pub fn new(settings: InquirySettings, new_cluster: ClusterId, seed: u64) -> Newcomer {
+        let is_conclusive = settings.peers.len() >= CONCLUSIVE_PEERS_MIN;
         Newcomer {
+            creation_delay: if is_conclusive {
+                Span(0)
+            } else {
+                call_interval_max(settings.election_timeout)
+            },
+            started_at: None,
             waiting: Waiting::new(settings.election_timeout),
             inquirer: Inquirer::new(settings, seed),
             new_cluster,
@@ -65,13 +82,24 @@ impl Newcomer {
         self
     }
 
+    /// For a node that no other one can call.
+    pub fn without_creation_delay(self) -> Newcomer {
+        Newcomer { creation_delay: Span(0), ..self }
+    }
+
+    /// Records that the member of a cluster has tried to connect, and has sent this address of its own.
+    pub fn record_call(&mut self, from: NodeId, address: &str) {
+        self.inquirer.add_caller(from, address);
+    }
+
     /// Returns the inquiries to send now. To be called after each reply, and at [`Newcomer::deadline`].
     pub fn turn(&mut self, now: Instant) -> Vec<Question> {
+        let has_waited = *self.started_at.get_or_insert(now) + self.creation_delay <= now;
         if let Some(answers) = self.inquirer.end_round(now) {
             let empty = self.all_empty(&answers);
             let is_confirmed = std::mem::replace(&mut self.empty, empty.clone()) == empty;
             let InquirySettings { id, incarnation, peers, .. } = &self.inquirer.settings;
-            if let Some(mut founders) = empty.filter(|_| is_confirmed && peers[0].0 == *id) {
+            if let Some(mut founders) = empty.filter(|_| is_confirmed && has_waited && peers[0].0 == *id) {
                 founders.insert(0, (*id, Some(*incarnation)));
                 self.become_founder(self.new_cluster, &founders);
             }

@@ -276,6 +276,15 @@ pub struct NotForUs {
 ///
 /// When the bytes are invalid, the hello is meant for another node, or the caller has another secret.
 pub fn cluster_of_caller(input: &[u8], id: NodeId, secret: &[u8]) -> Result<Option<ClusterId>, NotForUs> {
+    Ok(hello_of_caller(input, id, secret)?.map(|(cluster, _)| cluster))
+}
+
+/// Like [`cluster_of_caller`], and also returns the hello.
+pub fn hello_of_caller(
+    input: &[u8],
+    id: NodeId,
+    secret: &[u8],
+) -> Result<Option<(ClusterId, Hello)>, NotForUs> {
     let Some(cluster) = cluster_of(input) else { return Ok(None) };
     let Some(frame) = Frames::new(input, cluster, HANDSHAKE_FRAME_BYTES).next() else { return Ok(None) };
     let message = frame.ok().and_then(|body| codec::decode(body).ok());
@@ -291,7 +300,7 @@ pub fn cluster_of_caller(input: &[u8], id: NodeId, secret: &[u8]) -> Result<Opti
     } else if from == id {
         format!("the two nodes have the same id, {id} (setting id)")
     } else {
-        return Ok(Some(cluster));
+        return Ok(Some((cluster, greeting.hello)));
     };
     Err(NotForUs { reply: rejection(cluster, &reason), reason })
 }

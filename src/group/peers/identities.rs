@@ -8,10 +8,13 @@
 //!
 //! # The rule
 //!
-//! **The data directory of a member is the first one that is known to contain the log entry that added the
-//! member.** A node says in its [`Hello`] which entry added it, according to its own log, and repeats the
-//! hello on open connections when it receives that entry. If this is the entry that added the member
-//! according to the receiver's configuration, the receiver records the incarnation, and rejects all others.
+//! **A member has the data directory that the log names** in its [`Roster`]. Every node records these
+//! directories in a file, too, because its log can be damaged.
+//!
+//! The leader names the first directory that is known to contain the log entry that added the member. Until
+//! then, and before cluster version 8, each node applies that rule by itself. A node says in its [`Hello`]
+//! which entry added it, and repeats the hello on open connections when it receives that entry. If the
+//! receiver's configuration agrees, the receiver records the incarnation, and rejects all others.
 //!
 //! * A data directory that was replaced before its id was added again does not contain the new entry. So its
 //!   process is never taken for the new member, not even if its messages arrive late.
@@ -43,8 +46,8 @@
 //!
 //! * Releases before cluster version 8 do not name that entry. While a new node receives the log from such a
 //!   leader, it may take the entry of an earlier member for its own.
-//! * If a founder is wiped and bootstrapped again before this node has ever been connected to it, this node
-//!   does not notice, since there is nothing to compare with.
+//! * If a founder is wiped and bootstrapped again before the log names it, and before this node has ever been
+//!   connected to it, this node does not notice, since there is nothing to compare with.
 //!
 //! This module uses no sockets and files. `Peers` calls it for each connection, and the server or the
 //! simulator stores the recorded identities ([`NodeFiles`](quorate_storage::node_files::NodeFiles)).
@@ -57,6 +60,8 @@ use quorate_raft::{Index, Membership, NodeId};
 use quorate_storage::node_files::MemberIdentity;
 use quorate_store::{NodeVersions, UnsupportedVersion};
 use serde::{Deserialize, Serialize};
+
+use crate::roster::Roster;
 
 /// What a founder records under its own id when it learns that it has lost its disk.
 const LOST: MemberIdentity = MemberIdentity { added_by: Index(0), incarnation: Incarnation(0) };
@@ -145,6 +150,8 @@ pub struct PeerIdentities {
     peers: BTreeMap<NodeId, Option<Index>>,
     /// All members that are no learners.
     voters: BTreeSet<NodeId>,
+    /// That of the latest configuration.
+    roster: Roster,
     /// For each member whose identity is known, its data directory and the entry that added it.
     recorded: BTreeMap<NodeId, MemberIdentity>,
     /// Whether this node knows that it has lost its disk. This remains if the record cannot be stored.
@@ -177,6 +184,7 @@ impl PeerIdentities {
             is_first_entry_stored: true,
             peers,
             voters,
+            roster: Roster::default(),
             has_lost_disk: recorded.get(&node) == Some(&LOST),
             is_loss_new: false,
             keeps_records: false,
@@ -186,7 +194,7 @@ impl PeerIdentities {
     }
 
     /// Applies another configuration. All connections have to be checked again, with
-    /// [`PeerIdentities::accept`]. Returns the nodes whose recorded identities were removed. This has to be
+    /// [`PeerIdentities::accept`]. Returns the nodes whose recorded identities have changed. This has to be
     /// stored, because an entry that adds a member can be truncated and replaced by another one at the same
     /// index.
     pub fn configure(&mut self, peers: &[NodeId], membership: &Membership) -> Vec<NodeId> {
@@ -197,6 +205,9 @@ impl PeerIdentities {
         let own = own.filter(|added_by| *added_by >= self.first_entry);
         // Keep the value when the node is removed: the removal may be uncommitted, and can be truncated.
         self.added_by = own.or(self.added_by);
+        self.roster = Roster::of(membership);
+        let other = self.other_directory();
+        self.added_by.take_if(|own| other.is_some_and(|other| other.added_by >= *own));
         self.has_lost_disk &= self.added_by <= Some(Index(0));
         let voters = membership.members().iter().filter(|member| !member.role.is_learner());
         self.voters = voters.map(|member| member.id).collect();
@@ -205,9 +216,38 @@ impl PeerIdentities {
         let keeps_own = self.has_lost_disk || self.first_entry > Index(0);
         let keeps_other = |id: &NodeId| self.keeps_records || self.peers.contains_key(id);
         let is_kept = |id: &NodeId| if *id == self.node { keeps_own } else { keeps_other(id) };
-        let removed: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
-        self.recorded.retain(|id, _| !removed.contains(id));
-        removed
+        let mut changed: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
+        self.recorded.retain(|id, _| !changed.contains(id));
+        for id in peers.iter().filter(|id| **id != self.node) {
+            if let Some(known) = self.known(*id)
+                && self.recorded.insert(*id, known) != Some(known)
+            {
+                changed.push(*id);
+            }
+        }
+        changed
+    }
+
+    /// The roster of the latest configuration.
+    pub(crate) fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    /// The member with the id of this node, if the log names another directory for it.
+    fn other_directory(&self) -> Option<MemberIdentity> {
+        self.roster.identity(self.node).filter(|named| named.incarnation != self.incarnation)
+    }
+
+    /// The data directory of a member, if it is known.
+    pub(crate) fn known(&self, id: NodeId) -> Option<MemberIdentity> {
+        if id == self.node {
+            return Some(MemberIdentity { added_by: self.added_by?, incarnation: self.incarnation });
+        }
+        let (recorded, added_by) = (self.recorded.get(&id).copied(), self.added_by(id));
+        // A damaged log may end before the member was replaced. Any other record with another entry belongs
+        // to an earlier member with the same id.
+        let after_log = recorded.filter(|it| self.keeps_records && Some(it.added_by) > added_by);
+        after_log.or(self.roster.identity(id)).or(recorded.filter(|it| Some(it.added_by) == added_by))
     }
 
     /// Whether this node has bootstrapped the cluster, instead of being added to it.
@@ -224,7 +264,8 @@ impl PeerIdentities {
     /// have lost the entry that added it. It does not campaign anyway, and its vote only counts at nodes that
     /// have recorded its data directory.
     pub fn must_abstain(&self, is_repairing: bool) -> bool {
-        self.has_lost_disk || self.first_entry > Index(0) && self.added_by.is_none() && !is_repairing
+        let waits_for_entry = self.first_entry > Index(0) && self.added_by.is_none();
+        self.has_lost_disk || (waits_for_entry || self.other_directory().is_some()) && !is_repairing
     }
 
     /// Whether the cluster may have had entries after `index` before it got the data directory of this node.
@@ -303,14 +344,12 @@ impl PeerIdentities {
 
     /// The first message on a connection to another node.
     pub fn hello(&self, to: NodeId, process: Process, address: &str) -> Hello {
-        // A recorded identity with another `added_by` belongs to an earlier member with the same id.
-        let known = self.recorded.get(&to).filter(|known| Some(known.added_by) == self.added_by(to));
         Hello {
             from: self.node,
             to,
             incarnation: self.incarnation,
             added_by: self.added_by.filter(|_| !self.has_lost_disk),
-            known: known.copied(),
+            known: self.known(to),
             process,
             address: address.into(),
             versions: self.versions,
@@ -343,8 +382,7 @@ impl PeerIdentities {
             });
         }
         let added_by = self.added_by(hello.from);
-        let known = self.recorded.get(&hello.from).filter(|known| Some(known.added_by) == added_by);
-        let is_valid = match known {
+        let is_valid = match self.known(hello.from) {
             Some(known) => known.incarnation == hello.incarnation,
             // Only a learner can lack the entry that added it.
             None => hello.added_by >= added_by || !self.voters.contains(&hello.from),
@@ -606,6 +644,35 @@ mod tests {
             Err(Rejection::DiskReplaced(NodeId(3))),
             "though nothing was recorded"
         );
+    }
+
+    /// That configuration, in which the log names this directory of node 3.
+    fn naming(membership: Membership, incarnation: Incarnation) -> Membership {
+        let (mut roster, added_by) = (Roster::of(&membership), membership.get(NodeId(3)).unwrap().since);
+        roster.name_directories(|id| (id == NodeId(3)).then_some(MemberIdentity { added_by, incarnation }));
+        membership.with_note(&roster.to_note())
+    }
+
+    #[test]
+    fn only_the_directory_that_the_log_names_is_a_member() {
+        let membership = naming(founders(), OLD_DISK);
+        for (disk, is_member) in [(OLD_DISK, true), (NEW_DISK, false)] {
+            let hello = hello_of_3(disk, Some(&founders()), 1);
+            assert_eq!(configured(1, &membership).check(&hello).is_ok(), is_member, "they have never met");
+            let mut three = PeerIdentities::new(NodeId(3), disk, true, BTreeMap::new());
+            configure(&mut three, &membership);
+            assert_eq!(three.must_abstain(false), !is_member);
+        }
+    }
+
+    #[test]
+    fn a_log_that_has_lost_a_replacement_does_not_bring_back_the_old_directory() {
+        let recorded = configured(1, &naming(with_node_3_again(), NEW_DISK)).recorded().clone();
+        let mut damaged = PeerIdentities::new(NodeId(1), Incarnation(10), true, recorded);
+        damaged.keeps_records = true;
+        configure(&mut damaged, &naming(founders(), OLD_DISK));
+        assert_eq!(damaged.check(&hello_of_3(NEW_DISK, None, 1)), Ok(()));
+        assert!(damaged.check(&hello_of_3(OLD_DISK, Some(&founders()), 1)).is_err());
     }
 
     #[test]

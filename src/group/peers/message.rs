@@ -12,7 +12,7 @@ use super::client_addresses::ClientAddresses;
 use super::clients_message::ClientsMessage;
 use super::cluster_key::Mac;
 use super::handshake::Greeting;
-use crate::{RepairMessage, StateReport};
+use crate::{CommitReport, RepairMessage, StateReport};
 
 /// A message between two nodes. It is sent in a frame.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -127,4 +127,9 @@ pub enum PeerMessage {
     /// No log entry before this one has added the receiver. Sent on every new connection to a member that
     /// does not vote, before any entry. Needs cluster version 8.
     FirstEntry(Index),
+    /// What the sender knows to be committed (R41). Sent on every new connection. Needs cluster version 8.
+    Committed(CommitReport),
+    /// The nodes in the sender's setting `peers`; none without `auto-membership`. Sent on every new
+    /// connection. Needs cluster version 8.
+    Listed(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<NodeId>),
 }

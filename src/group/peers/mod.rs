@@ -51,10 +51,13 @@ pub(crate) use incoming::Incoming;
 use inquiries::Inquiries;
 pub use message::PeerMessage;
 pub use outbox::Outbox;
+pub(crate) use outgoing::call_interval_max;
 use outgoing::{Outgoing, OutgoingState, Response, Timeouts};
 use quorate_base::codec;
 use quorate_base::identity::ClusterId;
-use quorate_base::limits::{CLIENT_ADDRESS_BYTES_MAX, PEER_OUTPUT_RESERVE_BYTES, READ_BYTES_PER_TURN};
+use quorate_base::limits::{
+    CLIENT_ADDRESS_BYTES_MAX, PEER_OUTPUT_RESERVE_BYTES, READ_BYTES_PER_TURN, REPLICAS_MAX,
+};
 use quorate_base::prng::Prng;
 use quorate_base::small_map::SmallMap;
 use quorate_base::time::{Instant, Span};
@@ -124,6 +127,11 @@ pub struct Peers {
     sentinel_addresses: BTreeMap<NodeId, [ClientAddresses; 2]>,
     /// The URL of the etcd port of each node, this node included.
     etcd_urls: BTreeMap<NodeId, Box<str>>,
+    /// The setting `peers` of each other node with `auto-membership`.
+    lists: BTreeMap<NodeId, Vec<NodeId>>,
+    /// Whether the members, their directories or their lists have changed since a leader has last compared
+    /// them with the roster.
+    pub(crate) has_roster_news: bool,
     timeouts: Timeouts,
     /// The connections that this node opens, and on which it sends.
     outgoing: SmallMap<NodeId, Outgoing>,
@@ -178,6 +186,8 @@ impl Peers {
             id,
             own_address: own.map_or_else(Box::default, |(_, address)| address.to_string().into()),
             addresses: PeerAddresses::new(&addresses),
+            lists: BTreeMap::new(),
+            has_roster_news: true,
             timeouts,
             outgoing: SmallMap::default(),
             output_bytes_max: usize::MAX,
@@ -204,6 +214,29 @@ impl Peers {
     /// The other nodes in the setting `peers`.
     pub fn listed(&self) -> impl Iterator<Item = NodeId> {
         self.addresses.listed().filter(|id| *id != self.id)
+    }
+
+    /// The address of a node with the highest priority.
+    pub(crate) fn first_address(&self, id: NodeId) -> Option<Address> {
+        self.addresses.find(id)
+    }
+
+    /// The nodes at whose addresses a process runs that has rejected this node, or was rejected by it.
+    pub(crate) fn rejecting(&self) -> impl Iterator<Item = (NodeId, &Address)> {
+        let rejecting = self.outgoing.iter().filter(|(_, it)| !it.rejection.is_empty() && !it.is_connected());
+        rejecting.map(|(id, outgoing)| (id, &outgoing.address))
+    }
+
+    /// Handles [`PeerMessage::Listed`].
+    pub(crate) fn record_list(&mut self, from: NodeId, nodes: Vec<NodeId>) {
+        self.lists.retain(|id, _| *id != from && self.incoming.is_connected(*id));
+        self.lists.extend((1..=REPLICAS_MAX).contains(&nodes.len()).then_some((from, nodes)));
+        self.has_roster_news = true;
+    }
+
+    /// The setting `peers` of a node that is connected, and has `auto-membership`.
+    pub(crate) fn list_of(&self, id: NodeId) -> Option<&[NodeId]> {
+        self.lists.get(&id).filter(|_| self.incoming.is_connected(id)).map(Vec::as_slice)
     }
 
     /// Where clients reach a node, with or without TLS; empty if that is unknown.
@@ -249,10 +282,10 @@ impl Peers {
         self.key.sign(statement)
     }
 
-    /// The secret of the cluster, for connections between shards.
-    pub(super) fn key_for_shards(&self) -> ClusterKey {
+    /// The secret of the cluster, for frames with another cluster id.
+    pub(super) fn key_for(&self, cluster: ClusterId) -> ClusterKey {
         let mut key = self.key.clone();
-        key.cluster = BETWEEN_SHARDS;
+        key.cluster = cluster;
         key
     }
 
@@ -282,6 +315,7 @@ impl Peers {
     /// while they are connected to this node. Also checks which incoming connections are still allowed.
     pub fn configure(&mut self, now: Instant, peers: &[NodeId], membership: &Membership) {
         let own_added_by_before = self.identities.own_added_by();
+        self.has_roster_news = true;
         self.addresses.configure(membership);
         self.client_addresses.retain(|id, _| *id == self.id || peers.contains(id));
         self.sentinel_addresses.retain(|id, _| *id == self.id || peers.contains(id));
@@ -547,6 +581,7 @@ impl Peers {
         }
         for hello in changes.accepted.values() {
             self.accepted.push(hello.from);
+            self.lists.remove(&hello.from);
             let is_new = self.addresses.record(hello.from, &hello.address);
             if is_new {
                 self.send_to_all(&PeerMessage::Address(hello.from, hello.address.clone()));
@@ -569,7 +604,7 @@ impl Peers {
 
     /// A node has connected to this one, so it is running. If the connection to it is closed, opens that at
     /// once. `has_restarted`: it runs in a new process.
-    fn connect_back(&mut self, now: Instant, to: NodeId, has_restarted: bool) {
+    pub(crate) fn connect_back(&mut self, now: Instant, to: NodeId, has_restarted: bool) {
         let is_stuck = |outgoing: &Outgoing| outgoing.is_opening_slowly(now, &self.timeouts);
         if has_restarted && self.outgoing.get(to).is_some_and(is_stuck) {
             self.close(now, to);
@@ -800,6 +835,7 @@ impl Peers {
     /// Called after the attempt to store the identities. If it has failed, the new identities are forgotten
     /// and their nodes are rejected; these nodes connect again later.
     pub fn identities_stored(&mut self, result: &Result<(), String>) {
+        self.has_roster_news = true;
         for id in std::mem::take(&mut self.storing) {
             if let Err(error) = result {
                 self.identities.forget(id);

@@ -45,6 +45,12 @@ impl Timeouts {
     }
 }
 
+/// Within this time after its start, a node is called by the members that can reach it: the longest pause,
+/// and the rest of an attempt whose packet was lost.
+pub(crate) fn call_interval_max(election_timeout: Span) -> Span {
+    Timeouts::new(election_timeout).retry_max.times(3)
+}
+
 /// Maximum number of different failures (address and cause) that are reported until the connection is open.
 const REPORTED_MAX: usize = 16;
 

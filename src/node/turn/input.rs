@@ -67,7 +67,7 @@ impl Node {
 
     /// Handles the messages of other nodes, and the changes of the connections to them.
     fn receive_from_peers(&mut self, now: Now) {
-        let mut others = Vec::new();
+        let (mut others, directory) = (Vec::new(), self.peers.identities.incarnation());
         // Most messages are for the replica and go there directly.
         self.peers.turn(now.monotonic, &mut |from, message| {
             self.group.silence.record_message(now.monotonic, from);
@@ -78,6 +78,9 @@ impl Node {
                 }
                 // The reply to a later heartbeat depends on it.
                 PeerMessage::Progress(progress) => self.group.replica.receive_progress(from, progress),
+                PeerMessage::Committed(report) => {
+                    self.group.receive_commit_report(now.monotonic, report, directory)
+                }
                 message => others.push((from, message)),
             }
         });
@@ -100,9 +103,13 @@ impl Node {
         if std::mem::take(&mut self.peers.has_lost_data) {
             self.group.replica.data_lost();
         }
+        self.group.look_for_successor(now, &mut self.peers);
+        // A superseded node must not be added anywhere.
+        self.auto_membership.is_enabled &= !self.group.is_superseded();
         self.auto_membership.turn(now, &mut self.group.replica, &mut self.peers);
-        let is_repairing = self.group.replica.lost_end().is_some();
-        self.group.replica.abstain(now, self.peers.identities.must_abstain(is_repairing));
+        let abstains =
+            self.group.is_superseded() || self.peers.identities.must_abstain(self.group.lacks_entries());
+        self.group.replica.abstain(now, abstains);
         for peer in self.peers.accepted.drain(..) {
             self.group.pending.replies_lost(now.monotonic, peer);
         }

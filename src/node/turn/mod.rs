@@ -62,6 +62,12 @@ pub trait Surroundings {
     /// The text says what has failed. The node keeps running, and tries again later.
     fn store_identities(&mut self, identities: &BTreeMap<NodeId, MemberIdentity>) -> Result<(), String>;
 
+    /// Stores that a cluster at this address has superseded that of the node. Returns whether that has worked.
+    /// Without this, the next process has to find the successor again.
+    fn store_successor(&mut self, _address: &str) -> bool {
+        true
+    }
+
     /// Opens or closes a connection.
     fn carry_out(&mut self, now: Now, action: Action);
 
@@ -97,6 +103,10 @@ pub fn run<S: Surroundings>(surroundings: &mut S, now: Now) -> Result<(), S::Err
     if let Some(identities) = surroundings.node().storage.identities.take() {
         let stored = surroundings.store_identities(&identities);
         surroundings.node().identities_stored(&stored);
+    }
+    if let Some(address) = surroundings.node().group.successor_to_store(now.monotonic) {
+        let is_stored = surroundings.store_successor(&address);
+        surroundings.node().group.successor_stored(now.monotonic, is_stored);
     }
     surroundings.send(now);
     for action in surroundings.node().take_actions() {

@@ -55,6 +55,7 @@ impl Node {
         self.group.check_integrity(now, &mut self.peers, &mut self.shared.notices);
         let files = self.group.report_repairs(now.monotonic, &mut self.peers, &mut self.shared.notices);
         self.shared.clients.statistics.borrow_mut().files = files;
+        self.shared.clients.statistics.borrow_mut().members = self.group.member_health(&self.peers);
         let stalled_disks = self.group.report_stalled_disks(now.monotonic, &mut self.peers);
         self.shared.clients.statistics.borrow_mut().stalled_disks = stalled_disks;
         let has_leader = self.group.reachable_leader(&self.peers).is_some_and(|it| self.group.is_serving(it));

@@ -56,7 +56,7 @@ pub(super) fn format_directory(
     };
     info!("{} is empty; asking the other nodes whether there is a cluster", data.display());
     notify(ServiceState::Inquiring);
-    let waiter = Inquiring::new(inquiries, new_cluster, secret);
+    let waiter = Inquiring::new(inquiries, new_cluster, secret, !listeners.peers.is_empty());
     let found = without_clients(settings, listeners, |it| wait_as(waiter, it, certificates, signals))?;
     let Some(FirstStart { cluster, founders, identities }) = found else { return Ok(None) };
     match founders.is_empty() {

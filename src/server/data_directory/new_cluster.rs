@@ -45,7 +45,8 @@ pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Resu
         .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
     let lock = |path: &Path| Directory::open(path).map_err(|error| lock_failure(&error));
     let (mut files, disk) = (NodeFiles::new(lock(data)?), lock(&path)?);
-    write_first_snapshot(disk, identity, last, &mut store, now).map_err(|error| snapshot_failure(&error))?;
+    write_first_snapshot(disk, identity, last, &mut store, None, now)
+        .map_err(|error| snapshot_failure(&error))?;
     if store.has_long_revisions() {
         eprintln!(
             "WARNING: revisions must not go back, so they have more than 14 digits, which the cjson of Lua \

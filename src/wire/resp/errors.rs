@@ -7,6 +7,10 @@
 pub const REMOVED: &str =
     "CLUSTERDOWN nothing was done: this node was removed from its cluster; use another one";
 
+/// The reply of a node whose cluster has a successor.
+pub const SUPERSEDED: &str =
+    "CLUSTERDOWN nothing was done: a recovered cluster has superseded that of this node; use another one";
+
 /// The reply to a request that times out and cannot have taken effect.
 pub const NO_LEADER: &str =
     "CLUSTERDOWN nothing was done: no leader is known; an election is in progress, or a majority is down";

@@ -1,0 +1,68 @@
+//! Notices a data directory that has returned to an earlier state, as after a rollback of its machine (R41).
+//!
+//! Such a node has restarted, so all its connections are new. On each, it is told what is committed, and it
+//! then votes for no log without these entries. That is right for every node, so it needs no proof of a loss.
+//! A node that was the leader also knows what the receiver has acknowledged. If that is missing, the receiver
+//! counts as damaged.
+
+use quorate_base::identity::Incarnation;
+use quorate_base::time::Instant;
+use quorate_raft::{Index, NodeId, Position};
+use quorate_store::Rule;
+use serde::{Deserialize, Serialize};
+
+use crate::Group;
+use crate::group::send_if_supported;
+use crate::peers::{PeerMessage, Peers};
+
+/// What a node knows about the log that another one should have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CommitReport {
+    /// The receiver's directory. With another one, it may belong to another cluster with the same settings.
+    directory: Incarnation,
+    /// The last entry that the sender knows to be committed.
+    commit: Position,
+    /// A committed entry that the receiver has had on its disk.
+    acknowledged: Index,
+}
+
+impl Group {
+    /// If this node leads, records which committed entries its followers have on their disks.
+    pub(crate) fn record_acknowledgements(&mut self) {
+        let commit = self.replica.status().commit;
+        for member in self.replica.membership().members() {
+            if let Some(matched) = self.replica.matched(member.id) {
+                let acknowledged = self.acknowledged.entry(member.id).or_default();
+                *acknowledged = matched.min(commit).max(*acknowledged);
+            }
+        }
+    }
+
+    /// Sends the report on a new connection.
+    pub(crate) fn report_commit(&self, to: NodeId, peers: &mut Peers) {
+        let Some(known) = peers.identities.known(to) else { return };
+        // A learner has stored its own entry before it became a voter. Earlier entries may have been
+        // acknowledged by another directory.
+        let is_voter = self.replica.membership().get(to).is_some_and(|it| !it.role.is_learner());
+        let recorded = self.acknowledged.get(&to).copied().filter(|index| *index >= known.added_by);
+        let acknowledged = recorded.or(is_voter.then_some(known.added_by)).unwrap_or_default();
+        let commit = self.replica.commit_position();
+        let report = CommitReport {
+            directory: known.incarnation,
+            commit,
+            acknowledged: acknowledged.min(commit.index),
+        };
+        send_if_supported(to, Rule::CommitReports, &PeerMessage::Committed(report), peers);
+    }
+
+    /// Handles a report, before any later request for a vote. `own` is the directory of this node.
+    pub fn receive_commit_report(&mut self, now: Instant, report: CommitReport, own: Incarnation) {
+        if report.directory != own {
+            return;
+        }
+        self.replica.record_commit(now, report.commit);
+        if self.replica.status().last.index < report.acknowledged && !self.lacks_entries() {
+            self.record_older_copy(now, report.commit);
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! What the log says about the nodes of a cluster beside their roles: the data directory of each member, and
+//! which nodes should be members (R18, R40).
+//!
+//! The roster is the note of the membership, as JSON. Raft copies that note when an administrator changes the
+//! members, so [`Roster::of`] adapts it to the members.
+//!
+//! The setting `peers` of one node decides nothing. A node is no longer wanted when a majority of the voters
+//! has listed it, and a majority has then taken it out. So an outdated list removes nobody.
+
+mod lineage;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+pub use lineage::Lineage;
+use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_raft::{Index, MEMBERS_MAX, Member, MemberRole, Membership, NodeId};
+use quorate_storage::node_files::MemberIdentity;
+use quorate_store::Store;
+use serde::{Deserialize, Serialize};
+
+/// The largest number of former members that a roster keeps. The others only return by a command, or empty.
+const FORMER_MAX: usize = 32;
+
+/// The nodes of a cluster, and its origin.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Roster {
+    seats: BTreeMap<NodeId, Seat>,
+    /// `None` unless the cluster began with a recovery or a restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lineage: Option<Lineage>,
+    /// The peer addresses of nodes that this cluster replaces, as the operator has declared.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    replaces: Vec<String>,
+}
+
+/// One node id.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Seat {
+    /// The entry that has added the last member with this id. `None`: the seat waits for the next one.
+    since: Option<Index>,
+    /// The data directory of that member, once a leader knows it.
+    directory: Option<Incarnation>,
+    wish: Wish,
+}
+
+/// Whether a node should be a member, and why.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+enum Wish {
+    /// Wanted, although no majority has listed it in `peers`.
+    Added,
+    /// Wanted until a majority takes it out of `peers`.
+    Listed,
+    /// An administrator has removed it. That it is still listed means nothing.
+    Removed,
+    /// Not wanted until a majority lists it again.
+    Unlisted,
+}
+
+impl Seat {
+    const VACANT: Seat = Seat { since: None, directory: None, wish: Wish::Added };
+
+    fn is_wanted(&self) -> bool {
+        matches!(self.wish, Wish::Added | Wish::Listed)
+    }
+
+    /// Makes this a seat for a new member.
+    fn vacate(&mut self) {
+        *self = Seat { wish: if self.is_wanted() { self.wish } else { Wish::Added }, ..Seat::VACANT };
+    }
+}
+
+impl Roster {
+    /// The roster of a new cluster that continues an earlier one.
+    pub fn of_successor(lineage: Lineage, replaces: Vec<String>) -> Roster {
+        Roster { seats: BTreeMap::new(), lineage: Some(lineage), replaces }
+    }
+
+    /// The roster of a membership. Before cluster version 8, it names no directories.
+    pub fn of(membership: &Membership) -> Roster {
+        let mut roster: Roster = serde_json::from_str(membership.note()).unwrap_or_default();
+        // The seat of a member that leaves may be vacant already.
+        for member in membership.members().iter().filter(|member| member.role != MemberRole::Leaving) {
+            let seat = roster.seats.entry(member.id).or_insert(Seat::VACANT);
+            if seat.since != Some(member.since) {
+                seat.vacate();
+                seat.since = Some(member.since);
+            }
+        }
+        let mut former = 0;
+        roster.seats.retain(|id, seat| {
+            if membership.get(*id).is_some() || seat.since.is_none() && seat.is_wanted() {
+                return true;
+            }
+            *seat = Seat { wish: if seat.is_wanted() { Wish::Removed } else { seat.wish }, ..Seat::VACANT };
+            former += 1;
+            former <= FORMER_MAX
+        });
+        roster
+    }
+
+    /// The text for [`Membership::note`].
+    pub fn to_note(&self) -> String {
+        serde_json::to_string(self).expect("all keys are numbers")
+    }
+
+    /// The lineage of the cluster with this id in its files, and this store.
+    pub fn lineage(&self, cluster: ClusterId, store: &Store) -> Lineage {
+        self.lineage.unwrap_or_else(|| Lineage::first(cluster, store.unique_id().map(|unique| unique.id)))
+    }
+
+    /// Whether the cluster began with a recovery or a restore.
+    pub(crate) fn has_predecessor(&self) -> bool {
+        self.lineage.is_some()
+    }
+
+    pub(crate) fn replaces(&self) -> &[String] {
+        &self.replaces
+    }
+
+    /// The data directory of a member, if the log names it.
+    pub fn identity(&self, id: NodeId) -> Option<MemberIdentity> {
+        let seat = self.seats.get(&id)?;
+        Some(MemberIdentity { added_by: seat.since?, incarnation: seat.directory? })
+    }
+
+    /// Whether a node should be a member. `None`: it has never been one.
+    pub fn wants(&self, id: NodeId) -> Option<bool> {
+        self.seats.get(&id).map(Seat::is_wanted)
+    }
+
+    /// The nodes that should be voters, and are no members.
+    pub(crate) fn missing(&self) -> impl Iterator<Item = NodeId> {
+        self.seats.iter().filter(|(_, seat)| seat.since.is_none() && seat.is_wanted()).map(|(id, _)| *id)
+    }
+
+    /// Whether a member is to be removed when it stops. Learners stay.
+    pub(crate) fn is_unlisted(&self, member: &Member) -> bool {
+        member.role != MemberRole::Learner && self.wants(member.id) == Some(false)
+    }
+
+    /// Names the directories that `known` returns. A member never gets another one.
+    pub(crate) fn name_directories(&mut self, known: impl Fn(NodeId) -> Option<MemberIdentity>) {
+        for (id, seat) in self.seats.iter_mut().filter(|(_, seat)| seat.directory.is_none()) {
+            seat.directory = known(*id).filter(|it| Some(it.added_by) == seat.since).map(|it| it.incarnation);
+        }
+    }
+
+    /// Follows the setting `peers` where a majority agrees. `list_of` returns that of a node, if it is known.
+    pub(crate) fn follow_lists<'a>(
+        &mut self,
+        membership: &Membership,
+        list_of: impl Fn(NodeId) -> Option<&'a [NodeId]>,
+    ) {
+        for (id, seat) in &mut self.seats {
+            // Every node lists itself.
+            let says = |voter| list_of(voter).filter(|_| voter != *id).map(|list| list.contains(id));
+            let majority_says = |is_listed| membership.has_quorum(|voter| says(voter) == Some(is_listed));
+            seat.wish = match seat.wish {
+                Wish::Added | Wish::Unlisted if majority_says(true) => Wish::Listed,
+                Wish::Listed | Wish::Removed if majority_says(false) => Wish::Unlisted,
+                wish => wish,
+            };
+        }
+    }
+
+    /// Keeps a seat for the next member with this id. A present member must be removed in the same entry.
+    pub(crate) fn reserve(&mut self, id: NodeId) {
+        if self.missing().count() < MEMBERS_MAX {
+            self.seats.entry(id).or_insert(Seat::VACANT).vacate();
+        }
+    }
+
+    /// Gives up a node if it is missing. Returns whether it was.
+    pub(crate) fn give_up(&mut self, id: NodeId) -> bool {
+        let is_missing = self.missing().any(|missing| missing == id);
+        if is_missing {
+            self.seats.insert(id, Seat { wish: Wish::Removed, ..Seat::VACANT });
+        }
+        is_missing
+    }
+}

@@ -1,0 +1,82 @@
+//! Histories of a cluster, as changes of its membership.
+
+use quorate_base::time::WallClock;
+use quorate_raft::Change;
+
+use super::*;
+
+fn ids(numbers: &[u16]) -> Vec<NodeId> {
+    numbers.iter().copied().map(NodeId).collect()
+}
+
+/// The roster after the voters have become these, and the first of them have reported their lists.
+fn step(roster: &Roster, voters: &[u16], lists: &[&[u16]]) -> Roster {
+    let membership = Membership::of_voters(&ids(voters)).with_note(&roster.to_note());
+    let lists: BTreeMap<_, _> = ids(voters).into_iter().zip(lists.iter().map(|list| ids(list))).collect();
+    let mut next = Roster::of(&membership);
+    next.follow_lists(&membership, |id| lists.get(&id).map(Vec::as_slice));
+    next
+}
+
+const ALL: &[u16] = &[1, 2, 3];
+
+fn three() -> Roster {
+    step(&Roster::default(), ALL, &[ALL; 3])
+}
+
+#[test]
+fn outdated_lists_neither_remove_a_new_member_nor_bring_back_the_old_one() {
+    let replaced = step(&three(), &[1, 2, 4], &[ALL, ALL, &[1, 2, 4]]);
+    let later = step(&replaced, &[1, 2, 4], &[ALL, ALL]);
+    assert_eq!([3, 4, 5].map(|id| later.wants(NodeId(id))), [Some(false), Some(true), None]);
+}
+
+#[test]
+fn only_a_majority_takes_a_node_out() {
+    assert_eq!(step(&three(), ALL, &[&[1], ALL]).wants(NodeId(3)), Some(true));
+    assert_eq!(step(&three(), ALL, &[&[1, 2], &[1, 2]]).wants(NodeId(3)), Some(false));
+}
+
+#[test]
+fn a_removed_node_is_wanted_when_it_is_listed_anew() {
+    let removed = step(&three(), &[1], &[ALL]);
+    assert_eq!(step(&removed, &[1], &[ALL]).missing().count(), 0);
+    let unlisted = step(&removed, &[1], &[&[1]]);
+    let listed = step(&step(&unlisted, &[1], &[&[1, 3]]), &[1], &[]);
+    assert_eq!(Vec::from_iter(listed.missing()), [NodeId(3)]);
+}
+
+#[test]
+fn a_replaced_member_is_missing_until_it_is_added_or_given_up() {
+    let (node, mut roster) = (NodeId(3), three());
+    let disk = |number| Some(MemberIdentity { added_by: Index(0), incarnation: Incarnation(number) });
+    roster.name_directories(|_| disk(7));
+    roster.name_directories(|_| disk(8));
+    assert_eq!(step(&roster, ALL, &[]).identity(node), disk(7));
+    roster.reserve(node);
+    let without = Membership::of_voters(&ids(&[1, 2])).with_note(&roster.to_note());
+    assert_eq!(Vec::from_iter(Roster::of(&without).missing()), [node]);
+    let mut added = Roster::of(&without.with_change(&Change::Add { id: node, note: "".into() }, Index(9)));
+    added.name_directories(|_| disk(7));
+    assert_eq!((added.missing().count(), added.identity(node)), (0, None));
+    assert!(roster.give_up(node) && !roster.give_up(NodeId(1)));
+    assert_eq!(step(&roster, &[1, 2], &[ALL, ALL]).wants(node), Some(false));
+}
+
+#[test]
+fn the_roster_does_not_grow_without_end() {
+    let roster = (2..200).fold(three(), |roster, id| step(&roster, &[1, id], &[]));
+    assert_eq!(roster.seats.len(), 2 + FORMER_MAX);
+}
+
+#[test]
+fn only_a_later_cluster_from_the_same_data_is_a_successor() {
+    let first = Lineage::first(ClusterId(1), Some(ClusterId(2)));
+    let (second, sibling) = (first.next(WallClock(500)), first.next(WallClock(900)));
+    let with_wrong_clock = second.next(WallClock(3));
+    for (later, earlier) in [(second, first), (sibling, second), (with_wrong_clock, second)] {
+        assert!(later.succeeds(earlier) && !earlier.succeeds(later) && !later.succeeds(later));
+    }
+    assert!(!second.succeeds(Lineage::first(ClusterId(1), Some(ClusterId(3)))), "only equal settings");
+    assert!(!second.succeeds(Lineage::first(ClusterId(4), None)));
+}

@@ -1,0 +1,74 @@
+//! Two nodes of different clusters exchange probes.
+
+use quorate_base::identity::ClusterId;
+use quorate_base::time::WallClock;
+
+use super::*;
+use crate::auto_membership::message::INQUIRIES;
+use crate::roster::Lineage;
+
+const NODE: NodeId = NodeId(3);
+
+fn production() -> Probe {
+    let (cluster, lineage) = (ClusterId(1), Lineage::first(ClusterId(1), None));
+    Probe { purpose: Purpose::Ask, nonce: 0, from: NodeId(1), address: "".into(), cluster, lineage }
+}
+
+fn recovered() -> Probe {
+    Probe { cluster: ClusterId(2), lineage: production().lineage.next(WallClock(9)), ..production() }
+}
+
+/// The caller and the receiver after a probe. The caller's secret is `ours`.
+fn exchange(from: &Probe, target: Target, to: &Probe, secret: &str) -> [Succession; 2] {
+    let [own_key, other_key] = ["ours", secret].map(|it| ClusterKey::new(INQUIRIES, it.as_bytes()));
+    let [mut caller, mut receiver] = [1, 2].map(Succession::new);
+    let question =
+        caller.ask(Instant(0), vec![(target, Address::Unix("p3".into()))], from, &own_key).remove(0);
+    let answer = match Probe::decode(&question.bytes, &other_key) {
+        Some(probe) => receiver.answer(&probe, to),
+        None => Probe { purpose: Purpose::Answer, nonce: question.nonce, ..to.clone() },
+    };
+    assert!(caller.receive_answer(question.nonce, Probe::decode(&answer.encode(&other_key), &own_key), from));
+    [caller, receiver]
+}
+
+#[test]
+fn only_a_successor_at_the_address_of_a_member_or_a_declared_one_stops_a_node() {
+    let (old, new) = (&production(), &recovered());
+    for (from, target, to, secret, stopped) in [
+        (old, Target::Member(NODE), new, "ours", [true, false]),
+        (old, Target::Member(NODE), new, "other", [false, false]),
+        (old, Target::Listed(NODE), new, "ours", [false, false]),
+        (old, Target::Replaced(0), new, "ours", [false, false]),
+        (new, Target::Member(NODE), old, "ours", [false, false]),
+        (new, Target::Listed(NODE), old, "ours", [false, false]),
+        (new, Target::Replaced(0), old, "ours", [false, true]),
+        (new, Target::Replaced(0), old, "other", [false, false]),
+        (new, Target::Replaced(0), new, "ours", [false, false]),
+    ] {
+        let nodes = exchange(from, target, to, secret);
+        assert_eq!(nodes.map(|node| node.is_superseded()), stopped, "{from:?} {target:?} {secret}");
+    }
+}
+
+#[test]
+fn a_recorded_answer_stops_nothing() {
+    let (key, mut node) = (ClusterKey::new(INQUIRIES, b""), Succession::new(1));
+    let targets = vec![(Target::Member(NODE), Address::Unix("p3".into()))];
+    let nonce = node.ask(Instant(0), targets, &production(), &key)[0].nonce;
+    node.receive_answer(nonce, Some(Probe { purpose: Purpose::Answer, ..recovered() }), &production());
+    assert!(!node.is_superseded());
+}
+
+#[test]
+fn a_node_of_an_unrelated_cluster_is_reported_until_it_stops_answering() {
+    let unrelated =
+        Probe { cluster: ClusterId(5), lineage: Lineage::first(ClusterId(5), None), ..production() };
+    let [mut node, _] = exchange(&production(), Target::Member(NODE), &unrelated, "ours");
+    assert!(!node.is_superseded());
+    for foreign in [1, 0] {
+        let targets = vec![(Target::Member(NODE), Address::Unix("p3".into()))];
+        node.ask(node.deadline().unwrap(), targets, &production(), &ClusterKey::new(INQUIRIES, b""));
+        assert_eq!(node.foreign().count(), foreign);
+    }
+}

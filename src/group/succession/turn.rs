@@ -1,0 +1,114 @@
+//! Connects [`Succession`] with the members, the connections and the disk of its node.
+
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::MemberHealth;
+use quorate_net::{Address, Url};
+
+use super::Target;
+use super::probe::{Probe, Purpose};
+use crate::auto_membership::message::INQUIRIES;
+use crate::peers::Peers;
+use crate::{Action, Group, Notice};
+
+/// For how long after its beginning a cluster calls the nodes that it replaces: 30 days.
+const DECLARATION_MILLISECONDS: u64 = 30 * 24 * 3_600_000;
+
+/// The longest time between two probes, and between two attempts to store the successor.
+const INTERVAL_MAX: Span = Span::milliseconds(500);
+
+impl Group {
+    /// Keeps this node out of its cluster, because an earlier process has found a successor at this address.
+    pub fn start_superseded(&mut self, address: &str, peers: &mut Peers) {
+        self.succession.successor = Some(address.into());
+        peers.notices.push(Notice::Superseded { by: address.into() });
+    }
+
+    /// Whether a recovered or restored cluster has replaced that of this node.
+    pub fn is_superseded(&self) -> bool {
+        self.succession.is_superseded()
+    }
+
+    /// The address of the successor, if it must be stored now. The caller then calls
+    /// [`Group::successor_stored`].
+    pub fn successor_to_store(&self, now: Instant) -> Option<Box<str>> {
+        self.succession.store_at.filter(|at| *at <= now).and_then(|_| self.succession.successor.clone())
+    }
+
+    /// Records whether the successor is on the disk. If not, it is stored again later.
+    pub fn successor_stored(&mut self, now: Instant, is_stored: bool) {
+        self.succession.store_at = (!is_stored).then_some(now + INTERVAL_MAX);
+    }
+
+    /// What monitoring shows about nodes that are missing, or belong to another cluster.
+    pub fn member_health(&self, peers: &Peers) -> MemberHealth {
+        MemberHealth {
+            missing: peers.identities.roster().missing().collect(),
+            foreign: self.succession.foreign().collect(),
+            is_superseded: self.is_superseded(),
+        }
+    }
+
+    /// Answers probes, and sends those that are due. Must precede the handling of inquiries in a turn.
+    pub fn look_for_successor(&mut self, now: Now, peers: &mut Peers) {
+        let targets = self.probe_targets(now, peers);
+        if targets.is_empty() && peers.inquiries.received.is_empty() && self.succession.searches.is_empty() {
+            return;
+        }
+        let (own, key, was_superseded) =
+            (self.own_probe(peers), peers.key_for(INQUIRIES), self.is_superseded());
+        let succession = &mut self.succession;
+        peers.inquiries.replies.retain(|(nonce, bytes)| {
+            let answer = bytes.as_ref().ok().and_then(|bytes| Probe::decode(bytes, &key));
+            !succession.receive_answer(*nonce, answer, &own)
+        });
+        for (connection, bytes) in std::mem::take(&mut peers.inquiries.received) {
+            let Some(probe) = Probe::decode(&bytes, &key) else {
+                peers.inquiries.received.push((connection, bytes));
+                continue;
+            };
+            // The sender may run on a copy from a time when it was the only member (R41).
+            if probe.cluster == own.cluster {
+                peers.connect_back(now.monotonic, probe.from, false);
+            }
+            peers.actions.push(Action::Close(connection, succession.answer(&probe, &own).encode(&key)));
+        }
+        succession.interval = self.integrity.election_timeout.divided(2).min(INTERVAL_MAX);
+        peers.inquiries.questions.extend(succession.ask(now.monotonic, targets, &own, &key));
+        let found = succession.successor.clone().filter(|_| !was_superseded);
+        peers.notices.extend(found.map(|by| Notice::Superseded { by }));
+    }
+
+    fn own_probe(&self, peers: &Peers) -> Probe {
+        Probe {
+            purpose: Purpose::Ask,
+            nonce: 0,
+            from: self.id(),
+            address: peers.address(self.id()).unwrap_or_else(|| "an unknown address".to_owned()).into(),
+            cluster: peers.cluster(),
+            lineage: peers.identities.roster().lineage(peers.cluster(), self.replica.store()),
+        }
+    }
+
+    fn probe_targets(&self, now: Now, peers: &Peers) -> Vec<(Target, Address)> {
+        if self.is_superseded() {
+            return Vec::new();
+        }
+        let (membership, roster) = (self.replica.membership(), peers.identities.roster());
+        let rejecting = peers.rejecting().filter(|(id, _)| membership.get(*id).is_some());
+        let mut targets: Vec<_> =
+            rejecting.map(|(id, address)| (Target::Member(id), address.clone())).collect();
+        if roster.has_predecessor() || membership.members().len() == 1 && !self.leads() {
+            let unknown =
+                peers.listed().filter(|id| roster.wants(*id).is_none() && membership.get(*id).is_none());
+            targets.extend(unknown.filter_map(|id| Some((Target::Listed(id), peers.first_address(id)?))));
+        }
+        let began_at = || roster.lineage(peers.cluster(), self.replica.store()).began_at();
+        if !roster.replaces().is_empty() && now.wall.0.saturating_sub(began_at().0) < DECLARATION_MILLISECONDS
+        {
+            let addresses =
+                roster.replaces().iter().filter_map(|text| Address::parse_only(text, Url::Peer).ok());
+            targets.extend((0..).map(Target::Replaced).zip(addresses));
+        }
+        targets
+    }
+}

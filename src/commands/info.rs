@@ -396,14 +396,13 @@ fn raft(node: &NodeInfo) -> String {
         compared.0,
     );
     let FileHealth { checks, damages, is_damaged, lacks_entries } = statistics.files;
-    let files = if lacks_entries {
-        "incomplete"
-    } else if is_damaged {
-        "damaged"
-    } else {
-        "ok"
+    let files = match (lacks_entries, is_damaged) {
+        (true, _) => "incomplete",
+        (false, true) => "damaged",
+        (false, false) => "ok",
     };
     let _ = write!(text, "file_condition:{files}\r\nfile_checks:{checks}\r\nfile_damages:{damages}\r\n");
+    let _ = write!(text, "last_term:{}\r\ndurable:{}\r\n", node.status.last.term.0, node.status.durable.0);
     if condition == Condition::Failed {
         let _ = write!(text, "failed_entry:{}\r\n", node.status.applied.next().0);
     }

@@ -57,6 +57,11 @@ impl SegmentNumber {
     }
 }
 
+/// Whether this is the name of a segment.
+pub fn is_segment(name: &str) -> bool {
+    SegmentNumber::of_file(name).is_some()
+}
+
 /// Whether this is the name of a recycled segment.
 pub(super) fn is_recycled(name: &str) -> bool {
     name.ends_with(RECYCLED_SUFFIX)

@@ -124,6 +124,7 @@ mod faults {
     mod soak;
     mod subscriber_counts;
     mod subscribers;
+    mod succession;
     mod switch;
     mod tls;
     mod unread_replies;

@@ -13,6 +13,7 @@ mod redis_volume;
 mod restore;
 mod serve;
 mod simulator;
+mod survivors;
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;

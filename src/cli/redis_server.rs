@@ -16,7 +16,7 @@ use std::{env, process};
 use log::{debug, info, warn};
 use quorate_console::{EXIT_FAILED, Failure, show, start_log, to_utf8};
 use quorate_migrate::import_config::{Origin, RedisServer};
-use quorate_server::data_directory::import::SUBDIRECTORY;
+use quorate_server::data_directory::SUBDIRECTORY;
 use quorate_server::settings::{self, Settings};
 use quorate_server::{ConfigurationFiles, Declared, Draft, Edits};
 

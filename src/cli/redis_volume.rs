@@ -18,8 +18,8 @@ use quorate_migrate::import;
 use quorate_migrate::import_config::DataFiles;
 use quorate_raft::NodeId;
 use quorate_runtime::Clock;
-use quorate_server::data_directory::SNAPSHOT_DIRECTORY;
-use quorate_server::data_directory::import::{Import, has_node};
+use quorate_server::data_directory::new_cluster::FirstState;
+use quorate_server::data_directory::{Filling, SNAPSHOT_DIRECTORY, has_node};
 use quorate_server::settings::Settings;
 use quorate_store::{ClusterTime, Store};
 
@@ -91,11 +91,11 @@ fn find(files: &DataFiles) -> Result<Vec<DataSet>, Failure> {
 }
 
 fn create_node(files: &DataFiles, data: &Path, id: NodeId) -> Result<(), Failure> {
-    let import = Import::begin(data)?;
+    let import = Filling::import(data)?;
     let found = find(files)?;
     match found.last() {
         Some(set) if set.is_append_only == files.is_append_only => {
-            import.create_node(id, load(set, files)?)?;
+            import.create_node(id, FirstState::imported(load(set, files)?))?;
         }
         _ if import.has_created_node()? => {}
         // Redis creates append-only files at its start, so it has never run with this configuration.
@@ -106,7 +106,7 @@ fn create_node(files: &DataFiles, data: &Path, id: NodeId) -> Result<(), Failure
                 set.whole.display()
             )));
         }
-        _ => import.create_node(id, Store::latest())?,
+        _ => import.create_node(id, FirstState::imported(Store::latest()))?,
     }
     move_away(&found, files, data)?;
     import.finish()

@@ -9,20 +9,22 @@ use quorate_client::AccessOptions;
 use quorate_console::arguments::{self, number, operand, option, required, switch, value, values};
 use quorate_console::{EXIT_FAILED, Failure, ownership, show_progress};
 use quorate_migrate::place::Place;
-use quorate_migrate::snapshot::{Backup, foreign_path};
+use quorate_migrate::snapshot::{Backup, SourceCluster, foreign_path};
 use quorate_migrate::{archive, etcd_file, import, shards, termination};
 use quorate_net::Address;
-use quorate_raft::{Index, NodeId, Position, Term};
+use quorate_raft::{NodeId, Position};
 use quorate_runtime::Clock;
-use quorate_server::data_directory::new_cluster;
-use quorate_server::data_directory::restoring::{self, Restoring};
+use quorate_server::data_directory::Filling;
+use quorate_server::data_directory::new_cluster::{FirstState, next_steps, succession_warning};
 use quorate_server::settings::{self, Action, Settings};
 use quorate_store::{ClusterTime, Rule, Store};
 
+use crate::recover::{replaced_addresses, replaces_option};
+
 const DESCRIPTION: &str = "\
 DIR must be empty or not exist. It becomes the data directory of the first node; other nodes can be added \
-when it runs. The nodes of the old cluster are not changed, and cannot join the new one. With - the backup \
-is read from stdin. The data must fit into memory.
+when it runs. Old nodes stop serving if the new cluster takes the address of a member, or names them in \
+--replaces. With - the backup is read from stdin. The data must fit into memory.
 
 FILE can also be an archive (the directory of 'quorate backup --follow'), a file of 'etcdctl snapshot save', \
 or an RDB file (dump.rdb) or append-only files, as for 'quorate import'.
@@ -49,6 +51,7 @@ pub(crate) fn command() -> Command {
         .arg(option("data", "DIR", "the data directory").required_unless_present("if-empty"))
         .arg(number("id", 0..=u16::MAX, "the id of the node").default_value("1"))
         .arg(switch("if-empty", "do nothing if this node or its cluster has data"))
+        .arg(replaces_option())
         .args(archive::point_options())
         .arg(number("revision-above", 0..=1_u64 << 60, "make new revisions higher than this one, too"))
         .arg(switch("short-revisions", "release 0.4.0 has never restored this data: use 14 digits"))
@@ -60,10 +63,9 @@ pub(crate) fn command() -> Command {
 
 /// What was read.
 struct Loaded {
-    store: Store,
-    last: Position,
-    /// A text for the user about the content.
-    summary: Option<String>,
+    state: FirstState,
+    /// Lines for the user about the content.
+    summary: String,
     is_complete: bool,
     /// Whether the data has revisions, and release 0.4.0 may have restored it.
     needs_long_revisions: bool,
@@ -71,9 +73,11 @@ struct Loaded {
 
 impl Loaded {
     /// The content of a backup or an archive.
-    fn of_cluster(last: Position, store: Store, summary: Option<String>) -> Loaded {
+    fn of_cluster(cluster: &SourceCluster, last: Position, store: Store, replaces: Vec<String>) -> Loaded {
         let needs_long_revisions = !store.version().has(Rule::ShortRevisions);
-        Loaded { store, last, summary, is_complete: true, needs_long_revisions }
+        let summary = succession_warning(&replaces);
+        let state = FirstState::succeeding(cluster.id, cluster.membership.as_ref(), last, store, replaces);
+        Loaded { state, summary, is_complete: true, needs_long_revisions }
     }
 }
 
@@ -85,9 +89,9 @@ pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     }
     let (data, id) = (PathBuf::from(required::<String>(matches, "data")), NodeId(required(matches, "id")));
     quorate_console::check_is_local(&data.to_string_lossy())?;
-    let restoring = Restoring::begin(&data)?;
-    match create_node(matches, &data, id, &restoring) {
-        Ok(created) => finish(restoring, &data, created, &new_cluster::next_steps(&data, id)),
+    let restoring = Filling::restore(&data)?;
+    match create_node(matches, id, &restoring) {
+        Ok(created) => finish(restoring, &data, created, &next_steps(&data, id)),
         Err(failure) => {
             // If this fails, the next attempt removes the files.
             let _ = restoring.undo();
@@ -102,14 +106,12 @@ fn restore_if_empty(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (data, id) = (Path::new(&settings.data), NodeId(settings.id));
     quorate_console::check_is_local(&settings.data)?;
     if let Some(reason) = quorate_server::reason_not_to_restore(&settings)? {
-        if restoring::is_incomplete(data)? {
-            Restoring::begin(data)?.undo()?;
-        }
+        Filling::abandon_restore(data)?;
         eprintln!("nothing was restored: {reason}");
         return Ok(ExitCode::SUCCESS);
     }
-    let restoring = Restoring::begin(data)?;
-    let created = create_node(matches, data, id, &restoring)?;
+    let restoring = Filling::restore(data)?;
+    let created = create_node(matches, id, &restoring)?;
     // The next attempt would find a node, and succeed.
     if !created.is_complete {
         let message =
@@ -141,38 +143,34 @@ struct Created {
     is_complete: bool,
 }
 
-fn create_node(
-    matches: &ArgMatches,
-    data: &Path,
-    id: NodeId,
-    restoring: &Restoring,
-) -> Result<Created, Failure> {
+fn create_node(matches: &ArgMatches, id: NodeId, restoring: &Filling) -> Result<Created, Failure> {
     let source = Place::parse(&required::<String>(matches, "file"))?;
     shards::check_is_one_shard(&source)?;
     let live: Option<Address> = value(matches, "rejoin");
     let access = live.as_ref().map(|address| AccessOptions::of(matches).read([address])).transpose()?;
     let loaded = load(&source, &restoring.download_path(), matches);
     show_progress("");
-    let Loaded { mut store, last, summary, is_complete, needs_long_revisions } = loaded?;
-    let shard = shards::restore(&mut store, live.as_ref().zip(access.as_ref()))?;
+    let Loaded { mut state, summary, is_complete, needs_long_revisions } = loaded?;
+    let store = &mut state.store;
+    let shard = shards::restore(store, live.as_ref().zip(access.as_ref()))?;
     let is_complete = is_complete && shard.as_ref().is_none_or(|shard| shard.is_complete);
     if needs_long_revisions && !matches.get_flag("short-revisions") {
         store.use_long_revisions();
     }
     store.skip_revisions(value(matches, "revision-above").unwrap_or(0));
     let is_short = !store.has_long_revisions();
-    new_cluster::create(data, id, last, store)?;
+    restoring.create_node(id, state)?;
     if is_short {
         eprintln!(
             "New revisions and fencing tokens have 14 digits. If clients have seen longer ones after another \
              restore, repeat this one with --revision-above; see 'Revisions' in docs/backups.md."
         );
     }
-    let lines = |text: Option<String>| text.map_or(String::new(), |text| text + "\n");
-    Ok(Created { source, before: lines(summary), after: lines(shard.map(|it| it.text)), is_complete })
+    let after = shard.map_or(String::new(), |shard| shard.text + "\n");
+    Ok(Created { source, before: summary, after, is_complete })
 }
 
-fn finish(restoring: Restoring, data: &Path, created: Created, advice: &str) -> Result<ExitCode, Failure> {
+fn finish(restoring: Filling, data: &Path, created: Created, advice: &str) -> Result<ExitCode, Failure> {
     let Created { source, before, after, is_complete } = created;
     ownership::give_to_owner(data)?;
     restoring.finish()?;
@@ -182,9 +180,11 @@ fn finish(restoring: Restoring, data: &Path, created: Created, advice: &str) -> 
 
 /// Finds out what kind of file this is, and loads it into memory. `copy` is for a temporary file.
 fn load(source: &Place, copy: &Path, matches: &ArgMatches) -> Result<Loaded, Failure> {
+    let replaces = replaced_addresses(matches, "restore")?;
     if let Some(state) = archive::load(source, matches, "restore")? {
-        let summary = Some(state.describe());
-        return Ok(Loaded::of_cluster(state.last, state.store, summary));
+        let point = state.describe();
+        let loaded = Loaded::of_cluster(&state.cluster, state.last, state.store, replaces);
+        return Ok(Loaded { summary: format!("{point}\n{}", loaded.summary), ..loaded });
     }
     if let Some(path) = foreign_path(source, copy)? {
         let with_name = |Failure { code, message }| Failure {
@@ -192,11 +192,17 @@ fn load(source: &Place, copy: &Path, matches: &ArgMatches) -> Result<Loaded, Fai
             message: message.replace(&copy.display().to_string(), &source.to_string()),
         };
         if let Some(loaded) = load_foreign(path).map_err(with_name)? {
+            if !replaces.is_empty() {
+                return Err(Failure::usage_of(
+                    "restore",
+                    "--replaces needs a backup or an archive of quorate",
+                ));
+            }
             return Ok(loaded);
         }
     }
     let backup = Backup::open_or_stdin(source)?;
-    Ok(Loaded::of_cluster(backup.last(), backup.load()?, None))
+    Ok(Loaded::of_cluster(&backup.source_cluster(), backup.last(), backup.load()?, replaces))
 }
 
 /// Loads the files of Redis or etcd. `None` for a backup.
@@ -207,9 +213,8 @@ fn load_foreign(path: &Path) -> Result<Option<Loaded>, Failure> {
         found => (found, true),
     };
     Ok(foreign.map(|(store, report)| Loaded {
-        store,
-        last: Position { index: Index(1), term: Term(1) },
-        summary: Some(report.to_string()),
+        state: FirstState::imported(store),
+        summary: format!("{report}\n"),
         is_complete: report.is_complete(),
         needs_long_revisions,
     }))

@@ -6,10 +6,11 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use quorate_base::codec;
 use quorate_base::identity::ClusterId;
 use quorate_base::time::WallClock;
 use quorate_console::{Failure, show_progress};
-use quorate_raft::Position;
+use quorate_raft::{Membership, Position};
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_store::shards::Shard;
 use quorate_store::{ClusterVersion, Restorer, Store, SupportedVersions, find_shard};
@@ -23,6 +24,16 @@ pub(crate) const BACKUP: &[u8] = b"quorsnp";
 pub struct Backup {
     stream: SnapshotStream<Box<dyn Read>>,
     name: String,
+    /// The first block.
+    membership: Vec<u8>,
+}
+
+/// The cluster from which a backup was taken.
+pub struct SourceCluster {
+    /// The id in its files.
+    pub id: ClusterId,
+    /// `None` if it has only had its initial voters.
+    pub membership: Option<Membership>,
 }
 
 impl Backup {
@@ -41,11 +52,16 @@ impl Backup {
     /// Begins to read a source. Errors call it `name`.
     pub(crate) fn new(source: impl Read + 'static, name: String) -> Result<Backup, Failure> {
         let source: Box<dyn Read> = Box::new(source);
-        let stream = SnapshotStream::open(source).map_err(|error| failure(&name, error))?;
-        let mut backup = Backup { stream, name };
-        // Skip the first block, which contains the members of the cluster.
-        backup.next_block(&mut Vec::new())?;
-        Ok(backup)
+        let mut stream = SnapshotStream::open(source).map_err(|error| failure(&name, error))?;
+        let mut membership = Vec::new();
+        stream.next_block(&mut membership).map_err(|error| failure(&name, error))?;
+        Ok(Backup { stream, name, membership })
+    }
+
+    /// The cluster from which the backup was taken.
+    pub fn source_cluster(&self) -> SourceCluster {
+        // The block has a checksum. If a later release has written it, loading the data says so.
+        SourceCluster { id: self.cluster(), membership: codec::decode(&self.membership).ok() }
     }
 
     /// The last log entry that the backup includes.

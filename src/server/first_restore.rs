@@ -15,12 +15,10 @@ use quorate_node::peers::ClusterKey;
 use quorate_raft::{Index, NodeId};
 use quorate_runtime::arbitrary_seed;
 
-use crate::data_directory::{import, restoring};
-use crate::first_start::ask;
+use crate::data_directory::has_node;
+use crate::first_start::inquire;
 use crate::serve::{load_certificates, read_peer_secret};
 use crate::settings::Settings;
-
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The pause between two rounds of inquiries.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -28,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Why the node with these settings needs no restore; `None` if it needs one. Waits until that is known.
 pub fn reason_not_to_restore(settings: &Settings) -> Result<Option<String>, Failure> {
     let data = Path::new(&settings.data);
-    if import::has_node(data)? && !restoring::is_incomplete(data)? {
+    if has_node(data)? {
         return Ok(Some(format!("{} contains a node", data.display())));
     }
     // With `bootstrap`, the other nodes would create an empty cluster.
@@ -103,8 +101,7 @@ fn has_data(
     key: &ClusterKey,
     tls: &TlsConnector,
 ) -> Result<bool, String> {
-    let bytes = ask(address, tls, &inquiry.encode(key), ANSWER_TIMEOUT).map_err(|error| error.to_string())?;
-    match Answer::decode(&bytes, inquiry.nonce, key)? {
+    match inquire(address, inquiry, key, tls)? {
         Answer::Empty(..) => Ok(false),
         Answer::NoLeader => {
             Err("it has data, but no leader; start or recover its cluster, or empty its nodes".into())

@@ -10,8 +10,9 @@ use quorate_base::identity::ClusterId;
 use quorate_base::limits::REPLICAS_MAX;
 use quorate_base::time::Span;
 use quorate_net::{Address, Socket, TlsConnector};
-use quorate_node::auto_membership::message::{INQUIRIES, MESSAGE_BYTES_MAX, is_complete};
+use quorate_node::auto_membership::message::{Answer, INQUIRIES, Inquiry, MESSAGE_BYTES_MAX, is_complete};
 use quorate_node::auto_membership::{FirstStart, InquirySettings, Newcomer, Question, Reply};
+use quorate_node::peers::ClusterKey;
 use quorate_node::peers::handshake::{NotForUs, hello_of_caller, rejection};
 use quorate_raft::NodeId;
 use quorate_runtime::{Mailbox, MailboxSender, arbitrary_seed, await_events, mailbox};
@@ -25,6 +26,9 @@ const WAITING: &str = "it runs with an empty data directory, and waits to be add
 
 /// Nodes that start together need three rounds of inquiries, which should not take seconds.
 const FIRST_PAUSE: Span = Span::milliseconds(10);
+
+/// How long [`inquire`] waits.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// An empty node that asks the others, and answers them.
 pub(super) struct Inquiring<'a> {
@@ -90,8 +94,19 @@ impl Waiter for Inquiring<'_> {
     }
 }
 
+/// Asks one node. Returns its answer, or why there is none.
+pub(super) fn inquire(
+    address: Address,
+    inquiry: &Inquiry,
+    key: &ClusterKey,
+    tls: &TlsConnector,
+) -> Result<Answer, String> {
+    let bytes = ask(address, tls, &inquiry.encode(key), ANSWER_TIMEOUT).map_err(|error| error.to_string())?;
+    Answer::decode(&bytes, inquiry.nonce, key)
+}
+
 /// Sends an inquiry on a new connection, and returns what comes back.
-pub(super) fn ask(
+fn ask(
     mut address: Address,
     tls: &TlsConnector,
     mut inquiry: &[u8],

@@ -14,7 +14,7 @@ use super::format::Entry;
 use super::point::{Point, show_time};
 use super::records::Records;
 use crate::place::Place;
-use crate::snapshot::check_version;
+use crate::snapshot::{SourceCluster, check_version};
 
 /// The data after a log entry.
 pub struct State {
@@ -22,6 +22,8 @@ pub struct State {
     pub store: Store,
     /// The entry.
     pub last: Position,
+    /// The cluster, as of the base backup.
+    pub cluster: SourceCluster,
     /// The time of the last entry with commands.
     time: WallClock,
     /// The writes that the user has left out.
@@ -106,7 +108,8 @@ fn load_base(archive: &Archive, until: Option<Point>, left_out: Option<u64>) -> 
                 return Ok(None);
             }
             let backup = archive.base(index)?;
-            Ok(Some(State { last: backup.last(), store: backup.load()?, time, left_out: Vec::new() }))
+            let (last, cluster) = (backup.last(), backup.source_cluster());
+            Ok(Some(State { last, cluster, store: backup.load()?, time, left_out: Vec::new() }))
         });
         show_progress("");
         match loaded {

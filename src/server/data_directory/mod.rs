@@ -8,15 +8,16 @@
 //! A directory is formatted only with `--bootstrap`, `--join` or `--auto-membership`, because a node that has
 //! lost its disk must not start again with its old id and an empty disk (R18). The first start formats the
 //! directory last, after all steps that may fail, such as listening. So after an error, the same command can
-//! be repeated.
+//! be repeated. `content` decides which of these ways applies.
 
 mod automatic;
-pub mod import;
+mod content;
+mod filling;
 mod journal;
 mod layout;
+mod lost_log;
 pub mod new_cluster;
 pub mod recover;
-pub mod restoring;
 pub(crate) mod room;
 pub(crate) mod space;
 
@@ -24,10 +25,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-pub use layout::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
+use content::Source;
+pub use filling::{Filling, has_node};
+use filling::{cannot_open, read_content};
+pub use layout::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, SUBDIRECTORY};
 use log::{info, warn};
 use quorate_base::identity::{ClusterId, Incarnation};
-use quorate_console::{Failure, lock_failure, ownership};
+use quorate_console::{Failure, lock_failure, ownership, shell_path};
 use quorate_net::Address;
 use quorate_node::recovery::journal::Executor;
 use quorate_node::recovery::{Precautions, Storage, StorageError, begin_first_log};
@@ -45,6 +49,9 @@ use super::declared::read_first_password;
 use super::serve::{listen, listen_on, listen_with_permissions, load_certificates};
 use super::settings::Settings;
 use crate::{Certificates, Listeners};
+
+/// The default names of the files of Redis.
+const REDIS_FILES: [&str; 3] = ["dump.rdb", "appendonly.aof", "appendonlydir"];
 
 /// A data directory that belongs to this node.
 pub(super) struct Opened {
@@ -65,28 +72,23 @@ pub(super) fn open(
     signals: &mut Signals,
 ) -> Result<Option<Opened>, Failure> {
     let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
-    let cannot_open = |error| Failure::io(format!("cannot open {}: {error}", data.display()));
-    let is_formatted = data.join(IDENTITY).try_exists().map_err(cannot_open)?;
-    restoring::check(data)?;
-    if recover::is_interrupted(data) {
-        let directory = &settings.data;
-        let message =
-            format!("a recovery of {directory} was interrupted; run 'quorate recover' again to complete it");
-        return Err(Failure::usage_of("recover", message));
+    let source = read_content(data)?.source(settings)?;
+    warn_of_unused_data(data);
+    if source == Source::Replacement {
+        let tls = listeners.tls.as_ref().map(|tls| tls.connector.clone()).unwrap_or_default();
+        if !lost_log::give_up_identity(settings, secret, &tls, signals)? {
+            return Ok(None);
+        }
     }
-    import::check(data)?;
-    if !is_formatted && settings.auto_membership {
+    if let Source::Inquiry | Source::Replacement = source {
         return automatic::format_directory(settings, secret, (listeners, certificates), signals);
     }
     // With `--join`: the id of the cluster that has added this node.
     let mut joined_cluster = None;
-    if !is_formatted {
-        if !settings.bootstrap && !settings.join {
-            return Err(Failure::usage_of("serve", not_formatted(data)));
-        }
+    if source != Source::OwnFiles {
         quorate_console::check_is_local(&settings.data)?;
         *listeners = listen(settings, listeners.tls.take())?;
-        if !settings.bootstrap {
+        if source == Source::Join {
             info!(
                 "waiting to be added to a cluster; run RAFT.ADD {} ADDRESS on one of its nodes; ADDRESS is \
                  where they reach the --peer port of this node",
@@ -99,7 +101,7 @@ pub(super) fn open(
                 return Ok(None);
             }
         }
-        ownership::create_private_directory(data).map_err(cannot_open)?;
+        ownership::create_private_directory(data).map_err(|error| cannot_open(data, &error))?;
     }
     let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
     if let Some(node) = files.read_identity(id).map_err(|error| file_failure(data, &error))? {
@@ -139,13 +141,20 @@ fn without_clients<T>(
     Ok(found)
 }
 
-/// The error message for a start with an unformatted directory, but without `--bootstrap` or `--join`.
-fn not_formatted(data: &Path) -> String {
-    format!(
-        "{} contains no node. If this node has run before, its disk is missing: do not start it. For the \
-         first start, use --bootstrap to create a cluster, or --join to join an existing one",
-        data.display()
-    )
+/// Warns of data that a node in this directory does not load.
+fn warn_of_unused_data(data: &Path) {
+    for path in REDIS_FILES.map(|name| data.join(name)).iter().filter(|path| path.exists()) {
+        warn!(
+            "{} is not loaded, and SAVE does not update it. Move it away, so that no backup copies it. To \
+             copy its keys first, run: quorate import {}",
+            path.display(),
+            shell_path(path)
+        );
+    }
+    let inner = data.join(SUBDIRECTORY);
+    if inner.join(IDENTITY).exists() {
+        warn!("{} contains another node, whose data is not loaded; see --data", inner.display());
+    }
 }
 
 pub(super) fn file_failure(data: &Path, error: &FileError) -> Failure {
@@ -225,7 +234,7 @@ pub(super) fn check_peers(
              bootstrapped without --peers. Nodes that were bootstrapped like that are separate clusters. To \
              make one cluster, keep this directory and start this node without the others in --peers; start \
              the others with empty directories and --join, and add them with RAFT.ADD (see \
-             docs/membership.md)",
+             docs/manual-membership.md)",
             node_list(&unknown),
             node_list(&members)
         )));

@@ -8,8 +8,9 @@ use std::path::Path;
 
 use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_console::{Failure, lock_failure, ownership, shell_path};
+use quorate_node::Roster;
 use quorate_node::recovery::write_first_snapshot;
-use quorate_raft::{NodeId, Position};
+use quorate_raft::{Index, Membership, NodeId, Position, Term};
 use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{NodeFiles, NodeIdentity};
@@ -21,52 +22,100 @@ use crate::data_directory::{SNAPSHOT_DIRECTORY, format_after, snapshot_failure};
 /// Clocks of different machines may differ by this much without a warning.
 const CLOCK_ERROR_MILLISECONDS_MAX: u64 = 60_000;
 
+/// What a new cluster begins with, after a restore, a recovery or an import.
+#[derive(Debug)]
+pub struct FirstState {
+    /// The result of all log entries up to `last`.
+    pub store: Store,
+    last: Position,
+    /// Says which cluster the new one succeeds (R42).
+    roster: Option<Roster>,
+}
+
+impl FirstState {
+    /// Data of Redis or etcd.
+    pub fn imported(store: Store) -> FirstState {
+        FirstState { store, last: Position { index: Index(1), term: Term(1) }, roster: None }
+    }
+
+    /// Data of the cluster that has this id in its files, and this membership. The new cluster stops the
+    /// nodes of that one at the peer addresses in `replaces`.
+    pub fn succeeding(
+        cluster: ClusterId,
+        membership: Option<&Membership>,
+        last: Position,
+        store: Store,
+        replaces: Vec<String>,
+    ) -> FirstState {
+        let old = membership.map(Roster::of).unwrap_or_default().lineage(cluster, &store);
+        let roster = Roster::of_successor(old.next(Clock::start().present().wall), replaces);
+        FirstState { store, last, roster: Some(roster) }
+    }
+
+    /// Writes the files of the node `id`, the identity last.
+    pub(super) fn write(self, data: &Path, id: NodeId) -> Result<(), Failure> {
+        let FirstState { mut store, last, roster } = self;
+        let (now, written) = (Clock::start().present().wall, store.wall_offset().wall(store.clock()));
+        if now.0 + CLOCK_ERROR_MILLISECONDS_MAX < written.0 {
+            let written = quorate_runtime::utc(written);
+            eprintln!(
+                "WARNING: the clock of this machine is behind the last write, at {written}. Revisions may be \
+                 lower than those of a cluster that was restored before."
+            );
+        }
+        let identity = wal::Identity {
+            cluster: ClusterId(xxhash_rust::xxh3::xxh3_64(&arbitrary_seed().to_le_bytes())),
+            node: id,
+            incarnation: Incarnation(arbitrary_seed()),
+        };
+        let path = data.join(SNAPSHOT_DIRECTORY);
+        ownership::create_private_directory(data)
+            .and_then(|()| ownership::create_subdirectory(&path))
+            .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
+        let lock = |path: &Path| Directory::open(path).map_err(|error| lock_failure(&error));
+        let (mut files, disk) = (NodeFiles::new(lock(data)?), lock(&path)?);
+        write_first_snapshot(disk, identity, last, &mut store, roster.as_ref(), now)
+            .map_err(|error| snapshot_failure(&error))?;
+        if store.has_long_revisions() {
+            eprintln!(
+                "WARNING: revisions must not go back, so they have more than 14 digits, which the cjson of \
+                 Lua rounds. To restore other data for the same clients later, you may need \
+                 --revision-above; see 'Revisions' in docs/backups.md."
+            );
+        }
+        format_after(data, &mut files, &NodeIdentity { identity, founders: Vec::new() }, last)
+    }
+}
+
 /// Creates the directory `data` for node `id`. `store` is the result of all log entries up to `last`. Its
 /// revisions are raised above those of the old cluster.
 ///
 /// If this fails, the directory is not formatted, and no node can start with it.
-pub fn create(data: &Path, id: NodeId, last: Position, mut store: Store) -> Result<(), Failure> {
-    let (now, written) = (Clock::start().present().wall, store.wall_offset().wall(store.clock()));
-    if now.0 + CLOCK_ERROR_MILLISECONDS_MAX < written.0 {
-        let written = quorate_runtime::utc(written);
-        eprintln!(
-            "WARNING: the clock of this machine is behind the last write, at {written}. Revisions may be \
-             lower than those of a cluster that was restored before."
-        );
-    }
-    let identity = wal::Identity {
-        cluster: ClusterId(xxhash_rust::xxh3::xxh3_64(&arbitrary_seed().to_le_bytes())),
-        node: id,
-        incarnation: Incarnation(arbitrary_seed()),
-    };
-    let path = data.join(SNAPSHOT_DIRECTORY);
-    ownership::create_private_directory(data)
-        .and_then(|()| ownership::create_subdirectory(&path))
-        .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
-    let lock = |path: &Path| Directory::open(path).map_err(|error| lock_failure(&error));
-    let (mut files, disk) = (NodeFiles::new(lock(data)?), lock(&path)?);
-    write_first_snapshot(disk, identity, last, &mut store, None, now)
-        .map_err(|error| snapshot_failure(&error))?;
-    if store.has_long_revisions() {
-        eprintln!(
-            "WARNING: revisions must not go back, so they have more than 14 digits, which the cjson of Lua \
-             rounds. To restore other data for the same clients later, you may need --revision-above; see \
-             'Revisions' in docs/backups.md."
-        );
-    }
-    format_after(data, &mut files, &NodeIdentity { identity, founders: Vec::new() }, last)
+pub fn create(data: &Path, id: NodeId, last: Position, store: Store) -> Result<(), Failure> {
+    FirstState { store, last, roster: None }.write(data, id)
 }
 
-/// Tells the user how to start the node of the new cluster, and how to add another node.
+/// Tells the user how to start the node of the new cluster, and how to add the others.
 pub fn next_steps(data: &Path, id: NodeId) -> String {
-    let second_id = if id.0 == 2 { 3 } else { 2 };
     format!(
         "It is a new cluster with one node. Start it with its usual settings:\n  \
          quorate serve --id {id} --data {data} ...\n\
-         To add a node, start it with an empty directory, and add it on the first one:\n  \
-         quorate serve --id {second_id} --data DIR --join ...\n  \
-         quorate member add {second_id} tcp:HOST:PORT\n",
+         Then start the other nodes with empty directories. With auto-membership, they add themselves; \
+         without it, see docs/manual-membership.md.\n",
         id = id.0,
         data = shell_path(data)
+    )
+}
+
+/// Tells the user when the nodes of the old cluster stop serving.
+pub fn succession_warning(replaces: &[String]) -> String {
+    let declared = match replaces {
+        [] => "If it has other addresses, and is no rehearsal, it needs --replaces".to_owned(),
+        _ => format!("For 30 days, it also stops those at {}", replaces.join(", ")),
+    };
+    format!(
+        "WARNING: old nodes stop serving when they find the new cluster at the address of a member. \
+         {declared}. Old nodes that cannot reach it, or run release 0.5.0 or earlier, can serve the old \
+         data: keep them off.\n"
     )
 }

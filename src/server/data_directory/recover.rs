@@ -11,21 +11,22 @@
 //! old files are never deleted.
 
 use std::collections::BTreeSet;
-use std::fs::{
-    File, {self},
-};
-use std::io::{self};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use quorate_base::identity::ClusterId;
 use quorate_console::{EXIT_FAILED, Failure, lock_failure, ownership};
 use quorate_node::recovery::journal::{Executor, FATAL_ENTRY};
 use quorate_node::recovery::{FailedEntry, Storage};
-use quorate_raft::{Index, Membership, NodeId, Payload};
+use quorate_raft::{Index, Membership, NodeId, Payload, Position};
 use quorate_storage::disk::Directory;
-use quorate_storage::node_files::{IDENTITY, NodeFiles, NodeIdentity, PEERS};
+use quorate_storage::node_files::{IDENTITY, NodeFiles, NodeIdentity, PEERS, SUCCESSOR};
 use quorate_store::{Rule, Store, SupportedVersions};
 
-use super::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, new_cluster, open_storage};
+use super::content::{Content, Work};
+use super::filling::{cannot_write, if_present, read_content, sync};
+use super::new_cluster::{FirstState, succession_warning};
+use super::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, file_failure, open_storage};
 
 /// The directory in which a recovery prepares the new data. It is in the data directory.
 const RECOVERY: &str = "recovery";
@@ -36,6 +37,34 @@ const NEW: &str = "new";
 /// The directory in [`RECOVERY`] for the old files of the node.
 const OLD: &str = "old";
 
+/// What the operator asks of a recovery.
+#[derive(Debug, Default)]
+pub struct RecoveryOptions {
+    /// The log entries to leave out.
+    pub skipped: BTreeSet<Index>,
+    /// The peer addresses of old nodes, which the new cluster stops.
+    pub replaces: Vec<String>,
+}
+
+/// What decides whether a node is the one to recover.
+#[derive(Clone, Debug)]
+pub struct Survivor {
+    /// The node.
+    pub id: NodeId,
+    /// The id of the cluster in its files.
+    pub cluster: ClusterId,
+    /// The random id in its store, if it has one.
+    pub unique_id: Option<ClusterId>,
+    /// The last usable entry on its disk.
+    pub last: Position,
+    /// Whether it has lost entries, or its files or data are in doubt.
+    pub is_damaged: bool,
+    /// Whether it has found a successor of its cluster.
+    pub is_superseded: bool,
+    /// The voters according to its log.
+    pub voters: Vec<NodeId>,
+}
+
 /// Prepares the new data, unless an interrupted recovery has already done so, and replaces the old files.
 /// `confirm` gets a description of the node's data. Returns the directory with the old files, or `None` if
 /// `confirm` refuses.
@@ -44,31 +73,28 @@ pub fn recover(
     id: NodeId,
     confirm: impl FnOnce(&str) -> Result<bool, Failure>,
 ) -> Result<Option<PathBuf>, Failure> {
-    recover_without(data, id, &BTreeSet::new(), confirm)
+    recover_with(data, id, &RecoveryOptions::default(), confirm)
 }
 
-/// Like [`recover`], but leaves out the `skipped` log entries.
-pub fn recover_without(
+/// Like [`recover`], with options.
+pub fn recover_with(
     data: &Path,
     id: NodeId,
-    skipped: &BTreeSet<Index>,
+    options: &RecoveryOptions,
     confirm: impl FnOnce(&str) -> Result<bool, Failure>,
 ) -> Result<Option<PathBuf>, Failure> {
-    if !data.join(IDENTITY).exists() {
-        let message = format!("{} is not the data directory of a node", data.display());
-        return Err(Failure::usage_of("recover", message));
-    }
-    // This locks the directory, so that no node can start with it meanwhile.
-    let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
-    if !is_interrupted(data) {
-        let node = files.read_identity(id).map_err(|error| super::file_failure(data, &error))?;
-        let node = node.expect("the file exists");
-        let prepared = prepare(data, &node, skipped, confirm);
+    let (mut files, node) = lock(data, id)?;
+    if let Some(node) = node {
+        let successor = files.read_successor().map_err(|error| file_failure(data, &error))?;
+        let warnings = warnings(successor, &options.replaces);
+        let prepared = prepare(data, &node, options, |text| confirm(&format!("{text}{warnings}")));
         if !matches!(prepared, Ok(true)) {
             // Opening the log may have repaired it, which creates files.
             ownership::give_to_owner(data)?;
             return prepared.map(|_| None);
         }
+    } else {
+        eprintln!("completing an interrupted recovery, with the options that it had");
     }
     replace(data).map_err(|error| {
         let data = data.display();
@@ -79,16 +105,73 @@ pub fn recover_without(
     Ok(Some(old))
 }
 
-/// Whether a recovery of this directory has begun to replace files, and must be completed first.
-pub(super) fn is_interrupted(data: &Path) -> bool {
-    data.join(RECOVERY).join(NEW).join(IDENTITY).exists()
+/// Reads the directory of a stopped node, as a start of that node would.
+pub fn examine(data: &Path, id: NodeId) -> Result<Survivor, Failure> {
+    let (mut files, node) = lock(data, id)?;
+    let node = node.ok_or_else(|| Work::Recovery.unfinished(data))?;
+    let opened =
+        open_storage(data, node.identity, SupportedVersions::default(), Executor::Recovery, None, true);
+    ownership::give_to_owner(data)?;
+    let storage = opened?;
+    let (start, entries) = (storage.recovered.start, &storage.recovered.entries);
+    let term = entries.last().map_or(start.term, |entry| entry.term);
+    Ok(Survivor {
+        id,
+        cluster: node.identity.cluster,
+        unique_id: storage.store.unique_id().map(|unique| unique.id),
+        last: Position { term, index: Index(start.index.0 + entries.len() as u64) },
+        is_damaged: storage.writer.lost_end().is_some(),
+        is_superseded: files.read_successor().map_err(|error| file_failure(data, &error))?.is_some(),
+        voters: voters(&node, &storage),
+    })
+}
+
+/// Lets a superseded node serve again after its next start. Returns whether it was superseded.
+pub fn forget_successor(data: &Path) -> Result<bool, Failure> {
+    read_content(data)?.admit(Work::Recovery, data)?;
+    // No lock, so that this works in the container of a running node. A node writes the file only once.
+    if_present(fs::remove_file(data.join(SUCCESSOR)).and_then(|()| sync(data)).map(|()| true))
+        .map_err(|error| cannot_write(data, &error))
+}
+
+/// Locks the directory, so that no node can start with it. Returns no identity if a recovery was interrupted.
+fn lock(data: &Path, id: NodeId) -> Result<(NodeFiles<Directory>, Option<NodeIdentity>), Failure> {
+    read_content(data)?.admit(Work::Recovery, data)?;
+    let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
+    if read_content(data)? == Content::Unfinished(Work::Recovery) {
+        return Ok((files, None));
+    }
+    let node = files.read_identity(id).map_err(|error| file_failure(data, &error))?;
+    Ok((files, Some(node.expect("the file exists"))))
+}
+
+/// What the new cluster does to other clusters.
+fn warnings(successor: Option<String>, replaces: &[String]) -> String {
+    let superseded = successor.map(|address| {
+        format!(
+            "WARNING: the cluster at {address} has superseded this node, which lacks the writes since then. \
+             The new cluster will supersede that one, too.\n"
+        )
+    });
+    superseded.unwrap_or_default() + &succession_warning(replaces)
+}
+
+/// The voters in the latest membership of a node.
+fn voters(node: &NodeIdentity, storage: &Storage<Directory>) -> Vec<NodeId> {
+    let in_log = storage.recovered.entries.iter().rev().find_map(|entry| match &entry.payload {
+        Payload::Membership(membership) => Some(&**membership),
+        _ => None,
+    });
+    let founders = Membership::of_voters(&node.founders);
+    let members = in_log.or(storage.recovered.membership.as_ref()).unwrap_or(&founders).members().iter();
+    members.filter(|member| !member.role.is_learner()).map(|member| member.id).collect()
 }
 
 /// Creates a new cluster with the node's data in `recovery/new`. Returns `false` if `confirm` refuses.
 fn prepare(
     data: &Path,
     node: &NodeIdentity,
-    skipped: &BTreeSet<Index>,
+    RecoveryOptions { skipped, replaces }: &RecoveryOptions,
     confirm: impl FnOnce(&str) -> Result<bool, Failure>,
 ) -> Result<bool, Failure> {
     let mut storage = open_storage(
@@ -115,7 +198,9 @@ fn prepare(
             ownership::create_subdirectory(&path)
                 .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
         }
-        new_cluster::create(&recovery.join(NEW), node.identity.node, storage.recovered.start, storage.store)
+        let (membership, last) = (storage.recovered.membership.as_ref(), storage.recovered.start);
+        FirstState::succeeding(node.identity.cluster, membership, last, storage.store, replaces.clone())
+            .write(&recovery.join(NEW), node.identity.node)
     });
     if let Err(Failure { code, message }) = created {
         // The next attempt removes what could not be removed now.
@@ -193,7 +278,7 @@ fn clean(data: &Path) -> Result<PathBuf, Failure> {
     if recovery.join(OLD).exists() {
         fs::rename(recovery.join(OLD), &kept).map_err(cannot_remove)?;
         // The old files must have their new name before the directory of the recovery is removed.
-        File::open(data).and_then(|data| data.sync_all()).map_err(cannot_remove)?;
+        sync(data).map_err(cannot_remove)?;
     }
     if recovery.exists() {
         fs::remove_dir_all(&recovery).map_err(cannot_remove)?;
@@ -205,10 +290,7 @@ fn clean(data: &Path) -> Result<PathBuf, Failure> {
 /// log entries that are kept although they may not be committed.
 fn describe(data: &Path, node: &NodeIdentity, storage: &Storage<Directory>, uncommitted: usize) -> String {
     let Storage { recovered, store, .. } = storage;
-    let founders = Membership::of_voters(&node.founders);
-    let members = recovered.membership.as_ref().unwrap_or(&founders).members().iter();
-    let voters = members.filter(|member| !member.role.is_learner());
-    let voters: Vec<String> = voters.map(|member| member.id.0.to_string()).collect();
+    let voters: Vec<String> = voters(node, storage).iter().map(|id| id.0.to_string()).collect();
     // The timestamp of the latest entry. The last write of a client can be older: nodes also propose entries
     // themselves, for example to delete expired keys.
     let (last, time) = (recovered.start, quorate_runtime::utc(store.wall_offset().wall(store.clock())));
@@ -216,9 +298,7 @@ fn describe(data: &Path, node: &NodeIdentity, storage: &Storage<Directory>, unco
         "{data} belongs to node {id} of a cluster with the voters {voters}.\n\
          Its last log entry is {index} of term {term}. The node has received no client writes since {time}.\n\
          Writes that this node has not received will be lost. Its log is kept to the end, including \
-         {uncommitted} {entries} that may not have been confirmed to clients.\n\
-         WARNING: the other nodes do not know about the new cluster. If a majority of them returns, they \
-         serve clients with the old data. Make sure that they stay off.\n",
+         {uncommitted} {entries} that may not have been confirmed to clients.\n",
         data = data.display(),
         id = node.identity.node.0,
         voters = voters.join(", "),
@@ -234,13 +314,12 @@ fn replace(data: &Path) -> io::Result<()> {
     let recovery = data.join(RECOVERY);
     let (new, old) = (recovery.join(NEW), recovery.join(OLD));
     fs::create_dir_all(&old)?;
-    let sync = |path: &Path| File::open(path)?.sync_all();
     // The old files get a copy of the identity file: users may start the node with them again, and without
     // this file, the node would consider their directory empty. An interrupted attempt may have left an
     // incomplete copy. The original is replaced last, so it can be copied again.
     fs::copy(data.join(IDENTITY), old.join(IDENTITY))?;
     sync(&old.join(IDENTITY))?;
-    for name in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY, PEERS] {
+    for name in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY, PEERS, SUCCESSOR] {
         let (current, new_version, old_version) = (data.join(name), new.join(name), old.join(name));
         if current.exists() && !old_version.exists() {
             fs::rename(&current, &old_version)?;

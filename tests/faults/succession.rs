@@ -1,0 +1,181 @@
+//! A cluster that was recovered or restored succeeds the old one (R42).
+
+use std::fs;
+
+use super::backup::{program, succeed};
+use super::client::Reply;
+use super::nodes::{Nodes, wait_until};
+
+/// Nodes that other clusters can reach.
+fn reachable(size: u16) -> Nodes {
+    let nodes = Nodes::new("succession", size).with_election_timeout(500);
+    let folder = nodes.folder.display().to_string();
+    nodes.with_peer_addresses(move |id| format!("unix:{folder}/p{id}"))
+}
+
+fn peer(nodes: &Nodes, id: u16) -> String {
+    format!("unix:{}/p{id}", nodes.folder.display())
+}
+
+/// Three nodes that all have `k` with the value `old`.
+pub(super) fn cluster() -> Nodes {
+    let nodes = reachable(3).started();
+    write(&nodes, 1, "old");
+    (1..=3).for_each(|id| await_value(&nodes, id, "old"));
+    nodes
+}
+
+pub(super) fn run(nodes: &Nodes, line: &str) -> String {
+    succeed(nodes, &line.split(' ').collect::<Vec<_>>())
+}
+
+fn refuse(nodes: &Nodes, line: &str, expected: i32, part: &str) {
+    let (code, text) = program(nodes, &line.split(' ').collect::<Vec<_>>());
+    assert!(code == Some(expected) && text.contains(part), "{line}: {code:?}: {text}");
+}
+
+pub(super) fn write(nodes: &Nodes, id: u16, value: &str) {
+    wait_until("a write succeeds", || nodes.client(id).run(&["SET", "k", value]) == Reply::ok());
+}
+
+/// Waits until the node has the value on its own disk.
+pub(super) fn await_value(nodes: &Nodes, id: u16, value: &str) {
+    wait_until("the node has the value", || nodes.client(id).run(&["GET", "k"]) == Reply::bulk(value));
+    let is_in = |path| fs::read(path).is_ok_and(|it| String::from_utf8_lossy(&it).contains(value));
+    wait_until("it is stored", || {
+        ["log", "snapshots"].iter().flat_map(|it| nodes.files(id, it, "")).any(is_in)
+    });
+}
+
+/// Writes until the node says that it is superseded. Returns whether it has acknowledged a write before.
+fn serves_until_superseded(nodes: &Nodes, id: u16) -> bool {
+    let mut has_served = false;
+    wait_until("the node is superseded", || {
+        let reply = nodes.client(id).request(&["SET", "other", "lost"]).ok();
+        has_served |= reply == Some(Reply::ok());
+        matches!(reply, Some(Reply::Error(text)) if text.contains("superseded"))
+    });
+    wait_until("it has stored that", || nodes.data(id).join("successor").exists());
+    has_served
+}
+
+#[test]
+fn old_nodes_that_return_acknowledge_nothing_until_the_succession_is_undone() {
+    let mut nodes = cluster();
+    (1..=3).for_each(|id| nodes.kill(id));
+    run(&nodes, "recover --id 3 --data d3 --yes");
+    nodes.restart(3);
+    write(&nodes, 3, "new");
+    (1..=2).for_each(|id| nodes.start(id, &[]));
+    (1..=2).for_each(|id| assert!(!serves_until_superseded(&nodes, id)));
+    await_value(&nodes, 3, "new");
+    (1..=3).for_each(|id| nodes.kill(id));
+    (1..=2).for_each(|id| nodes.start(id, &[]));
+    (1..=2).for_each(|id| assert!(!serves_until_superseded(&nodes, id)));
+    refuse(&nodes, "recover --choose unix:c1,unix:c2", 1, "was superseded");
+    assert!(run(&nodes, "recover --choose unix:c1,3=d3").contains("recover node 3"));
+
+    refuse(&nodes, "recover --undo --data d4", 64, "not the data directory");
+    fs::remove_dir_all(nodes.data(3)).unwrap();
+    for id in 1..=2 {
+        assert!(run(&nodes, &format!("recover --undo --data d{id}")).contains("no longer"));
+        nodes.kill(id);
+    }
+    nodes.start_all();
+    (1..=3).for_each(|id| await_value(&nodes, id, "old"));
+}
+
+#[test]
+fn a_running_cluster_stops_and_the_latest_recovery_counts() {
+    let mut nodes = cluster();
+    nodes.kill(3);
+    run(&nodes, "recover --id 3 --data d3 --yes");
+    write(&nodes, 1, "later");
+    await_value(&nodes, 1, "later");
+    nodes.restart(3);
+    for id in 1..=2 {
+        serves_until_superseded(&nodes, id);
+    }
+    nodes.kill(1);
+    let text = run(&nodes, &format!("recover --id 1 --data d1 --yes --replaces {}", peer(&nodes, 3)));
+    assert!(text.contains("has superseded this node"), "{text}");
+    nodes.restart(1);
+    serves_until_superseded(&nodes, 3);
+    // The new members at a declared address are not stopped.
+    nodes.kill(3);
+    fs::remove_dir_all(nodes.data(3)).unwrap();
+    nodes.restart(3);
+    await_value(&nodes, 3, "later");
+}
+
+#[test]
+fn a_restore_at_the_address_of_a_member_stops_the_old_nodes() {
+    let mut nodes = cluster();
+    run(&nodes, "backup --connect unix:c1 copy");
+    (1..=3).for_each(|id| nodes.kill(id));
+    // The second backup is one of a successor.
+    for name in ["copy", "second"] {
+        fs::remove_dir_all(nodes.data(1)).unwrap();
+        run(&nodes, &format!("restore {name} --data d1"));
+        nodes.restart(1);
+        if name == "copy" {
+            run(&nodes, "backup --connect unix:c1 second");
+            nodes.kill(1);
+        }
+    }
+    (2..=3).for_each(|id| nodes.start(id, &[]));
+    (2..=3).for_each(|id| assert!(!serves_until_superseded(&nodes, id)));
+    await_value(&nodes, 1, "old");
+}
+
+#[test]
+fn a_rehearsal_stops_nothing_and_a_declared_successor_does() {
+    let (mut old, mut new) = (cluster(), reachable(1));
+    let backup = new.folder.join("copy");
+    run(&old, &format!("backup --connect unix:c1 {}", backup.display()));
+    old.kill(1);
+    old.copy_data(1);
+    fs::rename(old.folder.join("copy-data"), new.data(1)).unwrap();
+    old.restart(1);
+    let [one, two, three] = [1, 2, 3].map(|id| peer(&old, id));
+    // Even with the settings of the old cluster.
+    let peers = format!("1={},2={two},3={three}", peer(&new, 1));
+    for command in ["recover --data d1 --yes", "restore copy --data d1"] {
+        run(&new, command);
+        new.start_with_options(1, &["--auto-membership", "--peers", &peers]);
+        write(&new, 1, "rehearsed");
+        wait_until("the clusters have met", || {
+            let info = new.client(1).run(&["INFO", "raft"]);
+            matches!(info, Reply::Bulk(text) if String::from_utf8_lossy(&text).contains("foreign_nodes:2,3"))
+        });
+        (1..=3).for_each(|id| write(&old, id, "old"));
+        new.kill(1);
+        fs::remove_dir_all(new.data(1)).unwrap();
+    }
+    refuse(&new, "restore copy --data d1 --replaces tcp:nowhere", 64, "invalid address");
+    refuse(&new, &format!("restore copy --data d1 --replaces {}", ["unix:p"; 99].join(",")), 64, "at most");
+    run(&new, &format!("restore copy --data d1 --replaces {one},{two},{three}"));
+    new.restart(1);
+    for id in 1..=3 {
+        serves_until_superseded(&old, id);
+    }
+    await_value(&new, 1, "old");
+}
+
+#[test]
+fn the_survivor_with_the_latest_log_is_chosen() {
+    let mut nodes = cluster();
+    assert_eq!(nodes.client(1).run(&["ACL", "SETUSER", "default", ">sesame"]), Reply::ok());
+    refuse(&nodes, "recover --choose unix:c1,unix:c2", 1, "there is a leader");
+    nodes.kill(1);
+    let set = ["cli", "--connect", "unix:c2", "set", "k", "new"];
+    wait_until("a write succeeds", || program(&nodes, &set).1.trim() == "OK");
+    (2..=3).for_each(|id| nodes.kill(id));
+    let stopped = run(&nodes, "recover --choose 1=d1,2=d2");
+    assert!(stopped.contains("not compared: 3.") && stopped.ends_with("recover node 2 (d2)\n"), "{stopped}");
+    nodes.start(2, &[]);
+    nodes.await_log(2, "listening for clients");
+    let running = run(&nodes, "recover --choose 1=d1,unix:c2");
+    assert_eq!(running, stopped.replace("\nd2:", "\nunix:c2:").replace("(d2)", "(unix:c2)"));
+    refuse(&nodes, "recover --choose 1=d1,unix:c3", 1, "unix:c3 may have the latest writes");
+}

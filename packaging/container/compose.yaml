@@ -21,9 +21,8 @@ x-environment: &environment
   QUORATE_CLIENT: single=tcp:0.0.0.0:6379
   QUORATE_HTTP: tcp:0.0.0.0:7379
   QUORATE_PASSWORD: ${QUORATE_PASSWORD:?see the first lines of this file}
-  # Creates the cluster at the first start. Afterwards, replace QUORATE_BOOTSTRAP by QUORATE_JOIN: then a node
-  # that has lost its volume waits until it is added again (see "Without Helm" in docs/kubernetes.md).
-  QUORATE_BOOTSTRAP: "true"
+  # The nodes create the cluster, and one that has lost its volume joins again.
+  QUORATE_AUTO_MEMBERSHIP: "true"
 
 services:
   node1:

@@ -8,23 +8,17 @@
 #   kubectl apply -f quorate.yaml
 #   kubectl wait --for=jsonpath=.status.readyReplicas=3 --timeout=5m statefulset/quorate
 #   kubectl exec quorate-0 -- /quorate status
-#   sed -i 's/QUORATE_BOOTSTRAP/QUORATE_JOIN/' quorate.yaml && kubectl apply -f quorate.yaml
-#
-# The last command is for the case that a node loses its volume later: docs/kubernetes.md explains it. A
-# pod gets the new setting when it is created again. So delete the pods one after the other, and wait each
-# time until "status" shows no problem.
 #
 # Clients connect to the Service "quorate". Any node accepts any command.
 #
 # A further shard (docs/shards.md) is a copy of this file with other names and the same Secret, here "b":
 #
-#   sed -E '/^#/d; /image:|[sS]ecret/!s/quorate/quorate-b/g; s/_JOIN/_BOOTSTRAP/' quorate.yaml > b.yaml
+#   sed -E '/^#/d; /image:|[sS]ecret/!s/quorate/quorate-b/g' quorate.yaml > b.yaml
 #   kubectl apply -f b.yaml
 #   kubectl wait --for=jsonpath=.status.readyReplicas=3 --timeout=5m statefulset/quorate-b
 #   kubectl exec quorate-0 -- /quorate shard add tcp:quorate-b:6379
 #
 # The first split of a cluster with keys needs --force: add it when all clients use cluster mode.
-# Then replace QUORATE_BOOTSTRAP in b.yaml as above.
 ---
 apiVersion: v1
 kind: Service
@@ -148,8 +142,8 @@ spec:
             - name: QUORATE_PASSWORD
               valueFrom:
                 secretKeyRef: {name: quorate, key: password}
-            # Creates the cluster at the first start. See the commands at the top of this file.
-            - {name: QUORATE_BOOTSTRAP, value: "true"}
+            # The nodes create the cluster, and one that has lost its volume joins again.
+            - {name: QUORATE_AUTO_MEMBERSHIP, value: "true"}
           ports:
             - {name: redis, containerPort: 6379}
             - {name: peer, containerPort: 16379}

@@ -84,7 +84,7 @@ class Cluster:
 
     def __init__(self, podman: Podman):
         self._podman = podman
-        self._file = shutil.copy(COMPOSE, podman.folder)
+        shutil.copy(COMPOSE, podman.folder)
         with open(COMPOSE, encoding="utf-8") as compose:
             lines = [line[1:].strip() for line in compose if line.startswith("#   ")]
         secret, password, start, status = lines
@@ -107,12 +107,8 @@ class Cluster:
         return self._podman.run("podman-compose", "exec", "-T", node, "/quorate", "cli", *words)
 
     def lose_volume(self, node: str) -> None:
-        """Deletes the data of a node, and lets it wait until it is added again."""
+        """Deletes the data of a node."""
         self._podman.run("podman", "volume", "rm", "podman_" + node)
-        with open(self._file, encoding="utf-8") as file:
-            text = file.read()
-        with open(self._file, "w", encoding="utf-8") as file:
-            file.write(text.replace("QUORATE_BOOTSTRAP", "QUORATE_JOIN"))
 
 
 def check_image(folder: str) -> None:
@@ -125,8 +121,7 @@ def check_image(folder: str) -> None:
         cluster.stop()
         cluster.lose_volume("node3")
         cluster.start()
-        wait_for(lambda: cluster.cli("node1", "raft.remove", "3"))
-        cluster.cli("node1", "raft.add", "3", "tcp:172.30.77.13:16379")
+        wait_for(cluster.status)
         for node in ("node1", "node2", "node3"):
             expect(node, wait_for(lambda: cluster.cli(node, "get", "greeting")), "hello")
         check_health(podman, cluster)

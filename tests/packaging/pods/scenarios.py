@@ -407,7 +407,7 @@ def manifest(namespace: Namespace) -> None:
     """packaging/kubernetes/quorate.yaml, with the commands at its top."""
     namespace.run("cp packaging/kubernetes/quorate.yaml .")
     with open(os.path.join(namespace.folder, "quorate.yaml"), encoding="utf-8") as file:
-        top = file.read().split("# The last command")[0]
+        top = file.read().split("# Clients connect")[0]
     namespace.run("\n".join(line[1:] for line in top.splitlines() if line.startswith("#   ")))
     with writing(namespace) as (writer, client):
         for pod in ("quorate-2", "quorate-1", "quorate-0"):

@@ -174,12 +174,13 @@ fn master(node: &NodeInfo, reply: &mut ReplyWriter<'_>) {
 }
 
 /// The leader and its flags. Without a leader, this node appears as a master that is down. `None` if this
-/// node was removed from the cluster.
+/// node was removed or superseded.
 fn find_master(node: &NodeInfo) -> Option<(&Member, &'static str)> {
     if let Some(leader) = leader(node) {
         return Some((leader, "master"));
     }
-    let own = node.members.iter().find(|member| member.id == node.id && !node.is_removed);
+    let has_left = node.is_removed || node.statistics.borrow().members.is_superseded;
+    let own = node.members.iter().find(|member| member.id == node.id && !has_left);
     own.map(|member| (member, "master,s_down,o_down"))
 }
 

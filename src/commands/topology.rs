@@ -20,7 +20,7 @@ use std::fmt::Write;
 use quorate_raft::NodeId;
 use quorate_store::shards::{Claim, ShardId, SlotSet};
 use quorate_wire::resp::ReplyWriter;
-use quorate_wire::resp::errors::REMOVED;
+use quorate_wire::resp::errors::{REMOVED, SUPERSEDED};
 use quorate_wire::resp::hash_slot::SLOTS;
 
 use super::cluster::write_text_field;
@@ -117,11 +117,13 @@ fn all_shards(call: &Call<'_, '_>) -> Vec<ShardView> {
     own.directory.shards().map(view).filter(|shard| !shard.nodes.is_empty()).collect()
 }
 
-/// Replies with the output of `write`, or with an error if this node was removed from the cluster and so
+/// Replies with the output of `write`, or with an error if this node was removed or superseded, and so
 /// knows no master.
 fn answer(call: &mut Call<'_, '_>, write: fn(&[ShardView], &mut ReplyWriter<'_>)) {
     if call.node.is_removed && call.node.leader().is_none() {
         call.reply.error(REMOVED);
+    } else if call.node.statistics.borrow().members.is_superseded {
+        call.reply.error(SUPERSEDED);
     } else {
         write(&all_shards(call), call.reply);
     }

@@ -7,24 +7,13 @@
 
 use quorate_base::identity::Incarnation;
 use quorate_base::time::Instant;
-use quorate_raft::{Index, NodeId, Position};
+use quorate_raft::NodeId;
 use quorate_store::Rule;
-use serde::{Deserialize, Serialize};
 
-use crate::Group;
 use crate::group::send_if_supported;
 use crate::peers::{PeerMessage, Peers};
-
-/// What a node knows about the log that another one should have.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct CommitReport {
-    /// The receiver's directory. With another one, it may belong to another cluster with the same settings.
-    directory: Incarnation,
-    /// The last entry that the sender knows to be committed.
-    commit: Position,
-    /// A committed entry that the receiver has had on its disk.
-    acknowledged: Index,
-}
+use crate::records::Report;
+use crate::{CommitReport, Group};
 
 impl Group {
     /// If this node leads, records which committed entries its followers have on their disks.
@@ -32,8 +21,7 @@ impl Group {
         let commit = self.replica.status().commit;
         for member in self.replica.membership().members() {
             if let Some(matched) = self.replica.matched(member.id) {
-                let acknowledged = self.acknowledged.entry(member.id).or_default();
-                *acknowledged = matched.min(commit).max(*acknowledged);
+                self.records.record(member.id, Report::Acknowledged(matched.min(commit)));
             }
         }
     }
@@ -44,7 +32,7 @@ impl Group {
         // A learner has stored its own entry before it became a voter. Earlier entries may have been
         // acknowledged by another directory.
         let is_voter = self.replica.membership().get(to).is_some_and(|it| !it.role.is_learner());
-        let recorded = self.acknowledged.get(&to).copied().filter(|index| *index >= known.added_by);
+        let recorded = self.records.acknowledged(to).filter(|index| *index >= known.added_by);
         let acknowledged = recorded.or(is_voter.then_some(known.added_by)).unwrap_or_default();
         let commit = self.replica.commit_position();
         let report = CommitReport {
@@ -56,7 +44,7 @@ impl Group {
     }
 
     /// Handles a report, before any later request for a vote. `own` is the directory of this node.
-    pub fn receive_commit_report(&mut self, now: Instant, report: CommitReport, own: Incarnation) {
+    pub(crate) fn receive_commit_report(&mut self, now: Instant, report: CommitReport, own: Incarnation) {
         if report.directory != own {
             return;
         }

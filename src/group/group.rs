@@ -3,7 +3,7 @@
 //! Any node accepts any command. If this node leads, its replica executes the command; otherwise the command
 //! is sent to the leader (see `forwarding`).
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Access, AuthenticatedUser, Condition};
@@ -12,7 +12,6 @@ use quorate_replica::{
     AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
 };
 use quorate_store::{BlockedId, Rule, Value};
-use quorate_wire::resp::errors::{REMOVED, SUPERSEDED};
 use smallvec::SmallVec;
 
 use super::archive::Archives;
@@ -23,11 +22,12 @@ use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
 use crate::auto_membership::changes;
 use crate::forwarded_writes::ForwardedWrites;
-use crate::late_reports::LateReports;
+use crate::leadership::Leadership;
 use crate::log_repair::LogRepair;
+use crate::records::{PeerRecords, Report};
 use crate::request::{Requester, check_administration};
 use crate::resources::Resources;
-use crate::stalled_disks::StalledDisks;
+use crate::standing::{Duty, Standing};
 use crate::succession::Succession;
 use crate::workers::{LogReport, LogRequest, SnapshotReport, SnapshotRequest};
 use crate::{
@@ -70,10 +70,11 @@ pub struct Group {
     pub log_requests: VecDeque<LogRequest>,
     pub(crate) resources: Resources,
     pub(crate) succession: Succession,
-    /// The last committed entry that each node has acknowledged while this one was its leader.
-    pub(crate) acknowledged: BTreeMap<NodeId, Index>,
+    pub(crate) standing: Standing,
+    pub(crate) records: PeerRecords,
+    /// `None` unless this node was the leader at the end of the last turn.
+    pub(crate) leadership: Option<Leadership>,
     pub(crate) forwarded_writes: ForwardedWrites,
-    pub(crate) late_reports: LateReports,
     /// The output of the replica's last turn, until it is delivered.
     pub output: Output,
     /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
@@ -86,24 +87,6 @@ pub struct Group {
     clocks: ClockReading,
     /// Whether the log's disk is full.
     pub is_disk_full: bool,
-    /// Whether another node may not know `is_disk_full` yet.
-    must_report_disk: bool,
-    /// The other nodes whose disks are full.
-    full_peers: BTreeSet<NodeId>,
-    stalled_disks: StalledDisks,
-    /// Whether clients of this node cache values (CLIENT TRACKING), wait for changes at the etcd port, or
-    /// wait until this node has executed their writes.
-    has_caches: bool,
-    /// The other nodes whose clients cache values. While there are any, this node sends new commit indexes at
-    /// once if it leads.
-    peers_with_caches: BTreeSet<NodeId>,
-    /// The followers that have stopped replying, and the leader that has reported them to all nodes.
-    unresponsive: Option<(NodeId, Vec<NodeId>)>,
-    /// The last such report of this node; `None` if it has to be repeated. It is kept apart: if a report that
-    /// arrives caused another one, a former and a new leader would answer each other without end.
-    reported_unresponsive: Option<Vec<NodeId>>,
-    /// The last node that has sent the index of the last log entry that it has executed, and this index.
-    executed_by_leader: Option<(NodeId, Index)>,
     /// The contents of the [`PeerMessage::Shards`] with the highest index.
     pub(crate) shards_of_leader: Option<(Index, u64)>,
     /// Whether clients must empty their caches, because this node is too far behind.
@@ -113,7 +96,8 @@ pub struct Group {
     removed_candidates: Vec<(NodeId, Index)>,
     /// When a leader whose disk is full tries again to transfer the leadership.
     next_transfer: Instant,
-    /// The same for a slow disk.
+    /// When a leader whose disk is slow may hand over again. Both times outlast the role, or the leadership
+    /// could circle.
     next_slow_transfer: Instant,
     /// The number of replies and log entries since the last `Node::take_activity`.
     pub activity: usize,
@@ -132,6 +116,9 @@ impl Group {
     ) -> Group {
         Group {
             id,
+            standing: Standing::default(),
+            records: PeerRecords::new(&replica.peers()),
+            leadership: None,
             replica,
             pending: PendingRequests::new(request_timeout, seed),
             is_cut_off: false,
@@ -146,23 +133,13 @@ impl Group {
             log_requests: VecDeque::new(),
             resources: Resources::default(),
             succession: Succession::new(seed),
-            acknowledged: BTreeMap::new(),
             forwarded_writes: ForwardedWrites::default(),
-            late_reports: LateReports::default(),
             output: Output::default(),
             has_flushed: false,
             has_new_requests: false,
             holds_publishers: false,
             clocks: ClockReading::default(),
             is_disk_full: false,
-            must_report_disk: false,
-            full_peers: BTreeSet::new(),
-            stalled_disks: StalledDisks::new(request_timeout),
-            has_caches: false,
-            peers_with_caches: BTreeSet::new(),
-            unresponsive: None,
-            reported_unresponsive: None,
-            executed_by_leader: None,
             shards_of_leader: None,
             has_stale_caches: false,
             removed_candidates: Vec::new(),
@@ -180,7 +157,7 @@ impl Group {
 
     /// Whether the disk of a node is full, as far as it is known.
     pub fn has_full_disk(&self, node: NodeId) -> bool {
-        if node == self.id { self.is_disk_full } else { self.full_peers.contains(&node) }
+        if node == self.id { self.is_disk_full } else { self.records.with_full_disk().any(|it| it == node) }
     }
 
     /// Whether this leader rejects a write because of full disks: if its own disk is full, or if fewer than a
@@ -195,7 +172,11 @@ impl Group {
 
     pub(crate) fn lacks_disk_space(&self) -> bool {
         let has_space = |node| !self.has_full_disk(node);
-        self.is_disk_full || !self.full_peers.is_empty() && !self.replica.membership().has_quorum(has_space)
+        self.is_disk_full || self.is_other_disk_full() && !self.replica.membership().has_quorum(has_space)
+    }
+
+    fn is_other_disk_full(&self) -> bool {
+        self.records.with_full_disk().any(|node| self.replica.membership().get(node).is_some())
     }
 
     /// Handles a follower's request for the read index, and tells it up to which time keys have expired.
@@ -225,31 +206,6 @@ impl Group {
         let status = self.replica.status();
         let is_alone = || self.replica.membership().has_quorum(|node| node == self.id);
         (self.leads() && status.commit < status.durable && !is_alone()).then_some(status.durable)
-    }
-
-    /// Whether the leader gets no replies from a node any more, although the connection may still be open.
-    pub(super) fn has_stopped_replying(&self, now: Instant, node: NodeId) -> bool {
-        let leader = self.replica.status().leader;
-        let reported = self.unresponsive.as_ref().filter(|(by, _)| Some(*by) == leader);
-        self.replica.has_stopped_replying(now, node)
-            || reported.is_some_and(|(_, nodes)| nodes.contains(&node))
-    }
-
-    /// If this node leads, tells the others which followers have stopped replying, when that has changed.
-    fn report_unresponsive(&mut self, now: Instant, peers: &mut Peers) {
-        if !self.leads() {
-            self.reported_unresponsive = None;
-            return;
-        }
-        let members = self.replica.membership().members().iter().map(|member| member.id);
-        let nodes = members.filter(|id| self.replica.has_stopped_replying(now, *id)).collect();
-        if self.reported_unresponsive.as_ref() != Some(&nodes) {
-            (self.unresponsive, self.reported_unresponsive) = (None, Some(nodes.clone()));
-            let message = PeerMessage::Unresponsive(nodes);
-            for peer in self.replica.peers() {
-                send_if_supported(peer, Rule::UnresponsiveReports, &message, peers);
-            }
-        }
     }
 
     /// Updates from which nodes messages are expected. During an election, they remain the same.
@@ -305,7 +261,7 @@ impl Group {
             PeerMessage::Response(attempt, response) => {
                 self.take_back_long_read(now.monotonic, attempt, &response);
                 self.activity += 1;
-                let executed = self.executed_by_leader.filter(|(node, _)| *node == from).map(|it| it.1);
+                let executed = self.records.executed(from);
                 self.pending.receive_response(now.monotonic, (from, attempt), response, executed);
             }
             PeerMessage::NoSpace(attempt) => {
@@ -315,22 +271,21 @@ impl Group {
             }
             PeerMessage::InProgress(attempts) => self.restart_timeouts(now.monotonic, from, attempts),
             PeerMessage::Executing => self.wait_for_busy_node(now.monotonic, from, peers),
-            PeerMessage::DiskStalled => self.stalled_disks.record_report(now.monotonic, from),
+            PeerMessage::DiskStalled => self.records.record(from, Report::DiskStalled(now.monotonic)),
             PeerMessage::Cancelled(it) => self.replica.record_cancellations(now.monotonic, from, &it),
-            PeerMessage::DiskFull(true) => drop(self.full_peers.insert(from)),
-            PeerMessage::DiskFull(false) => drop(self.full_peers.remove(&from)),
-            PeerMessage::DiskCapacity(bytes) => self.resources.receive_disk(from, bytes),
-            PeerMessage::Memory(report) => self.resources.receive_memory(from, report),
-            PeerMessage::HasCaches(true) => drop(self.peers_with_caches.insert(from)),
-            PeerMessage::HasCaches(false) => drop(self.peers_with_caches.remove(&from)),
-            PeerMessage::UncountedSubscribers(has_any) => self.late_reports.set_uncounted(from, has_any),
-            PeerMessage::Executed(index) => self.executed_by_leader = Some((from, index)),
+            PeerMessage::DiskFull(is_full) => self.records.record(from, Report::DiskFull(is_full)),
+            PeerMessage::DiskCapacity(bytes) => self.receive_resources(from, Report::DiskCapacity(bytes)),
+            PeerMessage::Memory(report) => self.receive_resources(from, Report::Memory(report)),
+            PeerMessage::HasCaches(has_any) => self.records.record(from, Report::HasCaches(has_any)),
+            PeerMessage::UncountedSubscribers(it) => self.records.record(from, Report::Uncounted(it)),
+            PeerMessage::Executed(index) => self.records.record(from, Report::Executed(index)),
+            PeerMessage::NoLeases(term) => self.replica.record_term_without_leases(term),
             PeerMessage::Shards(index, digest) => {
                 self.shards_of_leader = self.shards_of_leader.max(Some((index, digest)));
             }
-            PeerMessage::Unresponsive(nodes) => self.unresponsive = Some((from, nodes)),
-            PeerMessage::State(report) => self.integrity.receive(now.monotonic, from, report),
-            PeerMessage::StateAfterExecution(it) => self.integrity.receive_doubt(now.monotonic, from, it),
+            PeerMessage::Unresponsive(nodes) => self.records.record(from, Report::Unresponsive(nodes)),
+            PeerMessage::State(report) => self.receive_state(now.monotonic, from, report),
+            PeerMessage::StateAfterExecution(it) => self.receive_doubt(now.monotonic, from, it),
             PeerMessage::FirstEntry(index) => peers.receive_first_entry(index),
             PeerMessage::Listed(nodes) => peers.record_list(from, nodes),
             PeerMessage::Removed(index) => self.replica.report_removal(index),
@@ -348,7 +303,6 @@ impl Group {
             | PeerMessage::SentinelAddresses(..)
             | PeerMessage::Clients(_)
             | PeerMessage::EtcdUrl(_)
-            | PeerMessage::NoLeases(_)
             | PeerMessage::Progress(_)
             | PeerMessage::Committed(_)
             | PeerMessage::Raft(..) => {}
@@ -362,53 +316,6 @@ impl Group {
                 self.pending.restart_timeout(now, number);
             }
         }
-    }
-
-    /// A connection to another node was opened. All messages that were in flight on the previous connection
-    /// are lost. Tells the other node whether the disk of this one is full and whether its clients cache
-    /// values, and sends the known addresses.
-    pub fn connected(&mut self, now: Now, peer: NodeId, peers: &mut Peers) {
-        self.replica.on(now, Event::ConnectionChanged(peer));
-        self.integrity.connection_changed(peer, true);
-        // If this node leads, the other node gets the present report.
-        self.reported_unresponsive = None;
-        if let Some(index) = self.replica.first_entry_of(peer) {
-            send_if_supported(peer, Rule::FirstEntries, &PeerMessage::FirstEntry(index), peers);
-        }
-        self.report_commit(peer, peers);
-        peers.send(peer, &PeerMessage::DiskFull(self.is_disk_full));
-        self.resources.connected(peer);
-        if self.has_caches {
-            send_if_supported(peer, Rule::CacheAnnouncements, &PeerMessage::HasCaches(true), peers);
-        }
-        self.announce_uncounted(peer, peers);
-        peers.send_addresses(peer);
-    }
-
-    /// The connection to another node was lost. Removes what that node has reported about itself. The
-    /// requests that were sent there may be lost.
-    pub fn disconnected(&mut self, now: Now, peer: NodeId) {
-        self.full_peers.remove(&peer);
-        self.integrity.connection_changed(peer, false);
-        self.peers_with_caches.remove(&peer);
-        self.executed_by_leader.take_if(|(node, _)| *node == peer);
-        self.replica.on(now, Event::ConnectionChanged(peer));
-        self.return_deferred(peer);
-        self.pending.connection_lost(now.monotonic, peer);
-    }
-
-    /// Tells the other nodes whether clients of this node cache values, or wait until this node has executed
-    /// their writes. If another node has such clients, this node sends every new commit index at once while
-    /// it leads, so that they do not wait for long.
-    pub fn set_caches(&mut self, has_caches: bool, peers: &mut Peers) {
-        let has_caches = has_caches || self.pending.awaits_changes();
-        if std::mem::replace(&mut self.has_caches, has_caches) != has_caches {
-            let message = PeerMessage::HasCaches(has_caches);
-            for peer in self.replica.peers() {
-                send_if_supported(peer, Rule::CacheAnnouncements, &message, peers);
-            }
-        }
-        self.replica.announce_commits(!self.peers_with_caches.is_empty());
     }
 
     /// Records a request of a Redis client as pending, and submits it; see `submit_for_session`.
@@ -473,11 +380,8 @@ impl Group {
         if let Some(Err(error)) = batch.catch_up.take().map(|it| self.check_catch_up(it, peers)) {
             return self.pending.fail(number, error);
         }
-        if self.replica.is_removed() {
-            return self.pending.fail(number, REMOVED);
-        }
-        if self.is_superseded() {
-            return self.pending.fail(number, SUPERSEDED);
+        if let Some(obstacle) = self.obstacle(Duty::Serve, peers) {
+            return self.pending.fail(number, obstacle.error());
         }
         if let Some(request) = batch.backup {
             return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max, peers);
@@ -688,35 +592,9 @@ impl Group {
             LogReport::Fragment(to, fragment) => self.fragment_read(now.monotonic, to, fragment),
             LogReport::Checked(progress) => self.log_checked(now.monotonic, progress),
             LogReport::Damaged(damage) => self.file_checks.note_log_damage(damage),
-            LogReport::DiskFull => self.set_disk_full(true),
-            LogReport::SpaceAvailable => self.set_disk_full(false),
+            LogReport::DiskFull => self.is_disk_full = true,
+            LogReport::SpaceAvailable => self.is_disk_full = false,
         }
-    }
-
-    /// Records whether the disk is full. `report_disk` then tells the other nodes.
-    fn set_disk_full(&mut self, is_full: bool) {
-        (self.is_disk_full, self.must_report_disk) = (is_full, true);
-    }
-
-    /// After a change, tells the other nodes whether the disk is full: a leader has to know whether a
-    /// majority has space. If too much output waits for one of them, all are told again in the next turn.
-    fn report_disk(&mut self, peers: &mut Peers) {
-        if self.must_report_disk {
-            self.must_report_disk = !peers.send_to_all(&PeerMessage::DiskFull(self.is_disk_full));
-        }
-    }
-
-    /// Tells the other nodes if the disk of this one is stalled. Returns all nodes with stalled disks.
-    pub fn report_stalled_disks(&mut self, now: Instant, peers: &mut Peers) -> Vec<NodeId> {
-        // A full disk has its own report.
-        let is_stalled = self.replica.is_disk_stalled(now) && !self.is_disk_full;
-        if is_stalled && self.stalled_disks.is_report_due(now, self.id) {
-            self.stalled_disks.record_report(now, self.id);
-            for peer in self.replica.peers() {
-                send_if_supported(peer, Rule::StalledDiskReports, &PeerMessage::DiskStalled, peers);
-            }
-        }
-        self.stalled_disks.nodes(now)
     }
 
     /// Handles a report of the snapshot worker.
@@ -758,10 +636,11 @@ impl Group {
         self.pending.release(executed);
         self.handle_blocking_events(now.monotonic);
         self.recover_lost_requests(now, peers);
+        let led = self.leads().then(|| self.status().term);
+        Leadership::follow(&mut self.leadership, led);
         self.forget_lost_subscribers(now, peers);
         self.record_acknowledgements();
-        self.report_disk(peers);
-        self.report_unresponsive(now.monotonic, peers);
+        self.update_records(now.monotonic, peers);
         // A node that was down when it was removed does not know it.
         self.removed_candidates.drain(..).for_each(|(node, index)| peers.report_removal(node, index));
         for (from, reason) in self.output.invalid.drain(..) {
@@ -814,7 +693,7 @@ impl Group {
     /// disk of another node is full, too: that node could become the leader, and the two would transfer the
     /// leadership back and forth.
     pub fn transfer_leadership_if_disk_full(&mut self, now: Now, notices: &mut Vec<Notice>) {
-        let is_due = self.is_disk_full && self.full_peers.is_empty() && self.next_transfer <= now.monotonic;
+        let is_due = self.is_disk_full && !self.is_other_disk_full() && self.next_transfer <= now.monotonic;
         if is_due && self.leads() {
             self.next_transfer = now.monotonic + TRANSFER_RETRY;
             if let Some(to) = self.replica.transfer_leadership(now) {
@@ -826,7 +705,8 @@ impl Group {
     /// A leader whose disk stays much slower than those of its followers transfers the leadership (R36).
     pub fn transfer_leadership_if_disk_slow(&mut self, now: Instant, notices: &mut Vec<Notice>) {
         let is_suitable = |node| {
-            !self.full_peers.contains(&node) && self.integrity.condition_of(node) == Condition::Serving
+            self.records.with_full_disk().all(|it| it != node)
+                && self.records.condition_of(node) == Condition::Serving
         };
         if self.next_slow_transfer <= now
             && !self.is_disk_full
@@ -837,13 +717,10 @@ impl Group {
         }
     }
 
-    /// Removes the state of nodes that are no longer peers.
+    /// Sets the peers. [`Group::deliver`] forgets other nodes when they are not connected any more.
     pub fn configure(&mut self, peers: &[NodeId]) {
         peers.clone_into(&mut self.log_repair.peers);
         self.resources.members_changed();
-        self.acknowledged.retain(|id, _| peers.contains(id));
-        self.full_peers.retain(|id| peers.contains(id));
-        self.peers_with_caches.retain(|id| peers.contains(id));
     }
 
     /// The time at which the group needs a turn if no event occurs before. While the log worker has not

@@ -108,7 +108,7 @@ impl ClusterView<'_> {
             to,
             is_connected: self.peers.is_connected(to) && !self.group.has_stopped_replying(now.monotonic, to),
             has_full_disk: self.group.has_full_disk(to),
-            condition: self.group.integrity.condition_of(to),
+            condition: self.group.records.condition_of(to),
             matched: self.group.replica.matched(to),
         });
         NodeInfo {

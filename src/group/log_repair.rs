@@ -8,30 +8,20 @@ use std::collections::BTreeSet;
 
 use quorate_base::time::Instant;
 use quorate_commands::FileHealth;
-use quorate_raft::{Index, LogFragment, LogOutline, NodeId, Position};
+use quorate_raft::{Index, LogFragment, NodeId, Position};
 use quorate_storage::wal::DamageAtStart;
 use quorate_store::Rule;
-use serde::{Deserialize, Serialize};
 
 use crate::group::send_if_supported;
 use crate::peers::{PeerMessage, Peers};
 use crate::workers::LogRequest;
-use crate::{Group, Notice};
+use crate::{Group, Notice, RepairMessage};
 
 /// After this many election timeouts without a leader or new entries, the operator is told.
 const FIRST_WARNING: u64 = 5;
 
 /// The warning is repeated after this many election timeouts.
 const NEXT_WARNING: u64 = 300;
-
-/// A message about the repair of a log.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub enum RepairMessage {
-    /// Asks for the entries that continue this log. If it is damaged, it ended at this position.
-    Request(LogOutline, Option<Position>),
-    /// The reply, if there are such entries.
-    Reply(LogFragment),
-}
 
 /// The requests of a node for entries, and its replies.
 #[derive(Debug, Default)]

@@ -92,6 +92,8 @@ pub enum SubscriberLoss {
     OtherShard,
     /// This shard was removed, so the others send it no messages.
     ShardRemoved,
+    /// A recovered or restored cluster has replaced that of this node.
+    Superseded,
 }
 
 impl SubscriberLoss {
@@ -108,6 +110,7 @@ impl SubscriberLoss {
                 "this node has known no leader for a long time, and may have been removed from its cluster"
             }
             SubscriberLoss::Removed => "this node was removed from its cluster",
+            SubscriberLoss::Superseded => "a recovered cluster has superseded that of this node",
             SubscriberLoss::Permission => "their users may not use the channels any more",
             SubscriberLoss::OtherShard => {
                 "they may have missed messages of another shard, which was lost, cut off, or too far ahead"

@@ -6,34 +6,20 @@
 //!
 //! The leader removes the subscribers of a node that stays silent, or is no member any more.
 
-use quorate_base::time::{Instant, Now, Span};
+use quorate_base::time::{Instant, Now};
 use quorate_commands::{Batch, subscriber_counts};
 use quorate_raft::NodeId;
 use quorate_store::Rule;
 
-use crate::group::{Group, send_if_supported};
-use crate::peers::{PeerMessage, Peers};
+use crate::group::Group;
+use crate::peers::Peers;
+use crate::records::Report;
 use crate::{ClientBatch, ClusterView, Requester};
 
-/// The leader checks for silent nodes once in an election timeout, or in this time if that is longer.
-const CHECK_INTERVAL_MIN: Span = Span::milliseconds(1_000);
-
-/// After this number of checks, a node that is cut off has disconnected its subscribers.
-const CHECKS_WITHOUT_CONNECTION: u32 = 5;
-
-/// A node whose connection is open may be paused, and still have its subscribers. So it gets more checks.
-const CHECKS_WITH_CONNECTION: u32 = 30;
-
 impl Group {
-    /// Tells another node whether this one has uncounted subscribers.
-    pub(crate) fn announce_uncounted(&self, to: NodeId, peers: &mut Peers) {
-        let message = PeerMessage::UncountedSubscribers(self.late_reports.uncounted.contains_key(&self.id()));
-        send_if_supported(to, Rule::SubscriberCounts, &message, peers);
-    }
-
     /// Lets a batch wait for the reports of uncounted subscribers, if it has to. Returns whether it does.
     pub(crate) fn hold_for_subscribers(&mut self, now: Instant, batch: &Batch, peers: &Peers) -> bool {
-        if self.late_reports.uncounted.is_empty()
+        if self.records.with_uncounted().next().is_none()
             || !self.replica.version().has(Rule::SubscriberCounts)
             || !subscriber_counts::may_count(batch)
         {
@@ -43,34 +29,26 @@ impl Group {
             true => self.lacks_disk_space(),
             false => self.replica.membership().members().iter().any(|member| self.has_full_disk(member.id)),
         };
-        let (own, patience, mut is_held) = (self.id(), self.pending.timeout.divided(2), false);
-        for (node, since) in &mut self.late_reports.uncounted {
-            let can_report = !is_log_full && (*node == own || peers.is_connected(*node));
-            *since = can_report.then(|| since.unwrap_or(now));
-            is_held |= since.is_some_and(|since| now < since + patience);
-        }
-        is_held
+        let own = self.id();
+        let can_report = |node| !is_log_full && (node == own || peers.is_connected(node));
+        self.records.await_uncounted(now, self.pending.timeout.divided(2), can_report)
     }
 
     /// If this node leads, removes the subscribers of lost nodes from the store.
     pub(crate) fn forget_lost_subscribers(&mut self, now: Now, peers: &mut Peers) {
-        if now.monotonic < self.late_reports.next_check {
-            return;
-        }
-        let interval = self.silence.timeout.map_or(CHECK_INTERVAL_MIN, |it| it.max(CHECK_INTERVAL_MIN));
-        self.late_reports.next_check = now.monotonic + interval;
-        let (earlier, mut removals) = (std::mem::take(&mut self.late_reports.silent_checks), Vec::new());
-        if !self.leads() {
-            return;
-        }
-        for (id, subscribers) in self.replica.store().subscribers().nodes() {
+        let own = self.id();
+        let due = self.leadership.as_mut().filter(|it| it.is_check_due(now.monotonic, self.silence.timeout));
+        let Some(leadership) = due else { return };
+        let nodes = || self.replica.store().subscribers().nodes();
+        let with_subscribers = nodes().filter(|(_, it)| !it.is_empty()).map(|(id, _)| NodeId(id));
+        let silent = with_subscribers.filter(|node| self.silence.is_silent(now.monotonic, *node));
+        leadership.record_check(now.monotonic, silent);
+        let mut removals = Vec::new();
+        for (id, subscribers) in nodes() {
             let node = NodeId(id);
-            let is_silent = !subscribers.is_empty() && self.silence.is_silent(now.monotonic, node);
-            let checks = if is_silent { earlier.get(&node).map_or(1, |it| it.saturating_add(1)) } else { 0 };
-            self.late_reports.silent_checks.insert(node, checks);
             let is_connected = peers.is_connected(node) || peers.supported(node).is_some();
-            let checks_max = if is_connected { CHECKS_WITH_CONNECTION } else { CHECKS_WITHOUT_CONNECTION };
-            if checks >= checks_max || node != self.id() && self.replica.membership().get(node).is_none() {
+            let is_removed = node != own && self.replica.membership().get(node).is_none();
+            if is_removed || leadership.has_lost_subscribers(node, is_connected) {
                 removals.push(subscriber_counts::forgetting(id, subscribers.series()));
             }
         }
@@ -84,11 +62,11 @@ impl ClusterView<'_> {
     /// Sets whether this node has confirmed subscriptions that the log lacks.
     pub fn set_uncounted_subscribers(&mut self, has_uncounted: bool) {
         let group = &mut *self.group;
-        if group.late_reports.uncounted.contains_key(&group.id()) != has_uncounted {
-            group.late_reports.set_uncounted(group.id(), has_uncounted);
+        if group.records.with_uncounted().any(|node| node == group.id()) != has_uncounted {
+            group.records.record(group.id(), Report::Uncounted(has_uncounted));
             // The scripts that have waited need a turn.
             group.has_new_requests = true;
-            group.replica.peers().into_iter().for_each(|peer| group.announce_uncounted(peer, self.peers));
+            group.announce(self.peers);
         }
     }
 }

@@ -24,6 +24,7 @@ use crate::peers::{ClientsMessage, ClusterKey, Mac, PeerMessage, Peers};
 use crate::pending::End;
 use crate::request::{ClientBatch, Requester};
 use crate::shared_changes::SharedChange;
+use crate::standing::{Duty, Obstacle};
 
 /// The shortest time between two checks of a timeout, whose clock may stand still just before it.
 const TIMEOUT_CHECK_MIN: Span = Span::milliseconds(10);
@@ -320,14 +321,12 @@ impl ClusterView<'_> {
     /// Whether the users in the store may lack changes of any age, and so must not grant access: this node
     /// lacks old entries, or executes none until the leader has repaired it.
     pub fn lacks_users(&self) -> bool {
-        self.lacks_old_entries()
-            || self.group.replica.condition().is_halted() && self.group.has_working_leader(self.peers)
+        self.group.has_obstacle(Obstacle::LacksUsers, self.peers)
     }
 
     /// Whether this node has yet to execute the entries that it has lost, or those from before it joined.
     pub fn lacks_old_entries(&self) -> bool {
-        let applied = self.group.replica.applied_position();
-        applied < self.group.log_repair.former_end || self.peers.identities.is_newer_than(applied.index)
+        self.group.lacks_old_entries(self.peers)
     }
 
     /// Computes a code for a statement, which every node of this cluster can verify.
@@ -401,9 +400,8 @@ impl ClusterView<'_> {
     /// The other members that are connected, and that understand messages about clients.
     pub fn nodes_with_clients(&self) -> SmallVec<[NodeId; 8]> {
         let members = self.shared.members.iter().map(|member| member.id);
-        members
-            .filter(|node| !self.shared.is_removed && self.peers.supports(*node, Rule::ListenerRoles))
-            .collect()
+        let serves = self.may(Duty::Serve);
+        members.filter(|node| serves && self.peers.supports(*node, Rule::ListenerRoles)).collect()
     }
 
     /// Whether the leader still gets replies from a node, as far as this node knows.

@@ -37,7 +37,7 @@ impl Node {
     /// Whether this node rejects all commands because the first password in its settings is not replicated
     /// yet. Any change of the users ends this state.
     pub fn awaits_password(&self) -> bool {
-        self.shared.awaits_password(self.group.replica.store())
+        self.shared.awaits_password(self.group.store())
     }
 
     /// Sets the address of this node to which a client has connected, for CLIENT LIST.

@@ -1,13 +1,13 @@
 //! When the leader changed, and why, as far as this node can tell.
 
-use quorate_base::time::{Instant, Now, WallClock};
+use quorate_base::time::{Now, WallClock};
 use quorate_commands::LeaderChange;
-use quorate_group::{LeaderLoss, Notice};
+use quorate_group::{Duty, LeaderLoss, Notice};
 use quorate_raft::{Envelope, Message, NodeId, Status, Term};
 
 use crate::Node;
 
-/// What this node remembers to notice and explain the next change of the leader, and to measure commits.
+/// What this node remembers to notice and explain the next change of the leader.
 #[derive(Debug, Default)]
 pub(super) struct LeaderHistory {
     /// Term and leader after the last turn.
@@ -16,9 +16,6 @@ pub(super) struct LeaderHistory {
     pub(super) previous: Option<NodeId>,
     /// The latest term whose election the previous leader has requested, to transfer its leadership.
     transferred: Option<Term>,
-    /// On the leader, to measure how long a commit takes: the index of an uncommitted entry, and when the
-    /// entry was appended.
-    pub(super) uncommitted: Option<(u64, Instant)>,
 }
 
 /// What this node knows about the former leader.
@@ -85,9 +82,9 @@ impl Node {
     /// If the leader or the term has changed, reports this to subscribers, in the statistics, and to the
     /// operator.
     pub(super) fn note_leader(&mut self, now: Now) {
-        let status = self.group.replica.status();
+        let status = self.group.status();
         let last = std::mem::replace(&mut self.leaders.last_status, status);
-        if (last.leader, last.term) == (status.leader, status.term) || self.shared.is_removed {
+        if (last.leader, last.term) == (status.leader, status.term) || !self.may(Duty::Serve) {
             return;
         }
         if let Some(former) = self.leaders.previous
@@ -114,22 +111,5 @@ impl Node {
             (Some(leader), None) => Some(Notice::LostLeader { leader, cause }),
             (None, None) => None,
         });
-    }
-
-    /// On a leader, measures the time from appending an entry to its commit. This is a sample: the next entry
-    /// is measured only after the last one was committed.
-    pub(super) fn measure_commit(&mut self, now: Instant) {
-        let status = self.group.replica.status();
-        let uncommitted = &mut self.leaders.uncommitted;
-        if status.leader != Some(self.id) {
-            *uncommitted = None;
-        } else if let Some((index, since)) = *uncommitted {
-            if index <= status.commit.0 {
-                self.shared.clients.statistics.borrow_mut().commits.record((now - since).0, 1);
-                *uncommitted = None;
-            }
-        } else if status.last.index > status.commit {
-            *uncommitted = Some((status.last.index.0, now));
-        }
     }
 }

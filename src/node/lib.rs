@@ -27,7 +27,7 @@ pub mod turn;
 
 use quorate_base::time::{Instant, Now, Span};
 pub use quorate_commands::ListenerRole;
-use quorate_commands::{Batch, Member, NodeInfo, NodeProcess, ProcessInfo};
+use quorate_commands::{Batch, NodeInfo, NodeProcess, ProcessInfo};
 use quorate_group::auto_membership::message::INQUIRIES;
 use quorate_group::auto_membership::{AutoMembership, InquirySettings};
 use quorate_group::peers::{ClientAddresses, PeerSettings, Peers};
@@ -38,7 +38,7 @@ pub use quorate_group::{
     StorageRequests, Task, auto_membership, is_probe, peers, recovery, test_faults, workers,
 };
 use quorate_group::{
-    ClientBatch, ClientPort, ClockCheck, ClusterView, Integrity, Port, Requester, Shared, Silence,
+    ClientBatch, ClientPort, ClockCheck, ClusterView, Duty, Integrity, Port, Requester, Shared, Silence,
 };
 use quorate_raft::{Config, NodeId, Recovered};
 use quorate_redis::Limits;
@@ -178,7 +178,7 @@ impl Node {
         node.ports.redis.first_password = setup.first_password;
         // Only the first turn knows whether the log has lost entries.
         (node.peers.identities.keeps_records, node.group.output.members_changed) = (true, true);
-        node.configure(now.monotonic);
+        node.group.apply_membership(now.monotonic, &mut node.peers, &mut node.shared);
         node
     }
 
@@ -191,7 +191,11 @@ impl Node {
     /// if its listeners have roles.
     pub fn announce_for_sentinel(&mut self, now: Instant, addresses: [ClientAddresses; 2]) {
         self.peers.set_sentinel_addresses(self.id, addresses);
-        self.configure(now);
+        self.group.apply_membership(now, &mut self.peers, &mut self.shared);
+    }
+
+    fn may(&self, duty: Duty) -> bool {
+        self.group.may(duty, &self.peers)
     }
 
     /// The ports, and the rest of the node as they see it.
@@ -220,10 +224,8 @@ impl Node {
 
     /// Handles the result of a job.
     pub fn job_done(&mut self, result: JobResult) {
-        match result {
-            JobResult::Executed(purpose, results) => self.group.replica.job_done(purpose, results),
-            JobResult::Failed(purpose, cause) => self.group.replica.job_failed(purpose, cause),
-            JobResult::Replies(client, values) => self.ports.redis.job_done(client, values),
+        if let Some((client, values)) = self.group.job_done(result) {
+            self.ports.redis.job_done(client, values);
         }
     }
 
@@ -249,47 +251,6 @@ impl Node {
         self.peers.identities_stored(result);
     }
 
-    /// Applies the latest membership and the known addresses to the connections and the group.
-    fn configure(&mut self, now: Instant) {
-        let (membership, mut peers) = (self.group.replica.membership(), self.group.replica.peers());
-        // A damaged log may have lost the entries that added the nodes with good copies.
-        if self.group.replica.lost_end().is_some() {
-            peers.extend(self.peers.listed());
-            peers.sort_unstable();
-            peers.dedup();
-        }
-        self.peers.configure(now, &peers, membership);
-        let members = |uses_tls| {
-            let members = membership.members().iter().map(|member| Member {
-                id: member.id,
-                role: member.role,
-                address: self.peers.address(member.id).unwrap_or_default(),
-                client_address: self.peers.client_address(member.id, uses_tls),
-                sentinel_addresses: self.peers.sentinel_addresses(member.id, uses_tls),
-            });
-            members.collect()
-        };
-        (self.shared.members, self.shared.members_for_tls) = (members(false), members(true));
-        self.group.configure(&peers);
-        let was_removed = std::mem::replace(&mut self.shared.is_removed, self.group.replica.is_removed());
-        // A new member is not in its own configuration at first: the leader sends it a snapshot from before
-        // it was added.
-        let is_new =
-            self.peers.identities.own_added_by().is_none() && self.group.replica.status().leader.is_some();
-        if self.shared.is_removed && !was_removed && !is_new {
-            // The leader removes the blocked commands of this node without being asked.
-            self.group.pending.retain_blocked(&std::collections::BTreeSet::new());
-            self.shared.notices.push(Notice::Removed);
-        }
-        if was_removed && !self.shared.is_removed {
-            self.shared.notices.push(Notice::AddedAgain);
-            // The log entry that removed this node was replaced, or a later entry has added the node again.
-            // When the node was removed, its blocked clients got an error. Their commands may still be in the
-            // replicated queue, and `has_blocking_gap` makes this node remove them.
-            self.group.output.has_blocking_gap = true;
-        }
-    }
-
     /// Connections to open or close, in this order.
     pub fn take_actions(&mut self) -> Vec<Action> {
         self.shared.actions.append(&mut self.peers.actions);
@@ -307,8 +268,7 @@ impl Node {
     /// a write that is still in [`Node::storage`] because the log worker had no room: the owner must pass it
     /// again.
     pub fn deadline(&self, now: Instant) -> Option<Instant> {
-        // A node that is shutting down handles no further requests. After a pause, they have to wait.
-        let serves = self.shutdown.is_none() && !self.is_resuming();
+        let serves = self.may(Duty::TakeRequests);
         let ports = || self.ports.for_clients().filter(|_| serves);
         let is_pending = |number| self.group.is_pending(number);
         if self.peers.has_work() || ports().any(|port| port.has_work(&is_pending)) {

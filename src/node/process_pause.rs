@@ -17,7 +17,7 @@
 
 use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_BYTES_MAX, READ_BYTES_PER_TURN};
 use quorate_base::time::{Instant, Now, Span};
-use quorate_group::{ClientPort, ConnectionId, ConnectionKind, Notice, Read, arrival_time};
+use quorate_group::{ClientPort, ConnectionId, ConnectionKind, Notice, Phase, Read, arrival_time};
 
 use super::Node;
 
@@ -124,7 +124,7 @@ impl Node {
             self.group.pending.restart_all_timeouts(now.monotonic);
         }
         let pause = self.pause.begin_turn(now.monotonic);
-        self.shared.is_resuming = self.is_resuming();
+        self.group.set_phase(Phase::Resuming, self.is_resuming(), &mut self.shared);
         let Some(pause) = pause else { return };
         let mut closed: Vec<ConnectionId> =
             self.ports.for_clients().flat_map(ClientPort::abandoned).collect();

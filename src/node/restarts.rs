@@ -6,6 +6,7 @@
 //! it can replace any other one, and it can wait before a shutdown that would cost the majority.
 
 use quorate_base::time::{Instant, Span};
+use quorate_group::Phase;
 use quorate_raft::{Index, Member, MemberRole, NodeId};
 
 use crate::Node;
@@ -48,7 +49,7 @@ impl Node {
         ids.filter(|id| *id != cluster.id() && cluster.responds(now, *id)).collect()
     }
 
-    /// Ends `Shared::is_starting` when this node has caught up, and is connected in both directions with all
+    /// Ends [`Phase::Starting`] when this node has caught up, and is connected in both directions with all
     /// members that run.
     pub(crate) fn check_start(&mut self, now: Instant) {
         if !self.shared.is_starting || self.group.reachable_leader(&self.peers).is_none() {
@@ -59,16 +60,15 @@ impl Node {
         let knows_target = self.start.target.is_some() || self.group.leads();
         self.start.is_connected |=
             deadline <= now || knows_target && others.iter().all(|it| self.is_linked(*it));
-        let replica = &self.group.replica;
-        let has_caught_up = replica.has_applied_term() && self.start.target <= Some(replica.status().applied);
-        self.shared.is_starting = !(self.start.is_connected && has_caught_up);
+        let has_started = self.start.is_connected && self.group.has_caught_up(self.start.target);
+        self.group.set_phase(Phase::Starting, !has_started, &mut self.shared);
     }
 
     /// Whether the cluster has a majority only with this node, and other members could come to change that.
     pub fn is_needed_for_majority(&mut self, now: Instant) -> bool {
         let (own, mut others) = (self.id, self.running_members(now));
         others.retain(|node| self.is_linked(*node));
-        let membership = self.group.replica.membership();
+        let membership = self.group.membership();
         // A staging member becomes a voter as soon as it runs, unless it only takes the place of another.
         let is_wanted = |member: &&Member| {
             membership.will_vote(member.id) || member.role == MemberRole::Staging { replaces: None }

@@ -1,7 +1,7 @@
 //! Ends a node without a long pause for the cluster, and without lost replies.
 
 use quorate_base::time::{Instant, Now, Span};
-use quorate_group::{ClientPort, Notice};
+use quorate_group::{ClientPort, Phase};
 use quorate_raft::NodeId;
 
 use crate::Node;
@@ -43,7 +43,7 @@ impl Node {
     /// Begins to shut down: transfers the leadership and completes the requests in progress.
     pub fn shut_down(&mut self, now: Now) {
         if self.shutdown.is_none() {
-            self.shared.is_shutting_down = true;
+            self.group.set_phase(Phase::ShuttingDown, true, &mut self.shared);
             self.for_each_port(|port, cluster| port.shut_down(cluster));
             self.shutdown = Some(Shutdown {
                 deadline: now.monotonic + SHUTDOWN_TIMEOUT,
@@ -67,8 +67,7 @@ impl Node {
     /// If this node leads, transfers the leadership before the node ends. If the successor ends, too, this is
     /// called again.
     pub(super) fn choose_successor(&mut self, now: Now) {
-        let successor = self.group.replica.transfer_leadership(now);
-        self.shared.notices.push(Notice::ShuttingDown { successor });
+        let successor = self.group.hand_over_for_shutdown(now, &mut self.shared.notices);
         self.shutdown = self.shutdown.map(|shutdown| Shutdown { successor, ..shutdown });
     }
 
@@ -79,7 +78,7 @@ impl Node {
             return false;
         }
         // Until a heartbeat of the successor arrives, the successor may still need this node's vote.
-        let leader = self.group.replica.status().leader;
+        let leader = self.group.status().leader;
         let is_replaced = successor.is_none() || leader.is_some_and(|leader| leader != self.id);
         let is_done = is_replaced
             && self.group.is_idle()

@@ -4,9 +4,9 @@
 //! next such entry only when this one was executed. So memory returns to the limit soon after each write.
 
 use quorate_base::time::{Instant, Now, Span};
-use quorate_raft::ProposalOutcome;
 
 use super::Replica;
+use crate::leadership::Proposal;
 
 /// If keys must be evicted and there is no event, the next turn begins after this time.
 const EVICTION_INTERVAL: Span = Span::milliseconds(1);
@@ -22,9 +22,8 @@ impl Replica {
     /// Whether the leader should evict keys. Keys that this or an earlier leader has chosen before must be
     /// deleted first.
     fn must_evict(&self) -> bool {
-        let is_pending = self.last_eviction.is_some_and(|index| index > self.raft.status().applied);
         self.excess_memory() > 0
-            && !is_pending
+            && !self.is_pending(Proposal::Eviction)
             && self.raft.is_leader()
             && self.is_serving()
             && self.has_applied_term()
@@ -50,12 +49,8 @@ impl Replica {
             return;
         }
         let victims = self.store.databases().choose_victims(self.memory_limit().policy, self.excess_memory());
-        if victims.is_empty() {
-            return;
-        }
-        let outcome = self.propose(now, None, &quorate_commands::eviction(&victims));
-        if let ProposalOutcome::Appended(position) = outcome {
-            self.last_eviction = Some(position.index);
+        if !victims.is_empty() {
+            self.propose_as(now, Proposal::Eviction, &quorate_commands::eviction(&victims));
         }
     }
 

@@ -13,6 +13,7 @@ use quorate_store::{ClusterTime, Rule};
 
 use crate::Replica;
 use crate::delays::Backlog;
+use crate::leadership::Proposal;
 use crate::reads::PendingRead;
 
 /// Keys that expire within this many milliseconds of each other share a log entry, unless a read waits.
@@ -112,9 +113,9 @@ impl Replica {
             self.expiry.searched = (self.raft.status().applied, now.monotonic + pause);
         }
         let time = self.clock.time(now.monotonic);
-        if self.expiry.claim_at.is_some_and(|at| at <= time) && !self.has_pending_internal() {
+        if self.expiry.claim_at.is_some_and(|at| at <= time) && !self.is_pending(Proposal::Internal) {
             self.propose_internal(now, &Batch::one(&["_claim"]));
-            if self.has_pending_internal() {
+            if self.is_pending(Proposal::Internal) {
                 self.expiry.claim_at = None;
             }
         }
@@ -151,7 +152,7 @@ impl Replica {
         }
         let expiry = self.next_deletion();
         let is_urgent = reads.is_some() || expiry.is_some_and(|expiry| expiry <= self.store.clock());
-        if is_urgent && has_committed && !self.has_pending_internal() {
+        if is_urgent && has_committed && !self.is_pending(Proposal::Internal) {
             return Some(now);
         }
         let next = expiry.into_iter().chain(self.expiry.claim_at).min();

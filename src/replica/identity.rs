@@ -2,10 +2,10 @@
 
 use quorate_base::identity::ClusterId;
 use quorate_base::time::Now;
-use quorate_raft::ProposalOutcome;
 use quorate_store::{Rule, UniqueId};
 
 use crate::Replica;
+use crate::leadership::Proposal;
 
 impl Replica {
     /// See [`Raft::abstain`](quorate_raft::Raft::abstain).
@@ -20,13 +20,13 @@ impl Replica {
             return;
         }
         let status = self.raft.status();
-        if self.identified_in != Some(status.term) && self.has_applied_term() && self.can_propose_writes(now)
+        if !self.is_pending(Proposal::Identification)
+            && self.has_applied_term()
+            && self.can_propose_writes(now)
         {
             let id = ClusterId(u64::from_le_bytes(std::array::from_fn(|at| random[at])).max(1));
             let command = quorate_commands::identification(UniqueId { id, after: status.last.index.0 });
-            if let ProposalOutcome::Appended(_) = self.propose(now, None, &command) {
-                self.identified_in = Some(status.term);
-            }
+            self.propose_as(now, Proposal::Identification, &command);
         }
     }
 }

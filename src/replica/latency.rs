@@ -6,6 +6,7 @@ use quorate_raft::{Index, LeaderProgress, NodeId, Term};
 use quorate_store::{Database, Rule};
 
 use crate::Replica;
+use crate::leadership::Proposal;
 
 impl Replica {
     /// See [`Raft::enable_low_latency`](quorate_raft::Raft::enable_low_latency).
@@ -51,10 +52,8 @@ impl Replica {
         let is_plain =
             batch.commands().all(|it| is_about_keys(it.command.run) && it.database != Database::ETCD);
         if !is_plain || self.may_run_out_of_memory() {
-            self.last_undelegated = index;
-        } else if self.last_undelegated <= self.raft.status().applied
-            && self.store.version().has(Rule::FollowerCommits)
-        {
+            self.leadership.iter_mut().for_each(|it| it.record(Proposal::Undelegated, index));
+        } else if !self.is_pending(Proposal::Undelegated) && self.store.version().has(Rule::FollowerCommits) {
             self.raft.delegate_commit(now, follower);
         }
     }

@@ -43,6 +43,7 @@ mod large_tests;
 mod latency;
 #[cfg(test)]
 mod leader_tests;
+mod leadership;
 mod reads;
 mod repair;
 mod resources;
@@ -86,6 +87,7 @@ use crate::clock::ClusterClock;
 use crate::expiry::ExpiryState;
 use crate::follower_reads::AwaitedRead;
 use crate::large_commands::LargeCommands;
+use crate::leadership::{Leadership, Proposal};
 use crate::reads::PendingRead;
 use crate::resources::{Admission, Resources, WaitReason};
 
@@ -150,31 +152,15 @@ pub struct Replica {
     pub expiry: ExpiryState,
     /// What this replica knows beside the store while it leads.
     pub leader_states: Vec<Box<dyn LeaderState>>,
-    /// The last entry that this replica has proposed to delete expired keys or to correct the wall offset.
-    /// There is at most one such entry that is not committed.
-    last_internal: Option<Index>,
-    /// The last entry that this replica has proposed as leader to remove the blocked clients of a
-    /// disconnected node.
-    last_unblocking: Option<Index>,
+    /// `None` unless this replica leads. `update_clock` follows the role, and precedes every proposal.
+    leadership: Option<Leadership>,
     cancellations: cancellation::Cancellations,
-    /// The last entry with evicted keys that this replica has proposed as leader.
-    last_eviction: Option<Index>,
     /// The limits of memory and disks, and the writes that wait.
     resources: Resources,
-    /// The last forwarded write that its follower must not commit by itself.
-    last_undelegated: Index,
-    /// The version of the cluster that this replica has proposed since it became leader. It applies to
-    /// everything that is proposed later, even before it is committed.
-    proposed_version: ClusterVersion,
     /// Whether all members support a later version than the one with which every cluster begins.
     supports_later_version: bool,
     /// Whether [`UpgradeNote::Waits`] was returned.
     has_reported_waiting_version: bool,
-    /// The term in which this replica has proposed an id for the cluster.
-    identified_in: Option<quorate_raft::Term>,
-    /// The last log index at the latest comparison of the wall clocks. If the log has not grown since, the
-    /// cluster is idle.
-    last_at_clock_check: Index,
     /// When this replica has work that no event announces: to continue that of a long turn, to free the
     /// memory of deleted keys or, if it leads, to expire or evict keys.
     next_work_at: Option<Instant>,
@@ -243,17 +229,11 @@ impl Replica {
             clock,
             expiry: ExpiryState::default(),
             leader_states: leader_states(),
-            last_internal: None,
-            last_unblocking: None,
+            leadership: None,
             cancellations: VecDeque::new(),
-            last_eviction: None,
             resources,
-            last_undelegated: Index(0),
-            proposed_version: ClusterVersion::default(),
             supports_later_version: false,
             has_reported_waiting_version: false,
-            identified_in: None,
-            last_at_clock_check: Index(0),
             next_work_at: None,
             replies: Vec::new(),
         }
@@ -715,7 +695,8 @@ impl Replica {
 
     /// The version of the cluster. New proposals of this replica may use all features of this version.
     pub fn version(&self) -> ClusterVersion {
-        self.store.version().max(self.proposed_version)
+        let active = self.store.version();
+        self.leadership.as_ref().map_or(active, |it| it.version(active))
     }
 
     /// Proposes a log entry with these commands.
@@ -807,20 +788,15 @@ impl Replica {
     /// On a leader, compares the wall clocks from time to time, and stores their offset if it has changed. On
     /// other replicas, discards the state that only a leader needs.
     fn update_clock(&mut self, now: Now) {
-        if !self.raft.is_leader() {
-            (self.last_internal, self.last_unblocking, self.last_eviction) = (None, None, None);
+        let led = self.raft.is_leader().then(|| self.raft.status().term);
+        if Leadership::follow(&mut self.leadership, led) || led.is_none() {
             self.leader_states = leader_states();
-            self.proposed_version = ClusterVersion::default();
-            return self.clock.reset();
+            self.clock.reset();
         }
-        if !self.clock.is_check_due(now.monotonic) || !self.is_serving() {
-            return;
-        }
-        let last = self.raft.status().last;
+        let is_due = self.clock.is_check_due(now.monotonic) && self.is_serving();
+        let Some(leadership) = self.leadership.as_mut().filter(|_| is_due) else { return };
+        let is_idle = leadership.record_clock_check(self.raft.status().last.index);
         let store = self.has_applied_term().then_some(&self.store);
-        let is_unchanged = std::mem::replace(&mut self.last_at_clock_check, last.index) == last.index;
-        // Entries that the leader itself has proposed are not client activity.
-        let is_idle = is_unchanged || self.last_internal == Some(last.index);
         if let Some(offset) = self.clock.check(now, &self.raft, store, is_idle) {
             self.propose_internal(now, &commands::new_wall_offset(offset));
         }
@@ -829,28 +805,27 @@ impl Replica {
     /// Proposes an entry that removes the clients of a disconnected or removed node from the queue of blocked
     /// clients (as for BLPOP). Does nothing unless this replica leads and the last such entry is applied.
     pub fn unblock_node(&mut self, now: Now, node: NodeId) {
-        let is_pending = self.last_unblocking.is_some_and(|index| index > self.raft.status().applied);
-        if is_pending || !self.can_propose_writes(now) {
-            return;
-        }
-        let outcome = self.propose(now, None, &commands::unblocking(node.0, &[]));
-        if let ProposalOutcome::Appended(position) = outcome {
-            self.last_unblocking = Some(position.index);
+        if !self.is_pending(Proposal::Unblocking) && self.can_propose_writes(now) {
+            self.propose_as(now, Proposal::Unblocking, &commands::unblocking(node.0, &[]));
         }
     }
 
     /// Proposes a command that no client has sent, unless the previous such command was not executed yet.
     fn propose_internal(&mut self, now: Now, batch: &Batch) {
-        if !self.raft.is_leader() || self.has_pending_internal() {
-            return;
-        }
-        if let ProposalOutcome::Appended(position) = self.propose(now, None, batch) {
-            self.last_internal = Some(position.index);
+        if self.raft.is_leader() && !self.is_pending(Proposal::Internal) {
+            self.propose_as(now, Proposal::Internal, batch);
         }
     }
 
-    fn has_pending_internal(&self) -> bool {
-        self.last_internal.is_some_and(|index| index > self.raft.status().applied)
+    /// Proposes an entry of the leader itself. Returns whether it was appended.
+    fn propose_as(&mut self, now: Now, kind: Proposal, batch: &Batch) -> bool {
+        let ProposalOutcome::Appended(position) = self.propose(now, None, batch) else { return false };
+        self.leadership.iter_mut().for_each(|it| it.record(kind, position.index));
+        true
+    }
+
+    fn is_pending(&self, kind: Proposal) -> bool {
+        self.leadership.as_ref().is_some_and(|it| it.is_pending(kind, self.raft.status().applied))
     }
 
     fn reply(&mut self, reply_to: ReplyTo, response: Response) {

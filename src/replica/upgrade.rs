@@ -15,6 +15,7 @@ use quorate_raft::ProposalOutcome;
 use quorate_store::{ClusterVersion, Rule};
 
 use super::Replica;
+use crate::leadership::Proposal;
 
 /// A version waits while the data is above this share of its lower capacity, in percent.
 const CAPACITY_PERCENT_MAX: u64 = 80;
@@ -83,17 +84,15 @@ impl Replica {
         let ProposalOutcome::Appended(_) = self.propose(now, None, &commands::new_version(version)) else {
             return None;
         };
-        self.proposed_version = version;
+        self.leadership.as_mut()?.record_version(version);
         let databases = self.store.databases();
         let (before, after) = (databases.memory() as u64, databases.memory_in(version) as u64);
         let limit = raised_limit(self.memory_limit().bytes, before, after)?;
         // This is an entry of its own, because earlier releases must be able to decode the activation.
         let batch =
             Some(Batch::one(&["_maxmemory", &limit.to_string()])).filter(|it| it.version() <= version)?;
-        let ProposalOutcome::Appended(position) = self.propose(now, None, &batch) else { return None };
         // No key is evicted until this entry is applied.
-        self.last_eviction = Some(position.index);
-        Some(limit)
+        self.propose_as(now, Proposal::Eviction, &batch).then_some(limit)
     }
 }
 

@@ -208,13 +208,11 @@ impl Pages {
             self.save_memory();
             self.defragmenter.begin(now);
         }
-        let databases = node.group.replica.store().databases();
+        let databases = node.group.store().databases();
         let data_bytes = databases.memory();
         self.defragmenter.observe(now, data_bytes, databases.clock(), resident_bytes);
         let steps = if is_urgent { URGENT_STEPS } else { 1 };
-        let has_ended = self
-            .defragmenter
-            .work(now, |progress| (0..steps).all(|_| node.group.replica.defragment(progress)));
+        let has_ended = self.defragmenter.work(now, |progress| node.group.defragment(progress, steps));
         if has_ended {
             node.group.end_defragmentation();
         }

@@ -198,8 +198,7 @@ impl EventLoop {
     /// An error of the event loop or of the log.
     pub(super) fn run(mut self) -> io::Result<()> {
         let outcome = self.serve();
-        // A job may be in the middle of an entry, but is not the reason for this end.
-        self.node.group.replica.health.journal.cancel_entry();
+        self.node.group.end_process();
         outcome
     }
 
@@ -248,7 +247,7 @@ impl EventLoop {
         self.io.flush(now.monotonic, self.state.spin.is_busy());
         self.note_readiness();
         self.state.declarations.after_turn(&mut self.node)?;
-        let databases = self.node.group.replica.store().databases();
+        let databases = self.node.group.store().databases();
         self.pages.adapt(now.monotonic, databases.memory(), databases.clock());
         self.pages.record_spare_memory(self.node.group.pool().spare());
         self.pages.defragment(now.monotonic, &mut self.node);
@@ -478,7 +477,7 @@ impl EventLoop {
     /// Calls `on_ready` when the node can serve clients for the first time, and reports the leader from
     /// then on.
     fn note_readiness(&mut self) {
-        let status = self.node.group.replica.status();
+        let status = self.node.group.status();
         let awaits_users = self.node.awaits_password() || self.state.holds_clients();
         if !self.state.is_ready && status.leader.is_some() && !awaits_users {
             self.state.is_ready = true;
@@ -541,7 +540,7 @@ impl Surroundings for EventLoop {
     // If the mailbox of the log thread is full, the node keeps the requests for the log, and the next turn
     // sends them again.
     fn request_storage(&mut self, _: Step) -> io::Result<()> {
-        if let Some(error) = self.node.group.replica.health.journal.error() {
+        if let Some(error) = self.node.group.journal_error() {
             return Err(io::Error::other(error));
         }
         self.state.test_steps.iter_mut().for_each(|steps| steps.check(&self.node.group));
@@ -576,7 +575,7 @@ impl Surroundings for EventLoop {
     }
 
     fn apply(&mut self, now: Now) {
-        if !self.node.group.replica.may_execute() {
+        if !self.node.group.has_commands() {
             return self.node.apply(now);
         }
         for id in self.heartbeats.apply(now, &mut self.node, &mut self.state.connections) {

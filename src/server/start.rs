@@ -305,9 +305,8 @@ fn create_node(
     if let Some(address) = files.read_successor().map_err(io::Error::other)? {
         node.group.start_superseded(&address, &mut node.peers);
     }
-    findings.hand_to(&mut node.group.replica);
+    node.group.begin_process(findings, || CLOCK.now());
     node.group.protect_files(clock.now(), damage);
-    node.group.replica.entry_time.clock = Some(|| CLOCK.now());
     let modes = node.ports.redis.state().modes;
     modes.tcp_keepalive.set(options.tcp_keepalive);
     modes.socket_mode.set(options.socket_mode);

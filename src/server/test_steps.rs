@@ -25,7 +25,7 @@ impl TestSteps {
     /// Called after entries were executed.
     pub(super) fn check(&mut self, group: &Group) {
         let TestSteps(folder, last) = self;
-        let before = std::mem::replace(last, group.replica.store().shard().cloned());
+        let before = std::mem::replace(last, group.store().shard().cloned());
         let Some((before, after)) = before.zip(last.as_ref()).filter(|_| group.leads()) else { return };
         let reached = folder.join("reached");
         if step_between(&before, after).is_some_and(|step| fs::rename(folder.join(step), &reached).is_ok()) {

@@ -42,6 +42,14 @@ fn only_one_crate_depends_on_the_operating_system() {
 }
 
 #[test]
+fn only_the_group_and_the_simulator_use_the_replica_of_a_group() {
+    let is_outside = |path: &str| !path.starts_with("src/group/") && !path.starts_with("src/sim/");
+    for (path, text) in sources("src", "rs").iter().filter(|(path, _)| is_outside(path)) {
+        assert!(!uses_replica(text), "{path}: logic that needs `group.replica` belongs into `Group`");
+    }
+}
+
+#[test]
 fn the_form_of_all_files_is_right() {
     let mut breaches = Vec::new();
     for folder in ["src", "bin", "tests", "benches", "fuzz/src", "fuzz/fuzz_targets"] {
@@ -80,6 +88,11 @@ fn sources(folder: &str, kind: &str) -> Vec<(String, String)> {
 fn product_code(text: &str) -> String {
     let code = code_of(text).replace("#[cfg(test)]\nmod tests;\n", "");
     code.split("[cfg(test)]").next().unwrap_or_default().to_owned()
+}
+
+fn uses_replica(text: &str) -> bool {
+    let code = code_of(text).split_whitespace().collect::<Vec<_>>().join(" ").replace(" .", ".");
+    code.split("group.replica").skip(1).any(|rest| !rest.starts_with(char::is_alphanumeric))
 }
 
 fn bad_form(path: &str, text: &str, columns_max: usize, header: &str) -> Vec<String> {
@@ -188,4 +201,10 @@ fn bad_form_is_found() {
     assert_eq!(bad_form("x.rs", &long, 110, "//!").len(), 1);
     let fits = format!("//! x\nfn f() {{\n{}}}\n", "    work();\n".repeat(69));
     assert_eq!(bad_form("x.rs", &fits, 110, "//!").len(), 0);
+}
+
+#[test]
+fn uses_of_the_replica_are_found() {
+    assert!(uses_replica("f(&node.group.replica)") && uses_replica("group\n    .replica\n    .status()"));
+    assert!(!uses_replica("group.replication_bytes() // group.replica"));
 }

@@ -7,8 +7,6 @@
 mod report;
 mod verdict;
 
-use std::collections::BTreeMap;
-
 use quorate_base::limits::UNAPPLIED_BYTES_MAX;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Access, Condition, Flags, NodeHealth};
@@ -19,6 +17,7 @@ pub use report::StateReport;
 use verdict::{NoSkip, Reports};
 
 use crate::peers::{PeerMessage, Peers};
+use crate::records::Report;
 use crate::request::check_administration;
 use crate::{Administration, ClientBatch, Group, Notice};
 
@@ -39,10 +38,6 @@ const REPORT_LIFETIME: u64 = 4;
 pub struct Integrity {
     pub(crate) heartbeat: Span,
     pub(crate) election_timeout: Span,
-    /// The latest report of each other node.
-    reports: BTreeMap<NodeId, StateReport>,
-    /// When these reports have arrived.
-    received_at: BTreeMap<NodeId, Instant>,
     /// The latest report of this node, and when it was sent.
     sent: (StateReport, Instant),
     next_check: Instant,
@@ -70,30 +65,6 @@ impl Integrity {
         Integrity { heartbeat, election_timeout, ..Integrity::default() }
     }
 
-    /// Handles the report of another node.
-    pub(crate) fn receive(&mut self, now: Instant, from: NodeId, report: StateReport) {
-        // A node that finds no majority needs the latest checkpoints of the others.
-        let is_new = self.reports.get(&from).is_none_or(|known| known.condition != report.condition);
-        self.must_report |= is_new && report.condition == Condition::Disputed;
-        self.has_news = true;
-        self.reports.insert(from, report);
-        self.received_at.insert(from, now);
-    }
-
-    /// Like `receive`, if the node may have executed the entry at which it has failed.
-    pub(crate) fn receive_doubt(&mut self, now: Instant, from: NodeId, report: StateReport) {
-        self.receive(now, from, StateReport { may_have_executed: true, ..report });
-    }
-
-    /// A connection to another node was opened or lost. That node may have restarted.
-    pub(crate) fn connection_changed(&mut self, peer: NodeId, is_open: bool) {
-        if is_open {
-            self.must_report = true;
-        } else {
-            self.has_news |= self.reports.remove(&peer).is_some();
-        }
-    }
-
     /// Restarts this node as soon as its last messages had time to leave.
     pub(crate) fn restart_soon(&mut self, now: Instant, purpose: &'static str) {
         self.restart.get_or_insert((now + self.heartbeat, purpose));
@@ -103,19 +74,23 @@ impl Integrity {
     pub fn due_restart(&self, now: Instant) -> Option<&'static str> {
         self.restart.filter(|(at, _)| *at <= now).map(|(_, purpose)| purpose)
     }
-
-    /// How many bytes of keys another node holds without `maxmemory`, as long as it reports.
-    pub(crate) fn capacity_of(&self, node: NodeId) -> Option<u64> {
-        Some(self.reports.get(&node)?.capacity).filter(|bytes| *bytes > 0)
-    }
-
-    /// The conditions of the other nodes, as far as they are known.
-    pub(crate) fn condition_of(&self, node: NodeId) -> Condition {
-        self.reports.get(&node).map_or(Condition::Serving, |report| report.condition)
-    }
 }
 
 impl Group {
+    /// Handles the report of another node.
+    pub(crate) fn receive_state(&mut self, now: Instant, from: NodeId, report: StateReport) {
+        // A node that finds no majority needs the latest checkpoints of the others.
+        let is_new = self.records.condition_of(from) != report.condition;
+        self.integrity.must_report |= is_new && report.condition == Condition::Disputed;
+        self.integrity.has_news = true;
+        self.records.record(from, Report::State(now, report));
+    }
+
+    /// Like `receive_state`, if the node may have executed the entry at which it has failed.
+    pub(crate) fn receive_doubt(&mut self, now: Instant, from: NodeId, report: StateReport) {
+        self.receive_state(now, from, StateReport { may_have_executed: true, ..report });
+    }
+
     /// Called after the commands of a turn. Checks this node's store if that is due, and acts on the result.
     pub fn check_integrity(&mut self, now: Now, peers: &mut Peers, notices: &mut Vec<Notice>) {
         self.take_incidents(now.monotonic, notices);
@@ -186,7 +161,7 @@ impl Group {
         Reports {
             me: self.id(),
             own,
-            others: &self.integrity.reports,
+            others: &self.records,
             membership: self.replica.membership(),
             applied_membership: self.replica.applied_membership(),
         }
@@ -194,10 +169,8 @@ impl Group {
 
     /// Compares this node's store with the others, unless it is halted. Returns its report.
     fn judge(&mut self, now: Instant) -> StateReport {
-        let Integrity { reports, received_at, election_timeout, has_news, .. } = &mut self.integrity;
-        received_at.retain(|_, at| now - *at < election_timeout.times(REPORT_LIFETIME));
-        reports.retain(|node, _| received_at.contains_key(node));
-        *has_news = false;
+        self.records.expire_states(now, self.integrity.election_timeout.times(REPORT_LIFETIME));
+        self.integrity.has_news = false;
         let mut own = self.own_report();
         if own.condition.is_halted() {
             return own;
@@ -216,8 +189,8 @@ impl Group {
             return;
         }
         if own.condition == Condition::Serving {
-            for (node, report) in self.integrity.reports.iter().filter(|(_, report)| report.wants_snapshot) {
-                if let Some(index) = self.replica.repair_follower(now, *node, report.applied) {
+            for (node, report) in self.records.states().filter(|(_, report)| report.wants_snapshot) {
+                if let Some(index) = self.replica.repair_follower(now, node, report.applied) {
                     self.snapshots.request(index);
                 }
                 self.has_new_requests = true;
@@ -323,7 +296,7 @@ impl Group {
     /// Whether a node answers requests, as far as this one knows.
     pub fn is_serving(&self, node: NodeId) -> bool {
         let condition =
-            if node == self.id() { self.replica.condition() } else { self.integrity.condition_of(node) };
+            if node == self.id() { self.replica.condition() } else { self.records.condition_of(node) };
         condition == Condition::Serving
     }
 

@@ -1,19 +1,18 @@
 //! What follows from the reports of the nodes: whose state is right, and whether an entry is skipped.
 
-use std::collections::BTreeMap;
-
 use quorate_commands::Condition;
 use quorate_raft::{Index, Membership, NodeId};
 use quorate_replica::Checkpoint;
 
 use super::report::StateReport;
+use crate::records::PeerRecords;
 
 /// The latest reports of the nodes that one node hears.
 pub(super) struct Reports<'a> {
     pub(super) me: NodeId,
     /// With all its checkpoints, even if it is halted.
     pub(super) own: &'a StateReport,
-    pub(super) others: &'a BTreeMap<NodeId, StateReport>,
+    pub(super) others: &'a PeerRecords,
     pub(super) membership: &'a Membership,
     /// The membership at the last entry that this node has applied.
     pub(super) applied_membership: &'a Membership,
@@ -34,7 +33,7 @@ pub(super) enum NoSkip {
 
 impl Reports<'_> {
     fn of(&self, node: NodeId) -> Option<&StateReport> {
-        if node == self.me { Some(self.own) } else { self.others.get(&node) }
+        if node == self.me { Some(self.own) } else { self.others.state(node) }
     }
 
     /// All voters, with their reports.
@@ -56,7 +55,7 @@ impl Reports<'_> {
 
     /// R32: the condition of this node. `own.confirmed` must be [`Reports::majority`].
     pub(super) fn compare(&self) -> Condition {
-        let relayed = self.others.values().filter_map(|report| report.confirmed);
+        let relayed = self.others.states().filter_map(|(_, report)| report.confirmed);
         let comparable = relayed.filter(|checkpoint| self.own.digest_at(checkpoint.index).is_some());
         // Of several for the same entry, the last one counts.
         let right = comparable.chain(self.own.confirmed).max_by_key(|checkpoint| checkpoint.index);
@@ -134,7 +133,10 @@ impl Reports<'_> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::time::Instant;
+
     use super::*;
+    use crate::records::Report;
 
     /// A node with these digests after the entries 1, 2 and so on.
     fn serving(digests: &[u64]) -> Option<StateReport> {
@@ -151,9 +153,10 @@ mod tests {
     /// Asks the first of these voters. `None` is one that it does not hear.
     fn ask(nodes: &[Option<StateReport>]) -> (Condition, Result<Index, NoSkip>) {
         let ids: Vec<NodeId> = (1..).map(NodeId).take(nodes.len()).collect();
-        let others = ids.iter().zip(nodes).skip(1).filter_map(|(id, report)| Some((*id, report.clone()?)));
-        let (mut own, others, membership) =
-            (nodes[0].clone().unwrap(), others.collect(), Membership::of_voters(&ids));
+        let reports = ids.iter().zip(nodes).skip(1).filter_map(|(id, report)| Some((*id, report.clone()?)));
+        let (mut own, mut others, membership) =
+            (nodes[0].clone().unwrap(), PeerRecords::default(), Membership::of_voters(&ids));
+        reports.for_each(|(id, report)| others.record(id, Report::State(Instant(0), report)));
         let (me, others, membership, applied_membership) = (ids[0], &others, &membership, &membership);
         own.confirmed = Reports { me, own: &own, others, membership, applied_membership }.majority();
         let reports = Reports { me, own: &own, others, membership, applied_membership };
@@ -191,7 +194,7 @@ mod tests {
 
     #[test]
     fn a_member_that_was_removed_after_the_entry_may_have_executed_it() {
-        let (me, own, others) = (NodeId(1), &halted(Condition::Failed, 4).unwrap(), &BTreeMap::new());
+        let (me, own, others) = (NodeId(1), &halted(Condition::Failed, 4).unwrap(), &PeerRecords::default());
         let (membership, applied_membership) =
             (&Membership::of_voters(&[me]), &Membership::of_voters(&[me, NodeId(2)]));
         let reports = Reports { me, own, others, membership, applied_membership };

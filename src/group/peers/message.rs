@@ -2,8 +2,9 @@
 //!
 //! Older releases do not know all of them. How to add one: see [`version`](quorate_store::version).
 
+use quorate_base::identity::Incarnation;
 use quorate_commands::AuthenticatedUser;
-use quorate_raft::{Envelope, Index, LeaderProgress, NodeId, Term};
+use quorate_raft::{Envelope, Index, LeaderProgress, LogFragment, LogOutline, NodeId, Position, Term};
 use quorate_replica::{AdminRequest, ClockReading, MemoryReport, Request, RequestNumber, Response};
 use quorate_store::{ClusterTime, ClusterVersion};
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use super::client_addresses::ClientAddresses;
 use super::clients_message::ClientsMessage;
 use super::cluster_key::Mac;
 use super::handshake::Greeting;
-use crate::{CommitReport, RepairMessage, StateReport};
+use crate::StateReport;
 
 /// A message between two nodes. It is sent in a frame.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -132,4 +133,24 @@ pub enum PeerMessage {
     /// The nodes in the sender's setting `peers`; none without `auto-membership`. Sent on every new
     /// connection. Needs cluster version 8.
     Listed(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<NodeId>),
+}
+
+/// A message about the repair of a log.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum RepairMessage {
+    /// Asks for the entries that continue this log. If it is damaged, it ended at this position.
+    Request(LogOutline, Option<Position>),
+    /// The reply, if there are such entries.
+    Reply(LogFragment),
+}
+
+/// What a node knows about the log that another one should have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct CommitReport {
+    /// The receiver's directory. With another one, it may belong to another cluster with the same settings.
+    pub(crate) directory: Incarnation,
+    /// The last entry that the sender knows to be committed.
+    pub(crate) commit: Position,
+    /// A committed entry that the receiver has had on its disk.
+    pub(crate) acknowledged: Index,
 }

@@ -26,16 +26,17 @@ mod busy;
 mod client_addresses;
 mod clients_message;
 mod cluster_key;
+mod contacts;
 pub mod handshake;
 pub mod identities;
 mod incoming;
 mod inquiries;
-mod message;
+pub(crate) mod message;
 mod outbox;
 mod outgoing;
 mod output_limit;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use addresses::PeerAddresses;
@@ -43,6 +44,7 @@ pub use busy::BusyHeartbeats;
 pub use client_addresses::ClientAddresses;
 pub use clients_message::{ClientsAnswer, ClientsMessage, ClientsQuestion};
 pub use cluster_key::{BETWEEN_SHARDS, ClusterKey, Mac};
+use contacts::Contacts;
 use handshake::Greeting;
 pub use identities::{Hello, PeerIdentities, Process, Rejection};
 pub use incoming::Caller;
@@ -55,9 +57,7 @@ pub(crate) use outgoing::call_interval_max;
 use outgoing::{Outgoing, OutgoingState, Response, Timeouts};
 use quorate_base::codec;
 use quorate_base::identity::ClusterId;
-use quorate_base::limits::{
-    CLIENT_ADDRESS_BYTES_MAX, PEER_OUTPUT_RESERVE_BYTES, READ_BYTES_PER_TURN, REPLICAS_MAX,
-};
+use quorate_base::limits::{PEER_OUTPUT_RESERVE_BYTES, READ_BYTES_PER_TURN};
 use quorate_base::prng::Prng;
 use quorate_base::small_map::SmallMap;
 use quorate_base::time::{Instant, Span};
@@ -121,14 +121,7 @@ pub struct Peers {
     /// The address at which the other nodes reach this node; empty if the settings do not contain it.
     own_address: Box<str>,
     addresses: PeerAddresses,
-    /// Where clients reach each node, this node included.
-    client_addresses: BTreeMap<NodeId, ClientAddresses>,
-    /// For nodes whose listeners have roles: where clients in Sentinel mode reach the keys, and the Sentinel.
-    sentinel_addresses: BTreeMap<NodeId, [ClientAddresses; 2]>,
-    /// The URL of the etcd port of each node, this node included.
-    etcd_urls: BTreeMap<NodeId, Box<str>>,
-    /// The setting `peers` of each other node with `auto-membership`.
-    lists: BTreeMap<NodeId, Vec<NodeId>>,
+    contacts: Contacts,
     /// Whether the members, their directories or their lists have changed since a leader has last compared
     /// them with the roster.
     pub(crate) has_roster_news: bool,
@@ -137,8 +130,6 @@ pub struct Peers {
     outgoing: SmallMap<NodeId, Outgoing>,
     /// The limit for the output of each of them that follows the free memory, in bytes.
     output_bytes_max: usize,
-    /// Nodes for which a missing address was reported. It is reported only once.
-    without_address: BTreeSet<NodeId>,
     /// The connections that other nodes have opened, and on which this node receives.
     pub incoming: Incoming,
     pub(crate) inquiries: Inquiries,
@@ -160,12 +151,6 @@ pub struct Peers {
     pub notices: Vec<Notice>,
 }
 
-/// Whether a text from another node is short and has no spaces or line ends, so that it can be part of a
-/// reply.
-fn is_address(text: &str) -> bool {
-    text.len() <= CLIENT_ADDRESS_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_graphic())
-}
-
 impl Peers {
     /// A node that has no connections yet.
     pub fn new(settings: PeerSettings, seed: u64) -> Peers {
@@ -180,18 +165,14 @@ impl Peers {
             storing: BTreeSet::new(),
             process,
             cluster_name: settings.cluster_name.into(),
-            client_addresses: [(id, settings.client_addresses)].into(),
-            sentinel_addresses: BTreeMap::new(),
-            etcd_urls: [(id, settings.etcd_url)].into(),
             id,
             own_address: own.map_or_else(Box::default, |(_, address)| address.to_string().into()),
             addresses: PeerAddresses::new(&addresses),
-            lists: BTreeMap::new(),
+            contacts: Contacts::new(id, settings.client_addresses, settings.etcd_url),
             has_roster_news: true,
             timeouts,
             outgoing: SmallMap::default(),
             output_bytes_max: usize::MAX,
-            without_address: BTreeSet::new(),
             inquiries: Inquiries::default(),
             has_lost_data: false,
             connected: Vec::new(),
@@ -229,45 +210,48 @@ impl Peers {
 
     /// Handles [`PeerMessage::Listed`].
     pub(crate) fn record_list(&mut self, from: NodeId, nodes: Vec<NodeId>) {
-        self.lists.retain(|id, _| *id != from && self.incoming.is_connected(*id));
-        self.lists.extend((1..=REPLICAS_MAX).contains(&nodes.len()).then_some((from, nodes)));
+        self.contacts.set_list(from, nodes);
         self.has_roster_news = true;
+    }
+
+    fn forget_contacts(&mut self) {
+        let is_member = |id| id == self.id || self.identities.is_peer(id);
+        self.contacts.retain(is_member, |id| self.incoming.is_connected(id));
     }
 
     /// The setting `peers` of a node that is connected, and has `auto-membership`.
     pub(crate) fn list_of(&self, id: NodeId) -> Option<&[NodeId]> {
-        self.lists.get(&id).filter(|_| self.incoming.is_connected(id)).map(Vec::as_slice)
+        self.contacts.list(id).filter(|_| self.incoming.is_connected(id))
     }
 
     /// Where clients reach a node, with or without TLS; empty if that is unknown.
     pub fn client_address(&self, id: NodeId, uses_tls: bool) -> Box<str> {
-        self.client_addresses.get(&id).map_or("", |addresses| addresses.for_client(uses_tls)).into()
+        self.contacts.clients(id).map_or("", |addresses| addresses.for_client(uses_tls)).into()
     }
 
     /// Where clients in Sentinel mode reach a node whose listeners have roles.
     pub fn sentinel_addresses(&self, id: NodeId, uses_tls: bool) -> Option<SentinelAddresses> {
-        let addresses = self.sentinel_addresses.get(&id)?;
+        let addresses = self.contacts.sentinel(id)?;
         let [server, sentinel] = addresses.each_ref().map(|it| it.for_client(uses_tls).into());
         Some(SentinelAddresses { server, sentinel })
     }
 
     /// Sets those addresses for this node or another member: for its keys, and for its Sentinel.
     pub fn set_sentinel_addresses(&mut self, id: NodeId, addresses: [ClientAddresses; 2]) {
-        let is_valid = addresses.iter().all(|it| is_address(&it.tcp) && is_address(&it.tls));
-        if is_valid && (id == self.id || self.identities.is_peer(id)) {
-            self.sentinel_addresses.insert(id, addresses);
+        if id == self.id || self.identities.is_peer(id) {
+            self.contacts.set_sentinel(id, addresses);
         }
     }
 
     /// The URL of the etcd port of a node; empty if it has none, or if that is unknown.
     pub(super) fn etcd_url(&self, id: NodeId) -> &str {
-        self.etcd_urls.get(&id).map_or("", |url| url)
+        self.contacts.etcd_url(id)
     }
 
     /// A member has announced the URL of its etcd port.
     pub fn set_etcd_url(&mut self, id: NodeId, url: Box<str>) {
-        if is_address(&url) && self.identities.is_peer(id) {
-            self.etcd_urls.insert(id, url);
+        if self.identities.is_peer(id) {
+            self.contacts.set_etcd_url(id, url);
         }
     }
 
@@ -302,13 +286,7 @@ impl Peers {
 
     /// A member has announced its addresses for clients. Returns whether they are new.
     pub fn set_client_addresses(&mut self, id: NodeId, addresses: ClientAddresses) -> bool {
-        // If its listeners still have roles, the next message says so.
-        let had_roles = self.sentinel_addresses.remove(&id).is_some();
-        is_address(&addresses.tcp)
-            && is_address(&addresses.tls)
-            && self.identities.is_peer(id)
-            && self.client_addresses.insert(id, addresses.clone()) != Some(addresses)
-            || had_roles
+        self.identities.is_peer(id) && self.contacts.set_clients(id, addresses)
     }
 
     /// Applies a configuration of the cluster: keeps a connection to each of `peers`, and to other nodes only
@@ -317,10 +295,8 @@ impl Peers {
         let own_added_by_before = self.identities.own_added_by();
         self.has_roster_news = true;
         self.addresses.configure(membership);
-        self.client_addresses.retain(|id, _| *id == self.id || peers.contains(id));
-        self.sentinel_addresses.retain(|id, _| *id == self.id || peers.contains(id));
-        self.etcd_urls.retain(|id, _| *id == self.id || peers.contains(id));
         self.storing.extend(self.identities.configure(peers, membership));
+        self.forget_contacts();
         if self.identities.own_added_by() != own_added_by_before {
             self.repeat_hellos();
         }
@@ -331,7 +307,7 @@ impl Peers {
                 Some(address) => self.connect(now, *id, address),
                 None if self.outgoing.contains_key(*id) => {}
                 None => {
-                    if self.without_address.insert(*id) {
+                    if self.contacts.record_missing_address(*id) {
                         self.notices.push(Notice::NoAddress { of: *id });
                     }
                 }
@@ -581,7 +557,8 @@ impl Peers {
         }
         for hello in changes.accepted.values() {
             self.accepted.push(hello.from);
-            self.lists.remove(&hello.from);
+            self.contacts.set_list(hello.from, Vec::new());
+            self.forget_contacts();
             let is_new = self.addresses.record(hello.from, &hello.address);
             if is_new {
                 self.send_to_all(&PeerMessage::Address(hello.from, hello.address.clone()));
@@ -660,13 +637,13 @@ impl Peers {
 
     /// Sends a node the addresses of the others, and where clients reach this node.
     pub(super) fn send_addresses(&mut self, to: NodeId) {
-        let own = self.client_addresses.get(&self.id).cloned().unwrap_or_default();
+        let own = self.contacts.clients(self.id).cloned().unwrap_or_default();
         if self.supports(to, Rule::SeveralClientAddresses) {
             self.send(to, &PeerMessage::ClientAddresses(own));
         } else if self.supports(to, Rule::NodeAnnouncements) {
             self.send(to, &PeerMessage::ClientAddress(own.first().into()));
         }
-        if let Some([server, sentinel]) = self.sentinel_addresses.get(&self.id).cloned()
+        if let Some([server, sentinel]) = self.contacts.sentinel(self.id).cloned()
             && self.supports(to, Rule::ListenerRoles)
         {
             self.send(to, &PeerMessage::SentinelAddresses(server, sentinel));
@@ -763,10 +740,11 @@ impl Peers {
         }
     }
 
-    /// Sends a message to every connected node. Returns whether none of them has too much unsent output.
-    pub(super) fn send_to_all(&mut self, message: &PeerMessage) -> bool {
-        let connected: Vec<NodeId> = self.outgoing.keys().filter(|id| self.is_connected(*id)).collect();
-        connected.into_iter().filter(|id| !self.send(*id, message)).count() == 0
+    /// Sends a message to every connected node.
+    fn send_to_all(&mut self, message: &PeerMessage) {
+        for id in self.outgoing.keys().collect::<Vec<_>>() {
+            self.send(id, message);
+        }
     }
 
     /// Whether this node can send to another node.
@@ -890,6 +868,8 @@ fn encode(buffers: &mut Buffers, cluster: ClusterId, message: &PeerMessage) {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use quorate_base::identity::Incarnation;
 
     use super::*;

@@ -26,6 +26,7 @@ use super::table::PendingRequests;
 use crate::group::{Group, send_if_supported};
 use crate::peers::{PeerMessage, Peers};
 use crate::request::{CatchUp, Requester};
+use crate::standing::Duty;
 
 /// How many timeouts a request waits at most for an outcome that the log will contain.
 pub const TIMEOUTS_FOR_LOG: u64 = 15;
@@ -212,7 +213,7 @@ impl Group {
         if has_backlog {
             self.pending.backlog_at = Some(now);
         } else {
-            self.pending.enforce_timeouts(now, self.log_state());
+            self.pending.enforce_timeouts(now, self.log_state(peers));
         }
     }
 
@@ -221,7 +222,7 @@ impl Group {
         match self.has_working_leader(peers) {
             true if self.is_serving(self.id()) => Ok(()),
             true => Err(BEHIND),
-            false if catch_up == CatchUp::Complete && self.log_state() != LogState::Stuck => Ok(()),
+            false if catch_up == CatchUp::Complete && self.log_state(peers) != LogState::Stuck => Ok(()),
             false => Err(NO_LEADER),
         }
     }
@@ -231,9 +232,9 @@ impl Group {
         self.reachable_leader(peers).is_some_and(|leader| self.is_serving(leader))
     }
 
-    fn log_state(&self) -> LogState {
+    fn log_state(&self, peers: &Peers) -> LogState {
         let status = self.replica.status();
-        if self.is_cut_off || self.is_disk_full || !self.is_serving(self.id()) {
+        if !self.may(Duty::AwaitLog, peers) {
             LogState::Stuck
         } else if status.applied < status.commit {
             LogState::Behind

@@ -4,19 +4,17 @@ use quorate_base::budget::Budget;
 use quorate_base::pool::{Account, Pool, UNLIMITED, to_usize};
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{Condition, ProcessInfo};
+use quorate_raft::NodeId;
 use quorate_replica::{MemoryReport, NodeReport, Pressure, hold_store};
 use quorate_store::Rule;
 
-use super::{Exchange, Heard, MeasureMemory, Measured, Measurement, Resources, Task};
-use crate::peers::{PeerMessage, Peers};
+use super::{MeasureMemory, Measured, Measurement, Resources, Task};
+use crate::peers::Peers;
+use crate::records::Report;
 use crate::{Group, Notice};
 
 /// How often the disk is measured while little is written, and reports are checked for their age.
 const INTERVAL: Span = Span::milliseconds(1_000);
-
-/// How long the memory of a voter limits log entries after it has stopped reporting. It may only be busy, or
-/// restart.
-const SILENCE_MAX: Span = Span::milliseconds(120_000);
 
 /// A smaller change of the memory is not reported, in bytes.
 const REPORTED_CHANGE_BYTES_MIN: usize = 256 << 10;
@@ -106,25 +104,13 @@ impl Group {
 
     /// Passes the reports of all members to the replica.
     fn pass_reports(&mut self, now: Instant) {
-        let (own, resources) = (self.id(), &mut self.resources);
+        let (own, resources) = (self.id(), &self.resources);
         let report_of = |node| {
             if node == own {
                 let Measured { memory, disk } = resources.own;
                 return NodeReport { node, planned: resources.planned, memory, disk: disk.map(to_usize) };
             }
-            let exchange = resources.exchanges.entry(node).or_default();
-            let planned = self.integrity.capacity_of(node);
-            exchange.heard = planned.map(|planned| Heard { at: now, planned }).or(exchange.heard);
-            let memory = exchange.heard.filter(|heard| now - heard.at < SILENCE_MAX).map(|heard| {
-                let of_earlier_release = || to_usize(Budget::for_keys_max(heard.planned).total());
-                exchange.received.memory.unwrap_or_else(|| MemoryReport::nominal(of_earlier_release()))
-            });
-            NodeReport {
-                node,
-                planned: planned.map(to_usize),
-                memory,
-                disk: exchange.received.disk.map(to_usize),
-            }
+            self.records.update_resources(now, node)
         };
         let members = self.replica.membership().members().iter().map(|member| member.id);
         let reports: Vec<NodeReport> = members.map(report_of).collect();
@@ -163,30 +149,14 @@ impl Group {
             self.warn_of_limits(notices);
         }
         if std::mem::take(&mut self.resources.has_news) {
-            self.send_reports(peers);
+            self.announce(peers);
         }
     }
 
-    fn send_reports(&mut self, peers: &mut Peers) {
-        // The restart for an upgrade can lower the capacity, and a leader of release 0.5.0 would evict keys
-        // down to it. So that release keeps the last report, unless it only uses it to postpone its version.
-        let is_enforced = self.replica.version().has(Rule::DiskCapacities);
-        let disk_rule = if is_enforced { Rule::NoEvictionForDisks } else { Rule::DiskCapacities };
-        let own = self.resources.own;
-        for (peer, Exchange { sent, .. }) in &mut self.resources.exchanges {
-            let mut send = |rule, message| peers.supports(*peer, rule) && peers.send(*peer, &message);
-            let is_new = |bytes: &u64| sent.disk.is_none_or(|known| known.abs_diff(*bytes) > bytes / 64);
-            if let Some(bytes) = own.disk.filter(is_new)
-                && send(disk_rule, PeerMessage::DiskCapacity(bytes))
-            {
-                sent.disk = own.disk;
-            }
-            if let Some(report) = own.memory.filter(|_| sent.memory != own.memory)
-                && send(Rule::MemoryPool, PeerMessage::Memory(report))
-            {
-                sent.memory = own.memory;
-            }
-        }
+    /// Handles the report of another node about its memory or its disk.
+    pub(crate) fn receive_resources(&mut self, from: NodeId, report: Report) {
+        self.records.record(from, report);
+        self.resources.has_news = true;
     }
 
     /// Adapts the log and the output for other nodes to the pool. To be called at the end of each turn.

@@ -5,12 +5,10 @@ mod checks;
 pub(crate) mod gauge;
 mod refusals;
 
-use std::collections::BTreeMap;
-
 pub use gauge::{MeasureMemory, Measurement, Task};
 use quorate_base::pool::{Account, Pool, to_usize};
 use quorate_base::time::Instant;
-use quorate_raft::{Index, NodeId, SnapshotId};
+use quorate_raft::{Index, SnapshotId};
 use quorate_replica::{MemoryReport, Pressure};
 
 use self::gauge::Gauge;
@@ -23,26 +21,10 @@ const WARNING_PERCENT: (u64, u64) = (80, 70);
 
 /// What a node measures. `None` stands for unknown.
 #[derive(Clone, Copy, Default, Debug)]
-struct Measured {
-    memory: Option<MemoryReport>,
+pub(crate) struct Measured {
+    pub(crate) memory: Option<MemoryReport>,
     /// How many bytes of keys its disk can hold.
-    disk: Option<u64>,
-}
-
-/// What this node and another one have told each other.
-#[derive(Default, Debug)]
-struct Exchange {
-    received: Measured,
-    /// On the present connection.
-    sent: Measured,
-    heard: Option<Heard>,
-}
-
-/// When another node was last known to report, and its [`quorate_replica::NodeReport::planned`] then.
-#[derive(Clone, Copy, Debug)]
-struct Heard {
-    at: Instant,
-    planned: u64,
+    pub(crate) disk: Option<u64>,
 }
 
 /// Decides when to warn that the data is close to a capacity.
@@ -60,7 +42,7 @@ impl Warning {
     }
 }
 
-/// The memory and the disks of all nodes, as this one knows them.
+/// The memory and the disk of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Resources {
     pool: Pool,
@@ -72,7 +54,6 @@ pub(crate) struct Resources {
     own: Measured,
     /// See [`quorate_replica::NodeReport::planned`].
     planned: Option<usize>,
-    exchanges: BTreeMap<NodeId, Exchange>,
     /// Whether the replica or another node lacks a report.
     has_news: bool,
     disk_measured_at: Option<Instant>,
@@ -83,22 +64,8 @@ pub(crate) struct Resources {
 }
 
 impl Resources {
-    fn exchange(&mut self, peer: NodeId) -> &mut Exchange {
-        self.has_news = true;
-        self.exchanges.entry(peer).or_default()
-    }
-
-    pub(crate) fn receive_memory(&mut self, from: NodeId, report: MemoryReport) {
-        self.exchange(from).received.memory = Some(report);
-    }
-
-    pub(crate) fn receive_disk(&mut self, from: NodeId, bytes: u64) {
-        self.exchange(from).received.disk = Some(bytes).filter(|bytes| *bytes > 0);
-    }
-
-    /// Called when a connection to another node was opened.
-    pub(crate) fn connected(&mut self, peer: NodeId) {
-        self.exchange(peer).sent = Measured::default();
+    pub(crate) fn own(&self) -> Measured {
+        self.own
     }
 
     /// Called when the members have changed.

@@ -59,7 +59,7 @@ fn a_follower_checks_a_password_without_the_leader_only_if_neither_of_them_serve
     ] {
         follower.replica.set_condition(own);
         let report = StateReport { condition: leader, ..StateReport::default() };
-        follower.integrity.receive(Instant(0), IDS[LEADER], report);
+        follower.receive_state(Instant(0), IDS[LEADER], report);
         let answer = follower.answer_without_leader(Instant(0), &login);
         assert_eq!(answer.is_some(), is_answered, "{own:?}, {leader:?}");
     }

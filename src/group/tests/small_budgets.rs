@@ -18,7 +18,7 @@ fn cluster() -> Cluster {
     cluster.groups[LEADER].replica.activate(now, SupportedVersions::default().latest);
     for (group, other) in cluster.groups.iter_mut().zip([IDS[FOLLOWER], IDS[LEADER]]) {
         let report = StateReport { capacity: Budget::new(SMALL).keys_max(), ..StateReport::default() };
-        group.integrity.receive(now.monotonic, other, report);
+        group.receive_state(now.monotonic, other, report);
         let process = || ProcessInfo { memory_max: 1 << 40, memory_available: 1 << 40, ..Default::default() };
         group.check_capacity(now.monotonic, process, &mut Vec::new());
     }

@@ -76,15 +76,15 @@ impl Node {
 
     fn due_password(&mut self, now: Now) -> Option<(Requester, ClientBatch)> {
         let password = self.declaration.first_password.as_mut()?;
-        if self.group.replica.status().leader.is_some() {
-            let users = self.group.replica.store().users();
+        if self.group.status().leader.is_some() {
+            let users = self.group.store().users();
             self.shared.notices.extend(password.check_users(now.monotonic, users));
         }
         password.request(now.monotonic)
     }
 
     fn due_declaration(&mut self) -> Option<(Requester, ClientBatch)> {
-        let is_due = self.declaration.waiting.as_ref()?.version() <= self.group.replica.version()
+        let is_due = self.declaration.waiting.as_ref()?.version() <= self.group.version()
             && self.group.reachable_leader(&self.peers).is_some()
             && !self.awaits_password()
             && !self.declaration.first_password.as_ref().is_some_and(FirstPassword::is_resetting);

@@ -1,11 +1,9 @@
 //! The first part of a turn: the input from other nodes and from clients.
 
 use quorate_base::time::Now;
-use quorate_commands::Member;
 use quorate_group::peers::PeerMessage;
-use quorate_group::{ClientPort, ConnectionKind, Notice};
+use quorate_group::{ClientPort, ConnectionKind, Duty};
 use quorate_raft::NodeId;
-use quorate_store::NodeVersions;
 
 use crate::Node;
 
@@ -15,26 +13,24 @@ impl Node {
     pub(super) fn process(&mut self, now: Now) {
         self.group.pending.begin_turn(now.monotonic);
         self.check_pause(now);
-        self.group.replica.measure_backlog(now.monotonic);
-        self.activate_version(now);
-        self.group.replica.identify_cluster(now, &self.shared.process.run_id);
+        self.group.begin_turn(now, &self.peers, &mut self.shared);
         self.peers
             .open_connections(now.monotonic, &mut || self.shared.connection_ids.next(ConnectionKind::Peer));
         self.receive_from_peers(now);
         self.check_leader(now.monotonic);
         self.check_returned_requests();
-        if self.shutdown.is_none() {
+        if self.may(Duty::HandOver) {
             self.group.transfer_leadership_if_disk_full(now, &mut self.shared.notices);
             self.group.transfer_leadership_if_disk_slow(now.monotonic, &mut self.shared.notices);
         }
-        if self.shutdown.is_none() && !self.is_resuming() {
+        if self.may(Duty::TakeRequests) {
             self.for_each_port(|port, cluster| port.handle_requests(now, cluster));
         }
         self.submit_declaration(now);
         let (ports, mut cluster) = self.parts();
         ports.redis.check_up_to_date(now, &mut cluster);
         ports.shards.turn(now, &ports.redis, &mut cluster);
-        if !self.is_resuming() {
+        if self.may(Duty::SubmitQueue) {
             self.group.submit_queue(now, &mut self.peers);
         }
         self.group.continue_reads(now, &mut self.peers);
@@ -43,26 +39,8 @@ impl Node {
         // The store collects published messages and changed keys only while clients of this node need them.
         let redis = &self.ports.redis;
         let needs_keys = redis.awaits_changes() || self.ports.shards.is_copying();
-        self.group.replica.set_subscribers_and_caches(redis.has_subscribers(), needs_keys);
+        self.group.collect_changes(redis.has_subscribers(), needs_keys);
         self.group.flush(now, &mut self.storage);
-    }
-
-    /// Activates the latest cluster version that all members support. A member that is not connected is
-    /// assumed to support only the active version. In a new cluster, which has no version yet, such members
-    /// do not count: they have no data.
-    fn activate_version(&mut self, now: Now) {
-        let NodeVersions { supported, active } = self.peers.identities.versions;
-        if self.group.replica.version() >= supported.latest {
-            return;
-        }
-        let latest = |member: &Member| match self.peers.supported(member.id) {
-            _ if member.id == self.id => supported.latest,
-            Some(supported) => supported.latest,
-            None => active.unwrap_or(supported.latest),
-        };
-        let common = self.shared.members.iter().map(latest).min();
-        let note = self.group.replica.upgrade(now, common.unwrap_or_default());
-        self.shared.notices.extend(note.map(Notice::from));
     }
 
     /// Handles the messages of other nodes, and the changes of the connections to them.
@@ -70,18 +48,11 @@ impl Node {
         let (mut others, directory) = (Vec::new(), self.peers.identities.incarnation());
         // Most messages are for the replica and go there directly.
         self.peers.turn(now.monotonic, &mut |from, message| {
-            self.group.silence.record_message(now.monotonic, from);
-            match message {
-                PeerMessage::Raft(envelope, clocks) => {
-                    self.leaders.receive(&envelope);
-                    self.group.receive_raft(now, from, envelope, clocks);
-                }
-                // The reply to a later heartbeat depends on it.
-                PeerMessage::Progress(progress) => self.group.replica.receive_progress(from, progress),
-                PeerMessage::Committed(report) => {
-                    self.group.receive_commit_report(now.monotonic, report, directory)
-                }
-                message => others.push((from, message)),
+            if let PeerMessage::Raft(envelope, _) = &message {
+                self.leaders.receive(envelope);
+            }
+            if let Some(other) = self.group.receive_in_order(now, from, message, directory) {
+                others.push((from, other));
             }
         });
         // A large message may be the reply to a client's request, which must not time out while the message
@@ -100,19 +71,7 @@ impl Node {
         for (from, message) in others {
             self.receive_message(now, from, message);
         }
-        if std::mem::take(&mut self.peers.has_lost_data) {
-            self.group.replica.data_lost();
-        }
-        self.group.look_for_successor(now, &mut self.peers);
-        // A superseded node must not be added anywhere.
-        self.auto_membership.is_enabled &= !self.group.is_superseded();
-        self.auto_membership.turn(now, &mut self.group.replica, &mut self.peers);
-        let abstains =
-            self.group.is_superseded() || self.peers.identities.must_abstain(self.group.lacks_entries());
-        self.group.replica.abstain(now, abstains);
-        for peer in self.peers.accepted.drain(..) {
-            self.group.pending.replies_lost(now.monotonic, peer);
-        }
+        self.group.end_input(now, &mut self.auto_membership, &mut self.peers);
         for peer in std::mem::take(&mut self.peers.lost) {
             self.group.disconnected(now, peer);
             if self.shutdown.is_some_and(|shutdown| shutdown.successor == Some(peer)) {
@@ -151,7 +110,6 @@ impl Node {
                 let (ports, mut cluster) = self.parts();
                 ports.redis.receive_from_node(now, from, message, &mut cluster);
             }
-            PeerMessage::NoLeases(term) => self.group.replica.record_term_without_leases(term),
             PeerMessage::EtcdUrl(url) => self.peers.set_etcd_url(from, url),
             message => self.group.receive(now, from, message, &mut self.peers),
         }

@@ -62,7 +62,7 @@ pub trait Surroundings {
     /// The text says what has failed. The node keeps running, and tries again later.
     fn store_identities(&mut self, identities: &BTreeMap<NodeId, MemberIdentity>) -> Result<(), String>;
 
-    /// Stores that a cluster at this address has superseded that of the node. Returns whether that has worked.
+    /// Stores that a cluster at this address has superseded that of the node. Returns whether it is stored.
     /// Without this, the next process has to find the successor again.
     fn store_successor(&mut self, _address: &str) -> bool {
         true

@@ -1,7 +1,7 @@
 //! The rest of a turn: messages for other nodes, the execution of commands, and replies.
 
 use quorate_base::time::Now;
-use quorate_group::{Changes, ConnectionKind, End, Requester};
+use quorate_group::{Changes, ConnectionKind, Duty, End, Requester};
 use quorate_store::{UnsupportedVersion, Value};
 
 use crate::Node;
@@ -35,20 +35,13 @@ impl Node {
     ///
     /// The text says which release the node needs.
     pub fn check_version(&self) -> Result<(), UnsupportedVersion> {
-        let active = self.group.replica.store().version_of_data();
+        let active = self.group.store().version_of_data();
         self.peers.identities.versions.supported.check("this node", active)
     }
 
     /// The last part of a turn: produces replies, messages and all other output.
     pub(super) fn deliver(&mut self, now: Now) {
-        let active = self.group.replica.store().version_of_data();
-        let has_new_version = std::mem::replace(&mut self.peers.identities.versions.active, active) != active;
-        // The connections change before the messages of this turn are sent: new members need a connection,
-        // and nodes that do not support the new version must be disconnected.
-        if std::mem::take(&mut self.group.output.members_changed) || has_new_version {
-            self.peers.identities.keeps_records = self.group.replica.lost_end().is_some();
-            self.configure(now.monotonic);
-        }
+        self.group.begin_output(now.monotonic, &mut self.peers, &mut self.shared);
         self.group.check_capacity(now.monotonic, self.shared.process.info, &mut self.shared.notices);
         self.group.check_disk(now.monotonic, &mut self.peers, &mut self.shared.notices);
         self.group.report_refusals(now.monotonic, &mut self.shared.clients.statistics.borrow_mut());
@@ -74,7 +67,7 @@ impl Node {
         }
         self.deliver_outcomes(now);
         // Subscribers and watchers get their changes from the store of this node.
-        let is_cut_off = is_cut_off || self.group.replica.condition().is_halted();
+        let is_cut_off = is_cut_off || !self.may(Duty::Execute);
         let output = &mut self.group.output;
         let changes = Changes {
             messages: std::mem::take(&mut output.messages),
@@ -87,9 +80,8 @@ impl Node {
         self.for_each_port(|port, cluster| port.deliver_changes(now, &changes, cluster));
         let (ports, cluster) = self.parts();
         ports.shards.deliver_changes(&changes, &cluster);
-        self.measure_commit(now.monotonic);
         self.note_leader(now);
-        self.announce_no_leases();
+        self.group.end_turn(now.monotonic, &mut self.peers, &self.shared);
         if self.ports.monitor.has_request() {
             self.for_each_port(|port, cluster| port.publish_counts(now.monotonic, cluster));
         }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{Access, AuthenticatedUser};
-use quorate_group::ConnectionId;
+use quorate_group::{ConnectionId, Duty};
 use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue};
 use quorate_store::{Database, Key};
-use quorate_wire::resp::errors::{NO_LEADER, REMOVED};
+use quorate_wire::resp::errors::NO_LEADER;
 
 use super::calls::{Call, Reply, STREAM_OUTPUT_BYTES};
 use super::connections::{Connection, ConnectionState, Revisions};
@@ -76,7 +76,7 @@ impl Handler<'_> {
     }
 
     /// Sends the next changes to the clients with watches. Ends the streams of clients that have lost the
-    /// permission for a watched key, and all streams if this node was removed from its cluster, or has known
+    /// permission for a watched key, and all streams if this node was removed or superseded, or has known
     /// no leader for a long time.
     pub(crate) fn deliver_changes(&mut self, now: Instant, etcd: &mut EtcdConnections, is_cut_off: bool) {
         self.close_stalled(now, etcd);
@@ -90,7 +90,8 @@ impl Handler<'_> {
         let users = self.cluster.store().users().revision();
         let delivered = Revisions { store: self.etcd_keys().map_or(0, EtcdKeys::revision), users };
         // The changes no longer arrive at this node.
-        let must_end_all = self.cluster.is_removed() || is_cut_off;
+        let obstacle = self.cluster.obstacle(Duty::Serve);
+        let must_end_all = obstacle.is_some() || is_cut_off;
         if etcd.delivered == delivered && !must_end_all && !must_notify && !may_be_late && !has_admitted {
             return;
         }
@@ -104,8 +105,8 @@ impl Handler<'_> {
             // memory.
             let Some(connection) = etcd.connections.get_mut(&id) else { continue };
             connection.for_each_watch(|call, reply| {
-                let failure = if self.cluster.is_removed() {
-                    Some(Failure::of_reply(REMOVED))
+                let failure = if let Some(obstacle) = obstacle {
+                    Some(Failure::of_reply(obstacle.error()))
                 } else if call.deadline().is_some_and(|it| it <= self.cluster.timeout_clock(now)) {
                     Some(Failure::new(UNAVAILABLE, "etcdserver: request timed out"))
                 } else if is_cut_off && matches!(call, Call::Copying(..) | Call::Listing(_)) {

@@ -8,11 +8,10 @@ use quorate_commands::etcd::{
     EtcdError, EtcdRequest, Operation, RangeRequest, check_duration, command, estimate_old_values,
     estimate_response,
 };
-use quorate_group::{AdminRequest, CatchUp};
+use quorate_group::{AdminRequest, CatchUp, Duty};
 use quorate_store::Database;
 use quorate_store::etcd::{KeyRange, LeaseId};
 use quorate_wire::http::{Request, Response, Status};
-use quorate_wire::resp::errors::REMOVED;
 use serde_json::json;
 
 use super::calls::Kind;
@@ -93,7 +92,7 @@ impl Handler<'_> {
     }
 
     fn is_healthy(&self) -> bool {
-        self.cluster.reaches_leader() && self.cluster.has_usable_data() && !self.cluster.lacks_users()
+        self.cluster.may(Duty::BeHealthy)
     }
 
     /// Returns a token for a name and a password.
@@ -137,8 +136,8 @@ impl Handler<'_> {
             return Ok(Answer::Done(self.member_list(form)));
         }
         let user = self.user_of_request(request, origin)?;
-        if self.cluster.is_removed() {
-            return Err(Failure::of_reply(REMOVED));
+        if let Some(obstacle) = self.cluster.obstacle(Duty::Serve) {
+            return Err(Failure::of_reply(obstacle.error()));
         }
         if path == "/watch" {
             // The history of changes exists only after the first etcd command. So the cluster first executes

@@ -15,7 +15,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use quorate_base::time::Now;
 use quorate_commands::{Access, NodeInfo, Rejection};
-use quorate_group::{CatchUp, ClusterView};
+use quorate_group::{CatchUp, ClusterView, Duty};
 use quorate_store::{DEFAULT_USER, UserId};
 use quorate_wire::http::{Request, Response, Status};
 
@@ -51,9 +51,9 @@ fn page(
     match request.path {
         "/livez" => return Response::text(Status::Ok, "ok"),
         "/readyz" => {
-            return match unready_reason(cluster) {
+            return match cluster.obstacle(Duty::BeReady) {
                 None => Response::text(Status::Ok, "ok"),
-                Some(reason) => Response::text(Status::Unavailable, reason),
+                Some(obstacle) => Response::text(Status::Unavailable, obstacle.reason()),
             };
         }
         _ => {}
@@ -75,27 +75,6 @@ fn page(
 pub fn metrics(now: Now, request: &Request<'_>, is_local: bool, cluster: &ClusterView<'_>) -> Response {
     let info = cluster.info(now);
     authorize(request, is_local, &info, cluster).map_or_else(identity, |_| crate::metrics::response(&info))
-}
-
-/// Why this node cannot serve clients now.
-fn unready_reason(cluster: &ClusterView<'_>) -> Option<&'static str> {
-    if cluster.is_removed() {
-        Some("this node was removed from its cluster")
-    } else if cluster.is_shutting_down() {
-        Some("this node is shutting down")
-    } else if cluster.status().leader.is_none() {
-        Some("no leader is known")
-    } else if !cluster.reaches_leader() {
-        Some("this node cannot connect to the leader")
-    } else if !cluster.has_usable_data() {
-        Some("this node or the leader does not use its data")
-    } else if cluster.awaits_password() {
-        Some("the first password is not replicated yet")
-    } else if cluster.is_starting() || cluster.lacks_users() {
-        Some("this node is catching up, or is not connected with all running nodes yet")
-    } else {
-        None
-    }
 }
 
 /// Checks that a client may see the state of this node. Returns its user, or `None` if it needs no

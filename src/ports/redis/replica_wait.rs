@@ -9,7 +9,7 @@ use quorate_base::time::{Instant, Span};
 use quorate_commands::Wait;
 use quorate_group::{ClientBatch, Outcome};
 use quorate_store::Value;
-use quorate_wire::resp::errors::REMOVED;
+use quorate_wire::resp::errors::{REMOVED, SUPERSEDED};
 
 /// Half of the first pause between two questions to the leader. Each pause is twice as long as the pause
 /// before it.
@@ -52,7 +52,7 @@ impl ReplicaWait {
                 let [Value::Integer(index), Value::Integer(count)] = numbers else { return Ok(outcome) };
                 self.last_answer = Some((*index, *count));
             }
-            Outcome::Failed(error) if *error == *REMOVED => return Ok(outcome),
+            Outcome::Failed(error) if [REMOVED, SUPERSEDED].contains(&&**error) => return Ok(outcome),
             // The leader has changed, or there is none. The next attempt may succeed.
             Outcome::Failed(_) => {}
             Outcome::Partial(..) | Outcome::Blocked => return Ok(outcome),

@@ -15,7 +15,7 @@ use quorate_base::limits::SUBSCRIBER_REPORT_BYTES;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Batch;
 use quorate_commands::subscriber_counts::{Receipt, reporting};
-use quorate_group::{ClientBatch, ClusterView, ConnectionId, Outcome, Requester, SubscriberLoss};
+use quorate_group::{ClientBatch, ClusterView, ConnectionId, Duty, Outcome, Requester, SubscriberLoss};
 use quorate_store::subscribers::{Count, Report, take_counts};
 use quorate_store::{ClusterTime, Rule, Value};
 
@@ -81,7 +81,7 @@ impl RedisPort {
         }
         let is_awaited = !self.reports.later.held.is_empty() || !self.reports.current.held.is_empty();
         self.reports.is_possible = cluster.store().version().has(Rule::SubscriberCounts)
-            && !cluster.is_removed()
+            && cluster.may(Duty::Serve)
             && cluster.cut_off_since().is_none()
             && (is_awaited || cluster.reaches_leader() && !cluster.is_shutting_down());
         if self.reports.is_possible {

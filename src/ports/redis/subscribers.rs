@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use quorate_base::time::Now;
 use quorate_commands::{Access, AuthenticatedUser, ClientState, ListenerRole};
-use quorate_group::{Changes, ClusterView, ConnectionId, Notice, Port, SubscriberLoss};
+use quorate_group::{Changes, ClusterView, ConnectionId, Duty, Notice, Obstacle, Port, SubscriberLoss};
 use quorate_raft::NodeId;
 use quorate_store::{Message, Users};
 use quorate_wire::resp::ReplyWriter;
@@ -41,9 +41,11 @@ impl RedisPort {
         if self.clients.subscriptions.borrow().is_empty() {
             return;
         }
+        let obstacle = cluster.obstacle(Duty::Serve);
         let causes = [
             (has_gap, SubscriberLoss::Gap),
-            (cluster.is_removed(), SubscriberLoss::Removed),
+            (obstacle == Some(Obstacle::Superseded), SubscriberLoss::Superseded),
+            (obstacle.is_some(), SubscriberLoss::Removed),
             (is_cut_off, SubscriberLoss::NoLeader),
         ];
         if let Some((_, cause)) = causes.into_iter().find(|(applies, _)| *applies) {

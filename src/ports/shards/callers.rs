@@ -7,7 +7,9 @@ use quorate_base::codec;
 use quorate_base::limits::READ_BYTES_PER_TURN;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Batch;
-use quorate_group::{Buffers, ClientBatch, ClusterView, ConnectionId, Outcome, Read, Received, Requester};
+use quorate_group::{
+    Buffers, ClientBatch, ClusterView, ConnectionId, Duty, Outcome, Read, Received, Requester,
+};
 use quorate_store::Value;
 use quorate_store::shards::{Operation, ShardId};
 use quorate_wire::resp::errors::ErrorKind;
@@ -194,7 +196,7 @@ impl Caller {
     ) -> Result<State, String> {
         match (&self.state, message) {
             (State::New, Message::Hello(hello)) => {
-                if cluster.store().shard().is_none_or(|shard| shard.id != hello.to) || cluster.is_removed() {
+                if !cluster.may(Duty::Serve) || cluster.store().shard().is_none_or(|it| it.id != hello.to) {
                     return Err(format!("it is not a node of the shard {}", hello.to));
                 }
                 let challenge = cluster.random_number();

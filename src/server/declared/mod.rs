@@ -208,8 +208,8 @@ impl Declarations {
 }
 
 fn cluster_state(node: &Node) -> ClusterState {
-    let replica = &node.group.replica;
-    ClusterState::of(replica.store(), replica.membership().members().iter().any(|it| it.id != node.id()))
+    let group = &node.group;
+    ClusterState::of(group.store(), group.membership().members().iter().any(|it| it.id != node.id()))
 }
 
 /// The hash of the password that the user `default` gets if the cluster has no users yet. `None` if the

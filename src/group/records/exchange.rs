@@ -1,0 +1,136 @@
+//! Connects the records with the messages and the connections of their node.
+
+use quorate_base::time::{Instant, Now};
+use quorate_raft::NodeId;
+use quorate_replica::Event;
+use quorate_store::{ClusterVersion, Rule};
+
+use super::Report;
+use super::facts::Fact;
+use crate::group::{Group, send_if_supported};
+use crate::peers::{PeerMessage, Peers};
+
+impl Group {
+    /// A connection to another node was opened. All messages that were in flight on the previous connection
+    /// are lost. Sends what that node must know before any entry, the facts about this node, and the known
+    /// addresses.
+    pub fn connected(&mut self, now: Now, peer: NodeId, peers: &mut Peers) {
+        self.replica.on(now, Event::ConnectionChanged(peer));
+        self.integrity.must_report = true;
+        if let Some(index) = self.replica.first_entry_of(peer) {
+            send_if_supported(peer, Rule::FirstEntries, &PeerMessage::FirstEntry(index), peers);
+        }
+        self.report_commit(peer, peers);
+        self.records.connected(peer);
+        // Other new connections may not have carried their first messages yet.
+        self.announce_to(|node| node == peer, None, peers);
+        peers.send_addresses(peer);
+    }
+
+    /// The connection to another node was lost. Removes what that node has reported about its process. The
+    /// requests that were sent there may be lost.
+    pub fn disconnected(&mut self, now: Now, peer: NodeId) {
+        self.integrity.has_news |= self.records.state(peer).is_some();
+        self.records.disconnected(peer);
+        self.replica.on(now, Event::ConnectionChanged(peer));
+        self.return_deferred(peer);
+        self.pending.connection_lost(now.monotonic, peer);
+    }
+
+    /// Tells the other nodes whether clients of this node cache values, or wait until this node has executed
+    /// their writes. If another node has such clients, this node sends every new commit index at once while
+    /// it leads, so that they do not wait for long.
+    pub fn set_caches(&mut self, has_caches: bool, peers: &mut Peers) {
+        let (own, has_caches) = (self.id(), has_caches || self.pending.awaits_changes());
+        if self.records.with_caches().any(|node| node == own) != has_caches {
+            self.records.record(own, Report::HasCaches(has_caches));
+            self.announce(peers);
+        }
+        let is_wanted = self.records.with_caches().any(|node| node != own && peers.identities.is_peer(node));
+        self.replica.announce_commits(is_wanted);
+    }
+
+    /// Tells the other nodes if the disk of this one is stalled. Returns all nodes with stalled disks.
+    pub fn report_stalled_disks(&mut self, now: Instant, peers: &mut Peers) -> Vec<NodeId> {
+        let (own, lifetime) = (self.id(), self.pending.timeout);
+        // A full disk has its own report.
+        let is_stalled = self.replica.is_disk_stalled(now) && !self.is_disk_full;
+        if is_stalled && self.records.is_stall_report_due(now, lifetime, own) {
+            self.records.record(own, Report::DiskStalled(now));
+            for peer in self.replica.peers() {
+                send_if_supported(peer, Rule::StalledDiskReports, &PeerMessage::DiskStalled, peers);
+            }
+        }
+        self.records.with_stalled_disk(now, lifetime).collect()
+    }
+
+    /// Whether the leader gets no replies from a node any more, although the connection may still be open.
+    pub(crate) fn has_stopped_replying(&self, now: Instant, node: NodeId) -> bool {
+        self.replica.has_stopped_replying(now, node)
+            || self.status().leader.is_some_and(|leader| self.records.is_unresponsive(node, leader))
+    }
+
+    /// At the end of a turn: forgets the nodes that are gone, and sends the others the facts that they lack.
+    pub(crate) fn update_records(&mut self, now: Instant, peers: &mut Peers) {
+        let own = self.id();
+        let is_connected = |node| peers.is_connected(node) || peers.supported(node).is_some();
+        self.records.retain(|node| node == own || is_connected(node) || peers.identities.is_peer(node));
+        let mut unresponsive = None;
+        if self.leads() {
+            // The report of the previous leader must not count if that node is elected again.
+            self.records.record(own, Report::Unresponsive(Vec::new()));
+            let members = self.membership().members().iter().map(|member| member.id);
+            let nodes = members.filter(|id| self.replica.has_stopped_replying(now, *id)).collect();
+            unresponsive = Some(Fact::Unresponsive(self.status().term, nodes));
+        }
+        self.announce_to(|_| true, unresponsive, peers);
+    }
+
+    /// Sends changed facts before the other messages of this turn.
+    pub(crate) fn announce(&mut self, peers: &mut Peers) {
+        self.announce_to(|_| true, None, peers);
+    }
+
+    fn announce_to(
+        &mut self,
+        is_receiver: impl Fn(NodeId) -> bool,
+        of_leader: Option<Fact>,
+        peers: &mut Peers,
+    ) {
+        let (active, measured) = (self.version(), self.resources.own());
+        let own = self.records.entry(self.id());
+        let facts = [
+            Some(Fact::DiskFull(self.is_disk_full)),
+            Some(Fact::HasCaches(own.process.has_caches)),
+            Some(Fact::UncountedSubscribers(own.uncounted.is_some())),
+            measured.disk.map(Fact::DiskCapacity),
+            measured.memory.map(Fact::Memory),
+            of_leader,
+        ];
+        for (node, record) in self.records.records.iter_mut().filter(|(node, _)| is_receiver(*node)) {
+            let Some(supported) = peers.version(node) else { continue };
+            for fact in facts.iter().flatten() {
+                let send = || message(fact, supported, active).is_some_and(|it| peers.send(node, &it));
+                record.sent.update(fact, send);
+            }
+        }
+    }
+}
+
+/// The message with a fact, unless a node that supports only this version must not get it.
+fn message(fact: &Fact, supported: ClusterVersion, active: ClusterVersion) -> Option<PeerMessage> {
+    let (rule, message) = match *fact {
+        Fact::DiskFull(is_full) => return Some(PeerMessage::DiskFull(is_full)),
+        Fact::HasCaches(has_any) => (Rule::CacheAnnouncements, PeerMessage::HasCaches(has_any)),
+        Fact::UncountedSubscribers(it) => (Rule::SubscriberCounts, PeerMessage::UncountedSubscribers(it)),
+        // The restart for an upgrade can lower the capacity, and a leader of release 0.5.0 would evict keys
+        // down to it. So that release keeps the last report, unless it only uses it to postpone its version.
+        Fact::DiskCapacity(bytes) if active.has(Rule::DiskCapacities) => {
+            (Rule::NoEvictionForDisks, PeerMessage::DiskCapacity(bytes))
+        }
+        Fact::DiskCapacity(bytes) => (Rule::DiskCapacities, PeerMessage::DiskCapacity(bytes)),
+        Fact::Memory(report) => (Rule::MemoryPool, PeerMessage::Memory(report)),
+        Fact::Unresponsive(_, ref it) => (Rule::UnresponsiveReports, PeerMessage::Unresponsive(it.to_vec())),
+    };
+    supported.has(rule).then_some(message)
+}

@@ -1,0 +1,63 @@
+//! Where the facts for [`Standing`](super::Standing) come from.
+
+use super::{Duty, Obstacle, Phase};
+use crate::peers::Peers;
+use crate::{ClusterView, Group, Shared};
+
+impl Group {
+    /// Whether nothing keeps this node from a duty.
+    pub fn may(&self, duty: Duty, peers: &Peers) -> bool {
+        self.obstacle(duty, peers).is_none()
+    }
+
+    /// Begins or ends a phase. Nothing else writes the fields of `shared` that show the phases.
+    pub fn set_phase(&mut self, phase: Phase, is_in: bool, shared: &mut Shared) {
+        self.standing.set(phase, is_in);
+        shared.is_starting = self.standing.is_in(Phase::Starting);
+        shared.is_resuming = self.standing.is_in(Phase::Resuming);
+        shared.is_shutting_down = self.standing.is_in(Phase::ShuttingDown);
+    }
+
+    #[inline]
+    pub(crate) fn obstacle(&self, duty: Duty, peers: &Peers) -> Option<Obstacle> {
+        self.standing.obstacle(duty, |obstacle| self.has_obstacle(obstacle, peers))
+    }
+
+    #[inline]
+    pub(crate) fn has_obstacle(&self, obstacle: Obstacle, peers: &Peers) -> bool {
+        let is_halted = || self.replica.condition().is_halted();
+        match obstacle {
+            Obstacle::In(phase) => self.standing.is_in(phase),
+            Obstacle::Removed => self.replica.is_removed(),
+            Obstacle::Superseded => self.is_superseded(),
+            Obstacle::UnknownDirectory => peers.identities.must_abstain(self.lacks_entries()),
+            Obstacle::NoLeader => self.status().leader.is_none(),
+            Obstacle::LeaderUnreachable => self.reachable_leader(peers).is_none(),
+            Obstacle::CutOff => self.is_cut_off,
+            Obstacle::DiskFull => self.is_disk_full,
+            Obstacle::Halted => is_halted(),
+            Obstacle::DataUnusable => !self.is_serving(self.id()),
+            Obstacle::LeaderDataUnusable => self.status().leader.is_some_and(|it| !self.is_serving(it)),
+            Obstacle::LacksUsers => {
+                self.lacks_old_entries(peers) || is_halted() && self.has_working_leader(peers)
+            }
+        }
+    }
+
+    pub(crate) fn lacks_old_entries(&self, peers: &Peers) -> bool {
+        let applied = self.replica.applied_position();
+        applied < self.log_repair.former_end || peers.identities.is_newer_than(applied.index)
+    }
+}
+
+impl ClusterView<'_> {
+    /// Whether nothing keeps this node from a duty.
+    pub fn may(&self, duty: Duty) -> bool {
+        self.group.may(duty, self.peers)
+    }
+
+    /// What keeps this node from a duty.
+    pub fn obstacle(&self, duty: Duty) -> Option<Obstacle> {
+        self.group.obstacle(duty, self.peers)
+    }
+}

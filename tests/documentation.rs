@@ -119,14 +119,6 @@ fn the_guarantees_permit_each_excuse_of_the_simulator() {
     }
 }
 
-#[test]
-fn the_simulator_knows_exactly_the_listed_failures() {
-    let page = read("docs/internals/known-failures.md");
-    let rows = page.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | simulator |"));
-    let listed: BTreeSet<&str> = rows.map(|(name, _)| name).collect();
-    assert_eq!(listed, quorate_sim::KnownFailure::ALL.iter().map(|failure| failure.name()).collect());
-}
-
 /// The commands of a group, as a table.
 fn command_table(group: &str) -> String {
     let rows = quorate_commands::COMMANDS.iter().filter(|command| command.group == group);

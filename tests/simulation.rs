@@ -42,10 +42,8 @@ impl Drop for SeedReport {
 fn run_clean(seed: u64, shards: Option<(u16, u16)>) -> RunStatistics {
     let report = SeedReport(seed, shards);
     let options = RunOptions { seed, shards, ..RunOptions::default() };
-    let (outcome, coverage) = run_and_diagnose(&options);
-    if let Some(failure) = coverage.known_failure {
-        println!("known failure: {} (seed {seed})", failure.name());
-    } else if let Some(violation) = outcome.violation {
+    let outcome = run(&options);
+    if let Some(violation) = outcome.violation {
         panic!("seed {seed}: {violation}");
     }
     if seed.is_multiple_of(100) {

@@ -1,10 +1,11 @@
 //! An administrator who replaces members under their ids, and adds empty nodes, like `quorate member`.
 //!
 //! With `auto-membership`, that is only done for [`Fault::ReplaceMember`], where it competes with the leader,
-//! and for learners.
+//! for learners, and after the faults for nodes that were removed.
 
 use std::collections::BTreeSet;
 
+use quorate_group::Roster;
 use quorate_raft::{Change, Index, MemberRole, Membership, NodeId};
 
 use crate::events::Event;
@@ -56,7 +57,17 @@ impl World {
         self.is_available(at)
             && (self.lifecycle.administrator.joining.contains(&at)
                 || is_by_hand && self.lifecycle.empty.contains_key(&at)
+                || !is_by_hand && self.faults_stopped && self.stays_removed(at)
                 || self.oracle.possible_memberships().any(has_lost_disk))
+    }
+
+    /// Whether a node has data, and is neither a member nor wanted as one.
+    fn stays_removed(&self, at: usize) -> bool {
+        let id = NodeId(self.machines[at].id());
+        let is_out = |it: &Membership| it.get(id).is_none() && Roster::of(it).wants(id) != Some(true);
+        self.has_directory(at)
+            && !self.lifecycle.retired.contains(&at)
+            && self.oracle.possible_memberships().any(is_out)
     }
 
     /// Takes the next step for each node that needs it.

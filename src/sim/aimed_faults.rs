@@ -34,6 +34,7 @@ impl World {
             LeaseClockSkew | TrustLoggedLeases | FailReplacedWrite => self.cut_off(&[leader]),
             ForgetFirstEntry if self.lifecycle.empty.is_empty() => self.lose_disk(self.machines.len() - 1)?,
             ForgetFirstEntry => {}
+            IgnoreCommitReports => self.roll_back_beside_lagging_node(leader)?,
             UnconfirmedReadIndex => self.cut_off(&[leader, follower]),
             UnconfirmedRead | AnswerScriptsUnconfirmed | ClockStopsInPause | UseTimeBeforePause => {
                 self.cut_off(&[leader]);
@@ -89,7 +90,7 @@ impl World {
     }
 
     /// Separates these nodes from the others, and repairs all other paths.
-    fn cut_off(&mut self, nodes: &[usize]) {
+    pub(crate) fn cut_off(&mut self, nodes: &[usize]) {
         self.heal();
         for other in (0..self.machines.len()).filter(|other| !nodes.contains(other)) {
             self.network.cut.extend(nodes.iter().flat_map(|at| [(*at, other), (other, *at)]));

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_base::prng::Prng;
 use quorate_base::time::Span;
+use quorate_group::Roster;
 use quorate_group::auto_membership::FirstStart;
 use quorate_group::peers::PeerIdentities;
 use quorate_raft::{Index, NodeId, Replication};
@@ -17,8 +18,8 @@ use crate::directories::Directories;
 use crate::events::Event;
 use crate::excuse::Excuse;
 use crate::fault::Fault;
-use crate::known_failure::KnownFailure;
 use crate::newcomers::EmptyProcess;
+use crate::older_copies::Witness;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, fail};
 use crate::peer_lists::PeerLists;
@@ -62,8 +63,11 @@ pub(super) struct Lifecycle {
     pub(super) disconnected: BTreeSet<usize>,
     /// The cluster from which this one was recovered.
     pub(super) predecessor: Option<ClusterId>,
-    /// Set by a check that fails, and knows the cause.
-    pub(super) cause: Option<KnownFailure>,
+    /// The roster with which a recovered cluster begins.
+    pub(super) first_roster: Option<Roster>,
+    /// Whether it has the addresses of the old nodes.
+    pub(super) is_declared: bool,
+    pub(super) witnesses: Vec<Witness>,
 }
 
 impl Settings {

@@ -436,6 +436,8 @@ named! {
     KeepLostMember = "keep-lost-member",
     /// The leader does not remove a member that is down and not in its settings.
     KeepUnlistedMember = "keep-unlisted-member",
+    /// A node ignores what others report as committed.
+    IgnoreCommitReports = "ignore-commit-reports",
     /// A node whose log was damaged votes and campaigns with what remains of it.
     ForgetLostEntries = "forget-lost-entries",
     /// A node takes its damaged log for one entry shorter than it was.

@@ -57,6 +57,7 @@ impl Bug {
             TrustOldConnections => &[ChangeMembers, ChangeMembers, ChangeMembers, Isolate],
             TakeDownForEmpty | TakeNoLeaderForEmpty | KeepIncarnation | ForgetFirstEntry | KeepLostMember
             | KeepUnlistedMember => &[LoseDisk],
+            IgnoreCommitReports => &[RollBackDirectory],
             CountStaleVotes => &[Delay, Duplicate],
             RetryFailedSync => &[FailDisk],
             IgnoreFullDisk | StayFull => &[FillDisk],

@@ -359,7 +359,9 @@ impl World {
 
     /// Injects bugs into a message. Returns how many copies of it arrive.
     fn alter_message(&mut self, bug: Bug, at: usize, from: usize, message: &mut PeerMessage) -> usize {
-        if self.is_vote_withheld(from, message) {
+        if self.is_vote_withheld(from, message)
+            || matches!((bug, &message), (Bug::IgnoreCommitReports, PeerMessage::Committed(_)))
+        {
             return 0;
         }
         let now = self.local_time(at);

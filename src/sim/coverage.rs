@@ -7,7 +7,6 @@ use std::ops::AddAssign;
 use crate::excuse::Excuse;
 use crate::fault::Fault;
 use crate::feature::Feature;
-use crate::known_failure::KnownFailure;
 
 /// A fault or a feature.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -54,8 +53,6 @@ pub struct Coverage {
     excuses: RefCell<BTreeSet<Excuse>>,
     /// The commands that have succeeded in a committed entry.
     pub commands: BTreeSet<&'static str>,
-    /// The cause of the run's violation, if that is known.
-    pub known_failure: Option<KnownFailure>,
 }
 
 impl Coverage {
@@ -76,7 +73,6 @@ impl AddAssign for Coverage {
         self.factors.extend(other.factors);
         self.excuses.get_mut().extend(other.excuses.into_inner());
         self.commands.extend(other.commands);
-        self.known_failure = self.known_failure.or(other.known_failure);
     }
 }
 
@@ -101,16 +97,12 @@ impl Occurrences {
 pub struct CoverageReport {
     pairs: BTreeMap<(Factor, Factor), u64>,
     excuses: BTreeMap<Excuse, Occurrences>,
-    known_failures: BTreeMap<KnownFailure, Occurrences>,
 }
 
 impl CoverageReport {
-    /// Adds a run. One that ends at a known failure has not passed its checks, so it covers no pair.
+    /// Adds a run that has passed its checks.
     pub fn add(&mut self, seed: u64, run: &Coverage) {
         run.excuses.borrow().iter().for_each(|excuse| self.excuses.entry(*excuse).or_default().add(seed));
-        if let Some(failure) = run.known_failure {
-            return self.known_failures.entry(failure).or_default().add(seed);
-        }
         for first in &run.factors {
             for second in run.factors.range(first..) {
                 *self.pairs.entry((*first, *second)).or_default() += 1;
@@ -132,11 +124,6 @@ impl CoverageReport {
     /// All excuses, with the runs that needed them.
     pub fn excuses(&self) -> impl Iterator<Item = (Excuse, Occurrences)> {
         Excuse::ALL.iter().map(|excuse| (*excuse, self.excuses.get(excuse).copied().unwrap_or_default()))
-    }
-
-    /// The known failures that have occurred.
-    pub fn known_failures(&self) -> impl Iterator<Item = (KnownFailure, Occurrences)> {
-        self.known_failures.iter().map(|(failure, runs)| (*failure, *runs))
     }
 }
 

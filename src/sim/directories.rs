@@ -37,7 +37,6 @@ struct SavedDirectory {
     data: DataDirectory,
     formatting: Formatting,
     record: DirectoryRecord,
-    has_met: BTreeSet<u64>,
     flipped_bit: Option<Bit>,
     was_damaged: bool,
     has_damaged_repair_file: bool,
@@ -136,7 +135,6 @@ impl World {
             data: machine.data.copy(),
             formatting: self.formatting(at),
             record: self.oracle.copy_directory(at),
-            has_met: machine.has_met.clone(),
             flipped_bit: machine.flipped_bit.clone(),
             was_damaged: machine.was_damaged,
             has_damaged_repair_file: machine.has_damaged_repair_file,
@@ -156,7 +154,7 @@ impl World {
         }
         self.mount(at, saved.data, saved.formatting);
         let machine = &mut self.machines[at];
-        (machine.has_met, machine.flipped_bit) = (saved.has_met, saved.flipped_bit);
+        machine.flipped_bit = saved.flipped_bit;
         machine.was_damaged |= saved.was_damaged;
         machine.has_damaged_repair_file |= saved.has_damaged_repair_file;
         Ok(())
@@ -230,8 +228,12 @@ impl World {
             self.lifecycle.directories.rolled_back.insert(at);
             self.restart_with(at, copy)?;
         }
+        self.copy_directories();
+        Ok(())
+    }
+
+    pub(crate) fn copy_directories(&mut self) {
         let machines = (0..self.machines.len()).filter(|at| self.has_directory(*at));
         self.lifecycle.directories.copies = machines.map(|at| (at, self.save_directory(at))).collect();
-        Ok(())
     }
 }

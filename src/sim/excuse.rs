@@ -15,6 +15,8 @@ named! {
     AllPeersEmpty = "all-peers-empty",
     /// An administrator empties a directory of another cluster.
     DataOfOtherCluster = "data-of-other-cluster",
+    /// The run ends, because a node votes with an older copy before a node that knows better has reached it.
+    OlderCopyUnnoticed = "older-copy-unnoticed",
     /// The run ends, because an entry that a leader needs is damaged on all nodes.
     NoGoodCopy = "no-good-copy",
     /// The run ends, because no node can join the good copies to one log.
@@ -62,8 +64,13 @@ impl Excuse {
                 "Nodes without a majority reject all reads and writes with CLUSTERDOWN."
             }
             Excuse::IncompletePeers => "A node may need all members in its peers to find them.",
-            Excuse::AllPeersEmpty => "If all nodes in peers are empty, they create a new, empty cluster.",
+            Excuse::AllPeersEmpty => {
+                "If all nodes in peers are empty, and no member calls them, they create a new cluster."
+            }
             Excuse::DataOfOtherCluster => "A node with the data of another cluster waits until you empty it.",
+            Excuse::OlderCopyUnnoticed => {
+                "An older copy of a directory is only noticed through a node that knows better."
+            }
             Excuse::NoGoodCopy => "Damaged files are repaired while each entry has one good copy",
             Excuse::ScatteredCopies => "A repair waits if no node can join the good copies to one log",
             Excuse::MembersStarted => "A repair may need the members that are down.",

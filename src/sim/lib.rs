@@ -32,8 +32,8 @@
 //! Two things show that the checks are effective: each injected [`Bug`] must be found, and [`Sometimes`]
 //! counts how often the runs reach each rare situation. [`shrink()`] reduces a failing run.
 //!
-//! A [`CoverageReport`] shows which faults and features have met, each [`Excuse`] for a check that was left
-//! out, and each [`KnownFailure`].
+//! A [`CoverageReport`] shows which faults and features have met, and each [`Excuse`] for a check that was left
+//! out.
 
 mod abandoned;
 mod administrator;
@@ -75,7 +75,6 @@ mod hanging_files;
 mod hidden_failures;
 mod history;
 mod jobs;
-mod known_failure;
 mod latecomers;
 pub mod latency;
 mod latency_bugs;
@@ -86,12 +85,12 @@ mod long_scripts;
 mod lost_disks;
 mod machine;
 mod majority;
-mod member_failures;
 mod members;
 mod memory_gaps;
 mod named;
 mod network;
 mod newcomers;
+mod older_copies;
 mod options;
 mod oracle;
 mod origins;
@@ -103,6 +102,7 @@ mod read_bugs;
 mod read_context;
 mod released_bugs;
 mod releases;
+mod removals;
 mod repairs;
 mod replaced_members;
 mod requests;
@@ -136,7 +136,6 @@ pub use excuse::Excuse;
 pub use fault::Fault;
 pub use feature::Feature;
 pub use generated::has_generated_requests;
-pub use known_failure::KnownFailure;
 pub use options::RunOptions;
 pub use oracle::{INVARIANTS, Violation};
 pub use random_scripts::{RANDOM_FUNCTION, random_library, random_script};

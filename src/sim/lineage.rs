@@ -7,13 +7,20 @@ use quorate_base::identity::ClusterId;
 use quorate_raft::NodeId;
 
 use crate::excuse::Excuse;
-use crate::known_failure::KnownFailure;
+use crate::machine::Process;
 use crate::oracle::{Checked, Violation, fail};
 use crate::settings::ELECTION_TIMEOUT;
 use crate::world::World;
 
 /// For how many election timeouts without faults two clusters may serve.
 const TIMEOUTS_TO_NOTICE: u64 = 15;
+
+impl Process {
+    /// Whether this node takes another one for a member, and has its address.
+    fn knows_member(&self, id: NodeId) -> bool {
+        self.replica().membership().get(id).is_some() && self.node.peers.address(id).is_some()
+    }
+}
 
 impl World {
     pub(crate) fn is_foreign(&self, at: usize) -> bool {
@@ -46,8 +53,7 @@ impl World {
             return fail("D10", format!("node {at} creates a cluster, although node {other} has data"));
         }
         let is_unlisted = |other: &usize| !founders.contains(&NodeId(self.machines[*other].id()));
-        if let Some(other) = (0..self.machines.len()).filter(is_unlisted).find(|it| self.calls(*it, at)) {
-            self.lifecycle.cause = Some(KnownFailure::CreationBesideUnlistedMembers);
+        if let Some(other) = self.lifecycle.processes[&at].callers().filter(is_unlisted).find(had_data) {
             return fail("D10", format!("node {at} creates a cluster, although member {other} calls it"));
         }
         self.coverage.excuse(Excuse::AllPeersEmpty);
@@ -55,13 +61,10 @@ impl World {
     }
 
     /// Whether a running node takes another machine for a member, has its address, and can reach it.
-    fn calls(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn calls(&self, from: usize, to: usize) -> bool {
         let (machine, id) = (&self.machines[from], NodeId(self.machines[to].id()));
         let process = machine.process.as_ref().filter(|_| !machine.is_paused && !self.is_foreign(from));
-        self.can_reach(from, to)
-            && process.is_some_and(|it| {
-                it.replica().membership().get(id).is_some() && it.node.peers.address(id).is_some()
-            })
+        self.can_reach(from, to) && process.is_some_and(|it| it.knows_member(id))
     }
 
     fn can_reach(&self, from: usize, to: usize) -> bool {
@@ -71,8 +74,8 @@ impl World {
         })
     }
 
-    /// D12: after the faults, a recovered cluster and its predecessor do not both have a leader. Two leaders
-    /// with one cluster id are found by the oracle, at once.
+    /// D12: after the faults, a recovered cluster and its predecessor do not both have a leader, if it is
+    /// declared or has the address of a member. Two leaders with one cluster id are found by the oracle.
     pub(crate) fn check_lineage(&mut self) -> Checked {
         let machines = 0..self.machines.len();
         let is_old = |world: &World, at: usize| Some(world.cluster_of(at)) == world.lifecycle.predecessor;
@@ -84,11 +87,16 @@ impl World {
         for old in machines.clone() {
             let machine = &self.machines[old];
             let leader = machine.process.as_ref().and_then(|it| it.replica().status().leader);
+            let is_member = |at: usize| {
+                let id = NodeId(self.machines[at].id());
+                machine.process.as_ref().is_some_and(|it| it.knows_member(id))
+            };
+            let counts = |at: usize| self.lifecycle.is_declared || is_member(at);
             if is_old(self, old)
                 && leader == Some(NodeId(machine.id()))
-                && let Some(new) = machines.clone().find(|at| self.leads(*at) && self.can_reach(old, *at))
+                && let Some(new) =
+                    machines.clone().find(|at| self.leads(*at) && counts(*at) && self.can_reach(old, *at))
             {
-                self.lifecycle.cause = Some(KnownFailure::OldClusterServesAfterRecovery);
                 return fail("D12", format!("node {old} leads the old cluster, and node {new} the new one"));
             }
         }

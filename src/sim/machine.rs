@@ -1,6 +1,6 @@
 //! A simulated machine with its disks and clocks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_base::identity::Incarnation;
 use quorate_base::prng::Prng;
@@ -75,8 +75,6 @@ pub(crate) struct Machine {
     pub(super) is_powered_off: bool,
     /// The bit on one of its disks that has flipped permanently. The node may not have read it yet.
     pub(super) flipped_bit: Option<Bit>,
-    /// The incarnations that its present disk has ever recorded.
-    pub(super) has_met: BTreeSet<u64>,
     /// Whether its log or its snapshots were ever damaged, and whether the repair file was.
     pub(super) was_damaged: bool,
     pub(super) has_damaged_repair_file: bool,
@@ -198,7 +196,6 @@ impl Machine {
             exact_disk: None,
             is_powered_off: false,
             flipped_bit: None,
-            has_met: BTreeSet::new(),
             was_damaged: false,
             has_damaged_repair_file: false,
             is_disk_full: false,

@@ -6,7 +6,7 @@ use quorate_raft::{MemberRole, Membership, NodeId};
 use quorate_storage::node_files::NodeFiles;
 
 use crate::excuse::Excuse;
-use crate::oracle::{Checked, Violation, fail};
+use crate::oracle::{Violation, fail};
 use crate::settings::ELECTION_TIMEOUT;
 use crate::world::World;
 
@@ -88,6 +88,7 @@ impl World {
             self.list_wanted_peers()?;
             self.empty_foreign_nodes()?;
             self.call_administrator();
+            self.remove_retired_without_roster();
             let next = self.now + ELECTION_TIMEOUT.times(if had_majority { 1 } else { 10 });
             while self.step(next)? {}
             if self.lacks_majority(&[]) {
@@ -126,17 +127,5 @@ impl World {
                     && !process.node.peers.identities.must_abstain(false)
             })
         })
-    }
-
-    /// L15: the last node is stopped and taken out of the settings, so it must be removed.
-    pub(crate) fn retire_last_node(&mut self) -> Checked {
-        let last = self.machines.len() - 1;
-        if self.may_lose_directory(last) {
-            self.lifecycle.retired.insert(last);
-            self.kill(last, None)?;
-            self.machines[last].is_lost = true;
-            self.await_voters()?;
-        }
-        Ok(())
     }
 }

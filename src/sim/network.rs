@@ -98,7 +98,10 @@ impl World {
         }
         let now = self.local_time(at).monotonic;
         let machine = &mut self.machines[at];
-        let Some(process) = &mut machine.process else { return self.refuse(id) };
+        let Some(process) = &mut machine.process else {
+            from.machine().into_iter().for_each(|from| self.call_newcomer(from, at));
+            return self.refuse(id);
+        };
         let connection = match opener {
             End::Client(_) | End::Subscriber | End::CachingClient | End::ShardClient => {
                 process.node.accept_client(now, "", true)

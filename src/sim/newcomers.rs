@@ -1,5 +1,7 @@
 //! The processes of machines with an empty disk. Their inquiries and answers travel as whole messages.
 
+use std::collections::BTreeSet;
+
 use quorate_base::identity::Incarnation;
 use quorate_base::time::{Instant, Span};
 use quorate_group::auto_membership::message::{Answer, INQUIRIES};
@@ -19,6 +21,17 @@ pub(super) struct EmptyProcess {
     newcomer: Newcomer,
     /// When its next turn is queued.
     turn_at: Option<Instant>,
+    /// The members whose calls have arrived.
+    called_by: BTreeSet<usize>,
+    /// Those for whose calls it has to wait: they have been able to reach it since its start.
+    awaited: BTreeSet<usize>,
+}
+
+impl EmptyProcess {
+    /// The machines beside which this process must not create a cluster.
+    pub(super) fn callers(&self) -> impl Iterator<Item = usize> {
+        self.called_by.union(&self.awaited).copied()
+    }
 }
 
 impl World {
@@ -38,10 +51,25 @@ impl World {
             key: ClusterKey::new(INQUIRIES, SECRET),
             election_timeout: ELECTION_TIMEOUT,
         };
+        let must_wait = settings.peers.len() < 3 && self.settings.network.delayed == 0;
+        let awaited = (0..self.machines.len()).filter(|_| must_wait).collect();
         let newcomer = Newcomer::new(settings, self.cluster(), self.prng.next_u64());
-        self.lifecycle.processes.insert(at, EmptyProcess { newcomer, turn_at: None });
+        self.lifecycle
+            .processes
+            .insert(at, EmptyProcess { newcomer, turn_at: None, called_by: BTreeSet::new(), awaited });
         self.trace_line(|| format!("node {at} starts with an empty disk"));
         self.newcomer_turn(at)
+    }
+
+    /// A node has opened a connection to a machine without a node. An empty one reads the hello of a member.
+    pub(super) fn call_newcomer(&mut self, from: usize, to: usize) {
+        if self.calls(from, to)
+            && let Some(process) = self.lifecycle.processes.get_mut(&to)
+        {
+            let address = address_of(self.settings.shard, from).to_string();
+            process.newcomer.record_call(NodeId(self.machines[from].id()), &address);
+            process.called_by.insert(from);
+        }
     }
 
     pub(super) fn handle_newcomer_event(&mut self, event: NewcomerEvent) -> Checked {
@@ -72,7 +100,12 @@ impl World {
 
     fn newcomer_turn(&mut self, at: usize) -> Checked {
         let now = self.now;
+        let is_prompt = |from: usize| {
+            self.calls(from, at) && !self.machines[from].is_slow && self.network.latencies.is_empty()
+        };
+        let calling: Vec<usize> = (0..self.machines.len()).filter(|from| is_prompt(*from)).collect();
         let Some(process) = self.lifecycle.processes.get_mut(&at) else { return Ok(()) };
+        process.awaited.retain(|from| calling.contains(from));
         let questions = process.newcomer.turn(now);
         if let Some(start) = process.newcomer.first_start.clone() {
             return self.format(at, start, true);

@@ -5,6 +5,7 @@
 
 use quorate_base::prng::Prng;
 use quorate_commands::{Batch, Update};
+use quorate_group::Roster;
 use quorate_group::recovery::{Precautions, Storage, begin_first_log, write_first_snapshot};
 use quorate_raft::{Index, NodeId, Position, Term};
 use quorate_storage::wal;
@@ -17,6 +18,7 @@ use crate::options::RunOptions;
 use crate::oracle::{StampInterval, Violation, fail};
 use crate::settings::{Origin, Settings};
 use crate::trace::Trace;
+use crate::wires::address_of;
 use crate::world::World;
 
 /// Together with the seed of a run, this decides its origin, and its faults of members and directories.
@@ -79,12 +81,21 @@ impl World {
         (0..self.machines.len()).for_each(|other| self.forget_directory(other));
         self.format_directory(at, self.cluster(), Vec::new(), last.index);
         let (data, now) = (&self.machines[at].data, self.local_time(at).wall);
-        write_first_snapshot(data.snapshot_disk.clone(), data.settings.identity, last, &mut store, None, now)
-            .expect("an empty disk has space for a snapshot");
+        let roster = self.lifecycle.first_roster.as_ref();
+        let note = roster.map(Roster::to_note).unwrap_or_default();
+        write_first_snapshot(
+            data.snapshot_disk.clone(),
+            data.settings.identity,
+            last,
+            &mut store,
+            roster,
+            now,
+        )
+        .expect("an empty disk has space for a snapshot");
         let log = wal::create(data.log_disk.clone(), data.settings.identity, data.settings.options);
         begin_first_log(&mut log.expect("the log is unused"), last).expect("an empty disk has space");
         let stamped = StampInterval { from: self.now, until: self.now };
-        self.oracle.begin_with_data(NodeId(self.machines[at].id()), last, store, stamped);
+        self.oracle.begin_with_data(NodeId(self.machines[at].id()), &note, last, store, stamped);
         self.trace_line(|| format!("node {at} begins a cluster with the data up to {last:?}"));
         self.call_administrator();
     }
@@ -129,7 +140,13 @@ impl World {
         self.trace_line(|| format!("-- node {at} is recovered"));
         let next = World::adjusted(options, Trace::new(None), |it| it.adjust_for_recovery(options.seed));
         let old = std::mem::replace(self, next);
+        let lineage = Roster::default().lineage(old.cluster(), &store);
         self.continue_after(old);
+        self.lifecycle.is_declared = self.prng.chance(200);
+        let replaced = (0..self.machines.len()).filter(|it| *it != at && self.lifecycle.is_declared);
+        let replaced = replaced.map(|it| address_of(None, it).to_string()).collect();
+        self.lifecycle.first_roster =
+            Some(Roster::of_successor(lineage.next(self.local_time(at).wall), replaced));
         self.coverage.note(Feature::Recovery);
         self.begin_with_data(at, last, store);
         self.start_clients_and_faults();

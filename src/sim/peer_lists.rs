@@ -24,6 +24,10 @@ impl World {
         let share = self.prng.pick(&[0, 500, 500, 1_000]);
         let list: Vec<usize> =
             (0..self.machines.len()).filter(|it| *it == at || self.prng.chance(share)).collect();
+        self.restart_with_list(at, list)
+    }
+
+    pub(crate) fn restart_with_list(&mut self, at: usize, list: Vec<usize>) -> Checked {
         self.trace_line(|| format!("node {at} lists {list:?}"));
         if list.len() == self.machines.len() {
             self.lifecycle.peers.changed.remove(&at);

@@ -125,23 +125,6 @@ impl World {
         Ok(Some(if has_copies { Excuse::ScatteredCopies } else { Excuse::NoGoodCopy }))
     }
 
-    /// Whether a repair needs a node that the others do not accept, because it has lost the entry that has
-    /// added it.
-    pub(super) fn repair_needs_unknown_member(&self) -> bool {
-        let all: Vec<usize> = (0..self.machines.len()).collect();
-        let members = self.with_their_disks(&self.running_among(&all));
-        self.can_repair(&members) == Ok(true) && self.can_repair(&self.accepted_among(&members)) == Ok(false)
-    }
-
-    /// Whether only such nodes are still damaged, and the leader does not accept them.
-    pub(super) fn leader_rejects_damaged_members(&self) -> bool {
-        let available: Vec<usize> = (0..self.machines.len()).filter(|at| self.is_available(*at)).collect();
-        let (damaged, leader) = (self.damaged_among(&self.running_among(&available)), self.latest_leader());
-        let is_rejected =
-            |at: &usize| leader.is_some_and(|it| !self.accepted_among(&[*at, it.0]).contains(at));
-        !damaged.is_empty() && damaged.iter().all(is_rejected)
-    }
-
     fn running_among(&self, nodes: &[usize]) -> Vec<usize> {
         nodes.iter().copied().filter(|at| self.machines[*at].process.is_some()).collect()
     }
@@ -182,35 +165,6 @@ impl World {
             members.peek().is_some() && members.all(|member| self.has_disk_of(*at, member.since))
         };
         nodes.iter().copied().filter(is_member).collect()
-    }
-
-    /// An older copy of a directory does not know that it has lost the entry that added it, and waits for it.
-    pub(super) fn waits_in_older_copy(&self, at: usize) -> bool {
-        self.lifecycle.directories.rolled_back.contains(&at)
-            && self.machines[at].process.as_ref().is_some_and(|process| {
-                process.replica().lost_end().is_none() && process.node.peers.identities.must_abstain(false)
-            })
-    }
-
-    fn accepted_among(&self, members: &[usize]) -> Vec<usize> {
-        // A node that has lost the entry that added it is only accepted by those that have met it before.
-        let is_accepted = |at: &usize| {
-            let Some(process) = &self.machines[*at].process else { return false };
-            let identities = &process.node.peers.identities;
-            let has_met = |other: &usize| {
-                other == at || self.machines[*other].has_met.contains(&identities.incarnation().0)
-            };
-            // That does not help if their own logs have gone back to an earlier member with its id.
-            let knows_earlier = |other: &usize| {
-                let other = self.machines[*other].process.as_ref().filter(|_| other != at);
-                let member = other.and_then(|it| it.replica().membership().get(process.node.id()));
-                member.is_some_and(|it| !it.role.is_learner() && !self.has_disk_of(*at, it.since))
-            };
-            !self.waits_in_older_copy(*at)
-                && (identities.own_added_by().is_some()
-                    || members.iter().all(|it| has_met(it) && !knows_earlier(it)))
-        };
-        members.iter().copied().filter(is_accepted).collect()
     }
 
     /// Whether the files of these nodes contain a log for which a majority of them may vote.

@@ -17,7 +17,6 @@ use super::world::World;
 impl Machine {
     /// Writes the file `identity` of a new node.
     pub(super) fn write_identity(&mut self) {
-        self.has_met.clear();
         let settings = &self.data.settings;
         let node = NodeIdentity { identity: settings.identity, founders: settings.config.voters.clone() };
         let written = NodeFiles::new(self.data.file_disk.clone()).write_identity(&node);

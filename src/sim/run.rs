@@ -55,7 +55,7 @@ pub fn run_with_coverage(options: &RunOptions, commands: &mut BTreeSet<&'static 
     result
 }
 
-/// Like [`run`]. Also returns what the run has covered, and whether its violation is a known failure.
+/// Like [`run`]. Also returns what the run has covered.
 pub fn run_and_diagnose(options: &RunOptions) -> (RunResult, Coverage) {
     let released_bug = options.bug.filter(|bug| bug.is_untuned() && !options.is_bug_disabled);
     let options = &RunOptions { bug: options.bug.filter(|bug| !bug.is_untuned()), ..options.clone() };
@@ -81,9 +81,8 @@ pub fn run_and_diagnose(options: &RunOptions) -> (RunResult, Coverage) {
     lower_limits::set(None, None);
     lower_limits::set_script_steps(None);
     lower_limits::set_expired_fields(None);
-    let known_failure = violation.as_ref().and_then(|violation| world.known_failure(violation));
-    let mut coverage = world.final_coverage();
-    coverage.known_failure = known_failure;
+    let violation = violation.filter(|violation| !world.excuses_older_copy(violation));
+    let coverage = world.final_coverage();
     let summary = RunStatistics {
         runs: 1,
         events: world.events,

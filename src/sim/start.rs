@@ -52,6 +52,7 @@ impl World {
         if self.has_died() {
             return self.die(at);
         }
+        self.find_witnesses(at);
         let identities = self.machines[at].read_identities(&self.machines[at].data.file_disk);
         let (recovered, storage) = match opened {
             Ok(opened) => opened,

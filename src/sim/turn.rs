@@ -202,9 +202,7 @@ impl Surroundings for SimulatedMachine<'_> {
     fn store_identities(&mut self, identities: &BTreeMap<NodeId, MemberIdentity>) -> Result<(), String> {
         let machine = &mut self.world.machines[self.at];
         let mut files = NodeFiles::new(machine.data.file_disk.clone());
-        files.write_peers(identities).map_err(|error| error.to_string())?;
-        machine.has_met.extend(identities.values().map(|known| known.incarnation.0));
-        Ok(())
+        files.write_peers(identities).map_err(|error| error.to_string())
     }
 
     fn store_successor(&mut self, address: &str) -> bool {

@@ -277,6 +277,7 @@ impl World {
         let outcome = self.handle_event(event);
         self.draw_states();
         outcome?;
+        self.hear_witnesses();
         self.check_claims()?;
         self.visit_halted_nodes()?;
         if self.events.is_multiple_of(PERIODIC_CHECK_INTERVAL) {

@@ -1,6 +1,5 @@
 """Prints the results of `run.py test` as they arrive, and counts them."""
 
-import re
 import shlex
 from collections import Counter
 
@@ -10,8 +9,6 @@ from .totals import SKIPPED, Totals, count
 
 # No package has these files, so their tests may be skipped at every level.
 OPTIONAL = "REDIS_FILES is not set"
-# See docs/internals/known-failures.md.
-KNOWN_FAILURE = re.compile(r"(?:^| \.\.\. )known failure: ([\w-]+)", re.MULTILINE)
 
 
 class Report:
@@ -21,7 +18,6 @@ class Report:
         self.failed: list[str] = []
         self.skipped: list[str] = []
         self.left_out: Counter[str] = Counter()
-        self.known_failures: Counter[str] = Counter()
         self.progress = Progress()
         self.durations: list[tuple[float, float, str]] = []
 
@@ -34,14 +30,10 @@ class Report:
             print(f"skipped {job.name}: {job.left_out}", flush=True)
             return
         counted = count(result.output)
-        known = sorted(set(KNOWN_FAILURE.findall(result.output)))
-        self.known_failures.update(known)
         reasons = "; ".join(sorted(set(SKIPPED.findall(result.output))))
         if counted.skipped and not self.may_skip and reasons != OPTIONAL:
             failure = failure or f"it cannot run: {reasons}"
             counted = Totals(counted.passed, counted.failed + counted.skipped)
-        if known and not failure:
-            counted += Totals(passed=-min(1, counted.passed), known_failures=1)
         # A job without counted tests, such as clippy or a program that crashed, is one failure.
         self.totals += counted + Totals(failed=int(bool(failure) and not counted.failed))
         self.durations.append((result.cpu_seconds, result.seconds, job.name))
@@ -55,8 +47,6 @@ class Report:
         elif counted.skipped:
             self.skipped.append(job.name)
             print(f"skipped {job.name}: {reasons}", flush=True)
-        elif known:
-            print(f"known   {job.name}: {', '.join(known)}", flush=True)
         else:
             print(f"ok      {job.name} ({result.seconds:.1f} s)", flush=True)
 
@@ -64,8 +54,6 @@ class Report:
         """Everything that has not passed."""
         skipped = self.left_out + Counter({"cannot run here": len(self.skipped)})
         return [*(f"skipped: {reason} ({number})" for reason, number in skipped.items()),
-                *(f"known failure: {name} (jobs: {number})"
-                  for name, number in sorted(self.known_failures.items())),
                 *(f"FAILED: {name}" for name in self.failed)]
 
     def times(self) -> list[str]:

@@ -19,15 +19,13 @@ class Totals:
     passed: int = 0
     failed: int = 0
     skipped: int = 0
-    known_failures: int = 0
 
     def __add__(self, other: "Totals") -> "Totals":
         return Totals(self.passed + other.passed, self.failed + other.failed,
-                      self.skipped + other.skipped, self.known_failures + other.known_failures)
+                      self.skipped + other.skipped)
 
     def __str__(self) -> str:
-        known = f", {self.known_failures} with known failures" if self.known_failures else ""
-        return f"{self.passed} passed, {self.failed} failed, {self.skipped} skipped{known}"
+        return f"{self.passed} passed, {self.failed} failed, {self.skipped} skipped"
 
 
 def count(output: str) -> Totals:

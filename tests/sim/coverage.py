@@ -1,4 +1,4 @@
-"""The pairs, excuses and known failures of all runs."""
+"""The pairs and excuses of all runs."""
 
 import itertools
 from collections import Counter
@@ -21,14 +21,12 @@ class Coverage:
     def __init__(self) -> None:
         self.pairs: Counter[tuple[str, str]] = Counter()
         self.excuses: Occurrences = {}
-        self.known_failures: Occurrences = {}
 
     def add(self, report: dict[str, Any]) -> None:
         factors = enumerate(report.get("factors", []))
         for (row, first), (column, second) in itertools.combinations(factors, 2):
             self.pairs[first, second] += report["pairs"][row][column]
         _add(self.excuses, report.get("excuses", {}))
-        _add(self.known_failures, report.get("known_failures", {}))
 
     def lines(self) -> list[str]:
         if not self.pairs:
@@ -40,6 +38,4 @@ class Coverage:
             f"{'runs':>14}  {'excuse':<26}docs/guarantees.md",
             *(f"{found['runs']:>14}  {name:<26}{found['sentence']}"
               for name, found in self.excuses.items()),
-            *(f"known failure: {name} (runs: {found['runs']}, first seed: {found['first_seed']})"
-              for name, found in self.known_failures.items()),
         ]

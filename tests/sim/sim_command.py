@@ -27,7 +27,7 @@ EPILOG = """\
 Options after -- are passed to each 'quorate-sim': ./run.py sim -- --nodes 5 --faults crash
 To simulate shards between which slots move: ./run.py sim -- --shards 2-5
 
-exit status: 0 all seeds passed or met a known failure, 1 a seed failed, 64 invalid arguments
+exit status: 0 all seeds passed, 1 a seed failed, 64 invalid arguments
 """
 
 # Number of seeds per process: enough to make its start negligible, but few enough to end in time.
@@ -188,6 +188,5 @@ def main(arguments: List[str]) -> int:
             len(session.totals.failures), os.path.relpath(session.path)))
     command_options.write_json(options.json, dict(
         session.totals.sums, seconds=seconds, sometimes=session.totals.sometimes,
-        failures=session.totals.failures, excuses=session.totals.coverage.excuses,
-        known_failures=session.totals.coverage.known_failures))
+        failures=session.totals.failures, excuses=session.totals.coverage.excuses))
     return EXIT_FAILED if session.totals.failures else EXIT_PASSED

@@ -66,7 +66,7 @@ fn is_found(bug: Bug) -> bool {
     })
 }
 
-/// Whether a whole run fails only with the bug. A plain seed can also end at a known failure.
+/// Whether a whole run fails only with the bug.
 fn is_found_by_plain_seeds(bug: Bug) -> bool {
     // Seeds without these cannot show the bug, and would only take time.
     let needed: &[Factor] = match bug {

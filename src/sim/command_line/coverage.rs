@@ -1,19 +1,15 @@
-//! The output about pairs, excuses and known failures.
+//! The output about pairs and excuses.
 
 use serde_json::{Value, json};
 
 use crate::coverage::{CoverageReport, Factor, Occurrences};
 
-/// The table of excuses, and a line for each known failure.
+/// The table of excuses.
 pub(super) fn table(report: &CoverageReport) -> String {
     let mut text = format!("\n{:>12}  {:>10}  {:<26}docs/guarantees.md\n", "runs", "first seed", "excuse");
     for (excuse, Occurrences { runs, first_seed }) in report.excuses() {
         let seed = first_seed.map(|seed| seed.to_string()).unwrap_or_default();
         text.push_str(&format!("{runs:>12}  {seed:>10}  {:<26}{}\n", excuse.name(), excuse.sentence()));
-    }
-    for (failure, Occurrences { runs, first_seed }) in report.known_failures() {
-        let (name, seed) = (failure.name(), first_seed.unwrap_or_default());
-        text.push_str(&format!("known failure: {name} (runs: {runs}, first seed: {seed})\n"));
     }
     text
 }
@@ -46,13 +42,9 @@ pub(super) fn json(report: &CoverageReport) -> Value {
     let excuses = report.excuses().map(|(excuse, Occurrences { runs, first_seed })| {
         (excuse.name(), json!({ "runs": runs, "first_seed": first_seed, "sentence": excuse.sentence() }))
     });
-    let failures = report.known_failures().map(|(failure, Occurrences { runs, first_seed })| {
-        (failure.name(), json!({ "runs": runs, "first_seed": first_seed }))
-    });
     json!({
         "factors": Factor::all().map(Factor::name).collect::<Value>(),
         "pairs": Factor::all().map(row).collect::<Value>(),
         "excuses": excuses.collect::<Value>(),
-        "known_failures": failures.collect::<Value>(),
     })
 }

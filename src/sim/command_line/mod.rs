@@ -91,20 +91,17 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     Ok(if totals.failed == 0 { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 
-/// Runs a seed, and adds it to the totals. Returns its failure, unless that is a known one.
+/// Runs a seed, and adds it to the totals. Returns its failure.
 fn run_and_count(options: &SimOptions, seed: u64, totals: &mut Totals) -> Option<Failed> {
-    let (outcome, mut coverage) = run_and_diagnose(&options.run(seed));
-    let is_known = coverage.known_failure.is_some();
-    coverage.known_failure = coverage.known_failure.filter(|_| !options.is_strict);
+    let (outcome, coverage) = run_and_diagnose(&options.run(seed));
     totals.sum += outcome.summary;
-    if outcome.violation.is_none() || coverage.known_failure.is_some() {
+    if outcome.violation.is_none() {
         totals.coverage.add(seed, &coverage);
     }
     let is_repeated = seed.is_multiple_of(REPEAT_INTERVAL) && outcome.violation.is_none();
     totals.repeated += u64::from(is_repeated);
     let traces_differ = is_repeated && run_seed(&options.run(seed)).trace != outcome.trace;
-    let failed = failure(options, seed, outcome, traces_differ)?;
-    (options.is_strict || !is_known).then_some(Failed { is_known, ..failed })
+    failure(options, seed, outcome, traces_differ)
 }
 
 /// The failure of a run, if there is one: a violated invariant, or a different trace when the seed was run
@@ -118,7 +115,7 @@ fn failure(options: &SimOptions, seed: u64, outcome: RunResult, traces_differ: b
         }
         None => return None,
     };
-    Some(Failed { run: options.run(seed), size: outcome.size, id, sentence, detail, is_known: false })
+    Some(Failed { run: options.run(seed), size: outcome.size, id, sentence, detail })
 }
 
 /// Writes the picture of a seed, if the options ask for one.
@@ -163,7 +160,6 @@ fn report_panic(options: &SimOptions, panic: &PanicHookInfo<'_>) {
         id: "stopped",
         sentence: "no assertion fails in a node",
         detail: format!("panic{location}: {reason}"),
-        is_known: false,
     };
     let text = if options.is_json {
         report::json(&Totals::default(), 1, Some(&failed))

@@ -12,7 +12,7 @@ invariants are checked after every event, and the cluster must recover when the 
 arguments give the same run; one seed in a hundred is run twice to verify that.";
 
 const NOTES: &str = "\
-Exit codes: 0 no violation except known failures, 1 a violation, 64 invalid arguments, \
+Exit codes: 0 no violation, 1 a violation, 64 invalid arguments, \
 70 a failed assertion in a node, 74 the picture cannot be written";
 
 pub(super) fn command() -> Command {
@@ -28,7 +28,6 @@ pub(super) fn command() -> Command {
             number("lines", 0..=usize::MAX, "number of trace lines to print for a violation (default: 60)"),
             switch("json", "print the result as one line of JSON"),
             switch("pairs", "print which faults and features have occurred together").conflicts_with("json"),
-            switch("strict", "treat a known failure like any other violation"),
             switch("keep-going", "print a line for each violation, and continue; not with --json")
                 .conflicts_with_all(["json", "html", "shrink"]),
             option("html", "FILE", "write a picture of the seed that fails, or else of the first seed")
@@ -66,8 +65,6 @@ pub(super) struct SimOptions {
     pub(super) lines: Option<usize>,
     pub(super) is_json: bool,
     pub(super) shows_pairs: bool,
-    /// Whether known failures count as violations.
-    pub(super) is_strict: bool,
     pub(super) keeps_going: bool,
     /// The file for the picture of a run.
     pub(super) html: Option<String>,
@@ -99,7 +96,6 @@ impl SimOptions {
             lines: value(matches, "lines"),
             is_json: matches.get_flag("json"),
             shows_pairs: matches.get_flag("pairs"),
-            is_strict: matches.get_flag("strict"),
             keeps_going: matches.get_flag("keep-going"),
             html: value(matches, "html"),
             shrinks: matches.get_flag("shrink"),

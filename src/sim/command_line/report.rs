@@ -12,7 +12,7 @@ pub(super) struct Totals {
     pub(super) coverage: CoverageReport,
     /// The number of seeds that were run twice.
     pub(super) repeated: u64,
-    /// The number of seeds that have failed, except at known failures.
+    /// The number of seeds that have failed.
     pub(super) failed: u64,
 }
 
@@ -25,15 +25,12 @@ pub(super) struct Failed {
     /// The definition of the invariant.
     pub(super) sentence: &'static str,
     pub(super) detail: String,
-    /// Whether it is a known failure, which only `--strict` reports.
-    pub(super) is_known: bool,
 }
 
 impl Failed {
     /// The command that reproduces the run.
     fn command(&self) -> String {
-        let strict = if self.is_known { " --strict" } else { "" };
-        format!("quorate-sim {}{strict}", options::arguments(&self.run).join(" "))
+        format!("quorate-sim {}", options::arguments(&self.run).join(" "))
     }
 
     /// The command, and the first line of the violation.
@@ -119,11 +116,9 @@ pub(super) fn hours(micros: u64) -> f64 {
 /// The statistics of all runs, including how often each rare situation occurred.
 pub(super) fn table(totals: &Totals, real_micros: u64) -> String {
     let Totals { sum, repeated, .. } = totals;
-    let known: u64 = totals.coverage.known_failures().map(|(_, found)| found.runs).sum();
-    let result = match (totals.failed, known) {
-        (0, 0) => "without a violation".to_owned(),
-        (failed, 0) => format!("{failed} with a violation"),
-        (failed, known) => format!("{known} with a known failure, {failed} with another violation"),
+    let result = match totals.failed {
+        0 => "without a violation".to_owned(),
+        failed => format!("{failed} with a violation"),
     };
     let speed = sum.time.0 / real_micros;
     let mut text = format!(
@@ -157,7 +152,6 @@ mod tests {
             id: "S1",
             sentence: "a term has one leader",
             detail: "n1 and n2".to_owned(),
-            is_known: false,
         }
     }
 

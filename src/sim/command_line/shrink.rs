@@ -19,9 +19,8 @@ const ATTEMPTS: u64 = 600;
 /// Finds the first seed that fails, and then a smaller run with the same failure.
 pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
     let (first, seeds) = options.seeds();
-    let Some((seed, failure)) = attempt(options, &options.run(first), seeds)? else {
-        let note = if options.is_strict { "" } else { "; known failures count only with --strict" };
-        return show(&format!("no violation in {seeds} seeds from {first}{note}\n"));
+    let Some((seed, failure)) = attempt(&options.run(first), seeds)? else {
+        return show(&format!("no violation in {seeds} seeds from {first}\n"));
     };
     let attempts = options.attempts.unwrap_or(ATTEMPTS);
     let (mut done, mut first_error, mut fewest_events) = (0, None, failure.size.events);
@@ -30,7 +29,7 @@ pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
         show_progress(&format!(
             "attempt {done} of at most {attempts}, smallest run so far: {fewest_events} events"
         ));
-        let found = match attempt(options, run, 1) {
+        let found = match attempt(run, 1) {
             Ok(found) => found.map(|(_, failure)| failure),
             Err(error) => {
                 first_error.get_or_insert(error);
@@ -48,9 +47,8 @@ pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
     if let Some(error) = first_error {
         return Err(error);
     }
-    let strict = if options.is_strict { " --strict" } else { "" };
     show(&format!(
-        "before  {}\n        quorate-sim {}{strict}\nafter   {}\n        quorate-sim {}{strict}\n        \
+        "before  {}\n        quorate-sim {}\nafter   {}\n        quorate-sim {}\n        \
          in {done} attempts\n\n",
         report::describe(&failure.size),
         options::arguments(&run).join(" "),
@@ -60,15 +58,15 @@ pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
     // Print the trace of the small run.
     let mut arguments = options::arguments(&small_run);
     arguments.extend(options.lines.iter().flat_map(|lines| ["--lines".to_owned(), lines.to_string()]));
-    command(options, &arguments)?.status().map_err(|error| cannot_run(&error))?;
+    command(&arguments)?.status().map_err(|error| cannot_run(&error))?;
     Ok(ExitCode::from(EXIT_FAILED))
 }
 
 /// The command that runs this program, `quorate-sim`, again with other arguments.
-fn command(options: &SimOptions, arguments: &[String]) -> Result<Command, Failure> {
+fn command(arguments: &[String]) -> Result<Command, Failure> {
     let program = std::env::current_exe().map_err(|error| cannot_run(&error))?;
     let mut command = Command::new(program);
-    command.args(arguments).args(options.is_strict.then_some("--strict"));
+    command.args(arguments);
     Ok(command)
 }
 
@@ -77,11 +75,10 @@ fn cannot_run(error: &std::io::Error) -> Failure {
 }
 
 /// Runs seeds in another process. Returns the first seed that fails, and its failure.
-fn attempt(options: &SimOptions, run: &RunOptions, seeds: u64) -> Result<Option<(u64, RunFailure)>, Failure> {
+fn attempt(run: &RunOptions, seeds: u64) -> Result<Option<(u64, RunFailure)>, Failure> {
     let mut arguments = options::arguments(run);
     arguments.extend(["--json".to_owned(), "--seeds".to_owned(), seeds.to_string()]);
-    let output =
-        command(options, &arguments)?.stderr(Stdio::null()).output().map_err(|error| cannot_run(&error))?;
+    let output = command(&arguments)?.stderr(Stdio::null()).output().map_err(|error| cannot_run(&error))?;
     let document: Value = serde_json::from_slice(&output.stdout)
         .map_err(|error| Failure::io(format!("a simulation printed invalid JSON: {error}")))?;
     Ok(parse_failure(&document["failure"]))

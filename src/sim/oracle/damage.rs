@@ -75,13 +75,30 @@ impl Oracle {
         if *last >= lost.last() {
             return Ok(());
         }
-        let former = lost.last();
+        let (former, commit) = (lost.last(), self.nodes[at].witnessed_commit);
+        if *last < commit {
+            return fail(
+                "D13",
+                format!("node {at} was told of {commit:?}, and votes for a log up to {last:?}"),
+            );
+        }
         fail("D7", format!("node {at} had {former:?}, and votes for {candidate:?}, which has only {last:?}"))
+    }
+
+    /// Records that a node was told of a committed entry, or with `None` that it has restarted.
+    pub(crate) fn set_witnessed_commit(&mut self, at: usize, commit: Option<Position>) {
+        let known = &mut self.nodes[at].witnessed_commit;
+        *known = commit.map(|commit| commit.max(*known)).unwrap_or_default();
     }
 
     /// Whether a node lacks entries that it had.
     pub(crate) fn lacks_entries(&self, at: usize) -> bool {
         self.nodes[at].lost.is_some()
+    }
+
+    /// Whether it was told of none of these entries.
+    pub(crate) fn lacks_unwitnessed_entries(&self, at: usize) -> bool {
+        self.lacks_entries(at) && self.nodes[at].witnessed_commit <= self.nodes[at].disk.last()
     }
 
     /// The most up-to-date position that these nodes can restore from a snapshot up to `snapshot` and from

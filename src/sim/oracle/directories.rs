@@ -23,9 +23,16 @@ impl Oracle {
 
     /// Records the creation of a cluster whose only voter has a snapshot up to `last`. Empty entries stand
     /// for the log before it, which no node has.
-    pub(crate) fn begin_with_data(&mut self, id: NodeId, last: Position, store: Store, at: StampInterval) {
+    pub(crate) fn begin_with_data(
+        &mut self,
+        id: NodeId,
+        note: &str,
+        last: Position,
+        store: Store,
+        at: StampInterval,
+    ) {
         let Position { index, term } = last;
-        self.members = Configurations::new(Membership::of_single_voter(id, index));
+        self.members = Configurations::new(Membership::of_single_voter(id, index).with_note(note));
         for number in 1..=index.0 {
             let entry = Entry { term, payload: Payload::Noop };
             self.committed.push(Committed { link: Link { term, hash: number }, commit_term: term });

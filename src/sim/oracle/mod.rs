@@ -60,6 +60,8 @@ struct NodeRecord {
     disk: LogView,
     /// The log before it was damaged, as long as `disk` is less up to date.
     lost: Option<LogView>,
+    /// With an older copy of the directory: the committed entry of which this process was told.
+    witnessed_commit: Position,
     /// The logs of directories that the machine has lost while they were members.
     unmounted: Vec<LogView>,
     /// Writes that are in `log`, but not in `disk` yet.

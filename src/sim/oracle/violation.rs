@@ -52,6 +52,8 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("D10", "With auto-membership, a cluster is created only while no node has data."),
     ("D11", "With auto-membership, no two data directories are the same member."),
     ("D12", "At most one cluster of a lineage serves among nodes that can reach each other."),
+    ("D13", "A node votes for no log that lacks an entry which it was told is committed."),
+    ("D14", "A removal lasts, and the setting peers of one node removes no member."),
     ("B1", "Every queue is limited."),
     ("B2", "Messages and uncommitted entries are limited in size."),
     ("B3", "A node keeps two snapshots, and those that it is sending."),

@@ -15,7 +15,6 @@ use super::set::ShardSet;
 use super::workload::{read_request, words};
 use crate::coverage::Coverage;
 use crate::feature::Feature;
-use crate::known_failure::KnownFailure;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, Violation, fail};
 use crate::settings::ELECTION_TIMEOUT;
@@ -65,6 +64,8 @@ pub(crate) fn run(options: &RunOptions) -> (RunResult, Coverage) {
     lower_limits::set(None, Some(set.settings.work_max));
     lower_limits::set_sizes(set.settings.sizes);
     let violation = set.run_phases(&mut summary).err();
+    let culprit = set.culprit.get().map(|at| &set.worlds[at]);
+    let violation = violation.filter(|it| !culprit.is_some_and(|world| world.excuses_older_copy(it)));
     lower_limits::set_sizes(lower_limits::Sizes::default());
     lower_limits::set(None, None);
     if let Some(violation) = &violation {
@@ -77,16 +78,6 @@ pub(crate) fn run(options: &RunOptions) -> (RunResult, Coverage) {
         coverage += world.final_coverage();
         summary.committed += world.oracle.committed();
         summary.sometimes += world.sometimes;
-    }
-    let cause = violation.as_ref().zip(set.culprit.get());
-    if let Some((violation, at)) = cause {
-        let is_loop = violation.id == "L2" && set.recoveries.redirects_to_itself == Some(at);
-        let of_shards = is_loop.then_some(KnownFailure::OldShardRedirectsToItself);
-        coverage.known_failure = set.worlds[at].known_failure(violation).or(of_shards);
-    }
-    if violation.as_ref().is_some_and(|it| it.id == "L3") && set.recoveries.redirects_to_itself.is_some() {
-        // No single shard is blamed for a request that never ends.
-        coverage.known_failure = Some(KnownFailure::OldShardRedirectsToItself);
     }
     let large = set.settings.has_large_values.then_some(("setrange", Feature::LargeValues));
     for (command, feature) in FEATURES.into_iter().chain(large) {
@@ -129,7 +120,6 @@ impl ShardSet {
         let Some(write) = self.recoveries.lost_write.take().filter(|_| self.options.bug.is_none()) else {
             return Ok(());
         };
-        self.checker.coverage.known_failure = Some(KnownFailure::OldShardAcknowledgesWrites);
         fail("M11", write)
     }
 

@@ -50,14 +50,11 @@ fn cover(is_selected: fn(&Pair) -> bool, mut choose: impl FnMut(u64, &[Pair]) ->
         let examples = &named[..named.len().min(12)];
         println!("run {run}, seed {}: {} pairs are missing, such as {examples:?}", options.seed, named.len());
         let (result, coverage) = run_and_diagnose(&options);
-        if let Some(violation) = result.violation.filter(|_| coverage.known_failure.is_none()) {
+        if let Some(violation) = result.violation {
             println!("seed {} fails: {violation:?}", options.seed);
             failed_seeds.push(options.seed);
         }
         report.add(options.seed, &coverage);
-    }
-    for (failure, found) in report.known_failures() {
-        println!("known failure: {} (runs: {})", failure.name(), found.runs);
     }
     assert!(failed_seeds.is_empty(), "these seeds fail: {failed_seeds:?}");
 }

@@ -77,12 +77,6 @@ class Jobs(unittest.TestCase):
         self.assertEqual(output, "skipped a: too long\n")
         self.assertEqual(report.summary(), ["skipped: too long (1)"])
 
-    def test_a_known_failure_is_no_pass_and_hides_no_other_failure(self):
-        known = "echo 'known failure: lost-key (seed 1)'; "
-        report, _ = self.run_jobs(self.job("a", known + PASSED), self.job("b", known + "false"))
-        self.assertEqual(report.totals, Totals(failed=1, known_failures=1))
-        self.assertEqual(report.summary(), ["known failure: lost-key (jobs: 2)", "FAILED: b"])
-
     @mock.patch.multiple(progress, LOG_SECONDS=0, TERMINAL_SECONDS=0)
     def test_the_progress_of_a_build_is_shown_while_it_runs(self):
         build = r"printf '  Building [=> ] 3/7: a  \r'; until grep -q 3/7 out; do sleep 0.01; done"

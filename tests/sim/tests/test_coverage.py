@@ -1,4 +1,4 @@
-"""The sums of pairs, excuses and known failures."""
+"""The sums of pairs and excuses."""
 
 import unittest
 from typing import Any, Optional
@@ -9,8 +9,7 @@ from sim.coverage import Coverage
 def report(both: int, runs: int, seed: Optional[int]) -> dict[str, Any]:
     found = {"runs": runs, "first_seed": seed}
     return {"factors": ["crash", "pause", "etcd"], "pairs": [[1, both, 0], [both, 1, 0], [0, 0, 1]],
-            "excuses": {"majority-lost": dict(found, sentence="No majority.")},
-            "known_failures": {"two-clusters": found} if runs else {}}
+            "excuses": {"majority-lost": dict(found, sentence="No majority.")}}
 
 
 class CoverageTest(unittest.TestCase):
@@ -18,7 +17,6 @@ class CoverageTest(unittest.TestCase):
         coverage = Coverage()
         for added in (report(0, 0, None), report(1, 2, 207), {}, report(0, 1, 104)):
             coverage.add(added)
-        pairs, _, _, excuse, failure = coverage.lines()
+        pairs, _, _, excuse = coverage.lines()
         self.assertTrue(pairs.endswith("1 of 3"), pairs)
         self.assertEqual(excuse.split(), ["3", "majority-lost", "No", "majority."])
-        self.assertEqual(failure, "known failure: two-clusters (runs: 3, first seed: 104)")

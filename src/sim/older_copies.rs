@@ -1,0 +1,104 @@
+//! What is demanded of a node that runs on an older copy of its directory (R41).
+//!
+//! It cannot know what it has lost until a node that knows better has reached it. From then on, it votes for
+//! no log without the entries that this node had committed (D13). Before that, a wrong vote ends the run.
+
+use quorate_raft::{NodeId, Position};
+use quorate_store::Rule;
+
+use crate::excuse::Excuse;
+use crate::oracle::Violation;
+use crate::wires::{End, Wire};
+use crate::world::World;
+
+/// A process that was running when a node started with an older copy.
+#[derive(Clone, Copy)]
+pub(crate) struct Witness {
+    at: usize,
+    /// The machine with the copy.
+    of: usize,
+    /// What the witness knew to be committed then.
+    commit: Position,
+}
+
+impl World {
+    /// Called when a machine starts a process.
+    pub(crate) fn find_witnesses(&mut self, of: usize) {
+        self.lifecycle.witnesses.retain(|witness| witness.at != of && witness.of != of);
+        self.oracle.set_witnessed_commit(of, None);
+        if !self.lifecycle.directories.rolled_back.contains(&of) || self.is_foreign(of) {
+            return;
+        }
+        let directory = self.machines[of].data.settings.identity;
+        for at in (0..self.machines.len()).filter(|at| *at != of) {
+            if let Some(process) = &self.machines[at].process
+                && let Some(known) = process.node.peers.identities.recorded().get(&directory.node)
+                && known.incarnation == directory.incarnation
+                && process.node.peers.identities.added_by(directory.node) == Some(known.added_by)
+            {
+                self.lifecycle.witnesses.push(Witness {
+                    at,
+                    of,
+                    commit: process.replica().commit_position(),
+                });
+            }
+        }
+    }
+
+    /// Tells the oracle about the witnesses whose first messages have arrived.
+    pub(crate) fn hear_witnesses(&mut self) {
+        for witness in std::mem::take(&mut self.lifecycle.witnesses) {
+            let (process, id) = (&self.machines[witness.at].process, NodeId(self.machines[witness.of].id()));
+            let Some(peers) = process.as_ref().map(|it| &it.node.peers) else { continue };
+            if peers.identities.added_by(id).is_none() {
+                continue;
+            }
+            if peers.supports(id, Rule::CommitReports)
+                && self.network.wires.values().any(|it| self.is_drained(it, witness))
+            {
+                self.oracle.set_witnessed_commit(witness.of, Some(witness.commit));
+            } else {
+                self.lifecycle.witnesses.push(witness);
+            }
+        }
+    }
+
+    /// Whether this is an accepted connection from the witness, of which everything was read.
+    fn is_drained(&self, wire: &Wire, witness: Witness) -> bool {
+        let [End::Node { at: from, .. }, End::Node { at: to, connection }] = wire.ends else { return false };
+        let receiver = self.machines[to].process.as_ref();
+        (from, to) == (witness.at, witness.of)
+            && wire.pipes[1].in_flight.is_empty()
+            && wire.pipes[1].received.is_empty()
+            && receiver.is_some_and(|it| it.node.peer_inputs().any(|input| input == connection))
+    }
+
+    /// Whether a violation comes from entries or a vote that a copy lacks, and of which no witness has told.
+    pub(crate) fn excuses_older_copy(&self, violation: &Violation) -> bool {
+        let is_cause = |at: &usize| match violation.id {
+            // The only voter in a copy elects itself without a message.
+            "S1" | "S5" | "S6" => self.leads(*at) && self.oracle.lacks_unwitnessed_entries(*at),
+            "D7" => violation.detail.starts_with(&format!("node {at} had ")),
+            "S2" => violation.detail.starts_with(&format!("n{at} votes twice")),
+            _ => false,
+        };
+        let is_excused = self.lifecycle.directories.rolled_back.iter().any(is_cause);
+        if is_excused {
+            self.coverage.excuse(Excuse::OlderCopyUnnoticed);
+        }
+        is_excused
+    }
+
+    /// The fault for the bug in this: a follower falls behind, the other one returns to that state, and the
+    /// two reach each other.
+    pub(crate) fn roll_back_beside_lagging_node(&mut self, leader: usize) -> crate::oracle::Checked {
+        let [lagging, other] = [1, 2].map(|step| (leader + step) % self.machines.len());
+        if self.network.cut.is_empty() {
+            self.copy_directories();
+            self.cut_off(&[lagging]);
+            return Ok(());
+        }
+        self.network.cut.retain(|path| path.0 != other && path.1 != other);
+        self.roll_back_directory(other)
+    }
+}

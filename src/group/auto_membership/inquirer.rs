@@ -77,6 +77,13 @@ impl Inquirer {
         }
     }
 
+    /// Asks this member, too, in the next round, unless a node has named the leader.
+    pub(super) fn suggest(&mut self, id: NodeId, address: &str) {
+        if self.leader.is_none() {
+            self.leader = Address::parse_only(address, Url::Peer).ok().map(|address| (id, address));
+        }
+    }
+
     /// Begins a round if one is due.
     pub(super) fn begin_round(&mut self, now: Instant, directory: Option<Formatted>) -> Vec<Question> {
         if self.answers.is_some() || now < self.next_step {

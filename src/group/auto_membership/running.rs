@@ -117,6 +117,9 @@ impl AutoMembership {
         if let Some(answers) = self.inquirer.end_round(now) {
             peers.notices.extend(self.waiting.of_running_node(now, &answers).map(Notice::NotAdded));
         }
+        if let Some((member, address)) = peers.inquiries.prober.take() {
+            self.inquirer.suggest(member, &address);
+        }
         let directory = Formatted {
             cluster: peers.cluster(),
             unique_id: replica.store().unique_id().map(|unique| unique.id),

@@ -17,6 +17,8 @@ pub(crate) struct Inquiries {
     pub(crate) questions: Vec<Question>,
     /// Their results.
     pub(crate) replies: Vec<Reply>,
+    /// The last node of this cluster that has sent a probe, and its address.
+    pub(crate) prober: Option<(quorate_raft::NodeId, Box<str>)>,
     open: BTreeMap<ConnectionId, Asking>,
 }
 

@@ -69,6 +69,7 @@ impl Group {
             // The sender may run on a copy from a time when it was the only member (R41).
             if probe.cluster == own.cluster {
                 peers.connect_back(now.monotonic, probe.from, false);
+                peers.inquiries.prober = Some((probe.from, probe.address.clone()));
             }
             peers.actions.push(Action::Close(connection, succession.answer(&probe, &own).encode(&key)));
         }
@@ -97,10 +98,13 @@ impl Group {
         let rejecting = peers.rejecting().filter(|(id, _)| membership.get(*id).is_some());
         let mut targets: Vec<_> =
             rejecting.map(|(id, address)| (Target::Member(id), address.clone())).collect();
+        let listed = |id| Some((Target::Listed(id), peers.first_address(id)?));
+        // A missing node may not have the address of any member.
+        targets.extend(roster.missing().filter_map(listed));
         if roster.has_predecessor() || membership.members().len() == 1 && !self.leads() {
             let unknown =
                 peers.listed().filter(|id| roster.wants(*id).is_none() && membership.get(*id).is_none());
-            targets.extend(unknown.filter_map(|id| Some((Target::Listed(id), peers.first_address(id)?))));
+            targets.extend(unknown.filter_map(listed));
         }
         let began_at = || roster.lineage(peers.cluster(), self.replica.store()).began_at();
         if !roster.replaces().is_empty() && now.wall.0.saturating_sub(began_at().0) < DECLARATION_MILLISECONDS

@@ -22,12 +22,35 @@ groups:
       - alert: QuorateNextFailureStopsCluster
         expr: >
           max by (job) (quorate_tolerated_failures and quorate_is_leader == 1) == 0
-          and max by (job) (quorate_voters) >= 3
+          and max by (job) (quorate_wanted_voters or quorate_voters) >= 3
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: "The next failure of a voter stops {{ $labels.job }}."
           action: "Start or replace the voters that are down or far behind; see quorate status."
+
+      - alert: QuorateMemberMissing
+        expr: max by (job) (quorate_missing_members and quorate_is_leader == 1) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node of {{ $labels.job }} should be a voter, but is not a member."
+          action: "quorate status names it. Start it, or give it up with quorate member remove."
+
+      - alert: QuorateForeignNode
+        expr: max by (job) (quorate_foreign_nodes) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A node of {{ $labels.job }} runs with the data of another cluster."
+          action: "It may have the only copy. See 'Two clusters run' in docs/operations.md."
+
+      - alert: QuorateNodeSuperseded
+        expr: quorate_superseded == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not serve: a recovered or restored cluster has replaced its own."
+          action: "It keeps its data. See 'Two clusters run' in docs/operations.md."
 
       - alert: QuorateLeaderChangesOften
         expr: max by (job) (increase(quorate_leader_changes_total[1h])) > 5

@@ -34,10 +34,16 @@ tests:
       - { series: 'quorate_clients_limit{job="quorate", instance="a"}', values: "100x300" }
       - { series: 'quorate_certificate_expiry_timestamp_seconds{job="quorate", instance="a"}', values: "8640000x300" }
       - { series: 'quorate_clock_ignored{job="quorate", instance="a"}', values: "0x300" }
+      - { series: 'quorate_missing_members{job="quorate", instance="a"}', values: "0x300" }
+      - { series: 'quorate_foreign_nodes{job="quorate", instance="a"}', values: "0x300" }
+      - { series: 'quorate_superseded{job="quorate", instance="a"}', values: "0x300" }
     alert_rule_test:
       - { eval_time: 1h, alertname: QuorateNodeDown }
       - { eval_time: 1h, alertname: QuorateNoLeader }
       - { eval_time: 1h, alertname: QuorateNextFailureStopsCluster }
+      - { eval_time: 1h, alertname: QuorateMemberMissing }
+      - { eval_time: 1h, alertname: QuorateForeignNode }
+      - { eval_time: 1h, alertname: QuorateNodeSuperseded }
       - { eval_time: 1h, alertname: QuorateLeaderChangesOften }
       - { eval_time: 1h, alertname: QuorateFollowerBehind }
       - { eval_time: 1h, alertname: QuorateDiskSlow }
@@ -109,6 +115,62 @@ tests:
             exp_annotations:
               summary: "The next failure of a voter stops quorate."
               action: "Start or replace the voters that are down or far behind; see quorate status."
+
+  - name: two voters, and a third one is wanted
+    interval: 15s
+    input_series:
+      - { series: 'quorate_is_leader{job="quorate", instance="a"}', values: "1x300" }
+      - { series: 'quorate_tolerated_failures{job="quorate", instance="a"}', values: "0x300" }
+      - { series: 'quorate_voters{job="quorate", instance="a"}', values: "2x300" }
+      - { series: 'quorate_wanted_voters{job="quorate", instance="a"}', values: "3x300" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateNextFailureStopsCluster
+        exp_alerts:
+          - exp_labels: { job: quorate, severity: critical }
+            exp_annotations:
+              summary: "The next failure of a voter stops quorate."
+              action: "Start or replace the voters that are down or far behind; see quorate status."
+
+  - name: QuorateMemberMissing
+    interval: 15s
+    input_series:
+      - { series: 'quorate_missing_members{job="quorate", instance="a"}', values: "1x300" }
+      - { series: 'quorate_is_leader{job="quorate", instance="a"}', values: "1x300" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateMemberMissing
+        exp_alerts:
+          - exp_labels: { job: quorate, severity: warning }
+            exp_annotations:
+              summary: "A node of quorate should be a voter, but is not a member."
+              action: "quorate status names it. Start it, or give it up with quorate member remove."
+
+  - name: QuorateForeignNode
+    interval: 15s
+    input_series:
+      - { series: 'quorate_foreign_nodes{job="quorate", instance="a"}', values: "1x300" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateForeignNode
+        exp_alerts:
+          - exp_labels: { job: quorate, severity: critical }
+            exp_annotations:
+              summary: "A node of quorate runs with the data of another cluster."
+              action: "It may have the only copy. See 'Two clusters run' in docs/operations.md."
+
+  - name: QuorateNodeSuperseded
+    interval: 15s
+    input_series:
+      - { series: 'quorate_superseded{job="quorate", instance="a"}', values: "1x300" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateNodeSuperseded
+        exp_alerts:
+          - exp_labels: { job: quorate, instance: a, severity: critical }
+            exp_annotations:
+              summary: "a does not serve: a recovered or restored cluster has replaced its own."
+              action: "It keeps its data. See 'Two clusters run' in docs/operations.md."
 
   - name: QuorateLeaderChangesOften
     interval: 15s

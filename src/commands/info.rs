@@ -101,7 +101,7 @@ fn server(node: &NodeInfo, Context { process, role, port }: Context) -> String {
         "redis_version:{}\r\nredis_mode:{}\r\nquorate_version:{}\r\nos:{}\r\n\
          arch_bits:{}\r\nprocess_id:{}\r\nrun_id:{}\r\ntcp_port:{}\r\n\
          server_time_usec:{}\r\nuptime_in_seconds:{}\r\n\
-         uptime_in_days:{}\r\n{}",
+         uptime_in_days:{}\r\n{}{}",
         role.redis_version(node),
         role.mode(role.is_in_cluster(node)),
         env!("CARGO_PKG_VERSION"),
@@ -114,6 +114,7 @@ fn server(node: &NodeInfo, Context { process, role, port }: Context) -> String {
         process.uptime,
         process.uptime / 86_400,
         certificate(node, process),
+        node.modes.compared_settings.get().map_or("", String::as_str),
     )
 }
 

@@ -113,6 +113,8 @@ pub(super) struct Options {
     pub(super) declared: Sources,
     pub(super) shutdown_wait: Span,
     pub(super) http_tls_only: bool,
+    /// See [`Settings::compared_fields`].
+    pub(super) compared_settings: String,
 }
 
 impl Options {
@@ -131,6 +133,7 @@ impl Options {
             redis_version,
             auto_membership,
             has_certificate_users,
+            compared_settings: settings.compared_fields(),
             ..Options::default()
         }
     }
@@ -151,6 +154,7 @@ impl Default for Options {
             declared: Sources::default(),
             shutdown_wait: Span(0),
             http_tls_only: false,
+            compared_settings: String::new(),
         }
     }
 }
@@ -310,6 +314,7 @@ fn create_node(
     let modes = node.ports.redis.state().modes;
     modes.tcp_keepalive.set(options.tcp_keepalive);
     modes.socket_mode.set(options.socket_mode);
+    modes.compared_settings.get_or_init(|| options.compared_settings.clone());
     Ok(node)
 }
 

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgMatches, Command};
-use quorate_client::{AccessOptions, Client, Reply};
+use quorate_client::{AccessOptions, Client, Reply, parse_info};
 use quorate_console::arguments::{self, operand, parse_number, required, switch};
 use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
 use quorate_net::{Address, Url, quote_address};
@@ -27,6 +27,9 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a change is repeated if it is rejected temporarily. An election usually takes less time.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The end of the error of a leader that was just elected, or is busy with another change.
+const BUSY: &str = "is in progress, try again";
 
 /// How long a node may need to learn of a removal.
 const REMOVAL_TIME_MAX: Duration = Duration::from_secs(3);
@@ -61,8 +64,12 @@ pub fn command() -> Command {
                 "ID",
                 "the id of the learner",
             )),
-            subcommand("remove", "remove a member").arg(id_operand("id", "ID", "the id of the member")),
-            subcommand("keep", "remove all voters except these, one after the other").arg(
+            subcommand("remove", "remove a member, or give up a missing one").arg(id_operand(
+                "id",
+                "ID",
+                "the id of the member",
+            )),
+            subcommand("keep", "remove all voters and missing nodes except these, one after the other").arg(
                 operand("ids", "ID,...", "the nodes that remain; they need not be members yet")
                     .required(true)
                     .value_parser(id_list),
@@ -93,7 +100,12 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (name, matches) = matches.subcommand().ok_or_else(missing)?;
     let mut node = Connection::open(matches)?;
     if name == "list" {
-        return show(&list(&node.members()?, matches.get_flag("json")));
+        let code = show(&list(&node.members()?, matches.get_flag("json")))?;
+        // Scripts take each line of stdout for a member. The user may lack the permission for INFO.
+        for id in node.missing().unwrap_or_default() {
+            eprintln!("{}", describe_missing(id));
+        }
+        return Ok(code);
     }
     if name == "keep" {
         return keep(node, matches);
@@ -113,18 +125,32 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     show(&format!("node {id} {}\n", result?))
 }
 
-/// Removes the members that are not listed, except for learners.
+/// The warning about a node that is wanted as a voter, and is no member.
+pub(crate) fn describe_missing(id: u16) -> String {
+    format!(
+        "WARNING: node {id} is missing: it should be a voter, but is not a member. Start it, or give it up \
+         with 'quorate member remove {id}'."
+    )
+}
+
+/// Removes the members and the missing nodes that are not listed, except for learners.
 fn keep(mut node: Connection, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let ids: Vec<i64> = required::<Vec<u16>>(matches, "ids").into_iter().map(i64::from).collect();
     // Without a linearizable read, a node that is cut off could answer with an old list.
     node.change(&["DBSIZE"])?;
-    let mut members = node.members()?;
+    // In this order, a missing node that is added meanwhile is in one of the lists.
+    let (mut missing, mut members) = (node.missing()?, node.members()?);
     if !members.iter().any(|member| ids.contains(&member.id) && member.role == "voter") {
         return Err(failed("nothing was done: none of these nodes is a voter".to_owned()));
     }
     members.retain(|member| !ids.contains(&member.id) && member.role != "learner");
-    if members.is_empty() {
+    missing.retain(|id| !ids.contains(&i64::from(*id)));
+    if members.is_empty() && missing.is_empty() {
         return show("there are no other voters\n");
+    }
+    for id in missing {
+        node.remove(&id.to_string())?;
+        show(&format!("node {id} was missing, and is no longer wanted\n"))?;
     }
     // A removed node rejects requests, and a removed leader causes a change of the leader.
     let own_id = node.own_id()?;
@@ -258,8 +284,9 @@ impl Connection {
     /// Sends a change, and repeats it after errors which say that nothing was done.
     fn change(&mut self, words: &[&str]) -> Result<(), Failure> {
         let deadline = Instant::now() + RETRY_TIME_MAX;
-        let is_temporary =
-            |failure: &Failure| ErrorKind::of(&failure.message).is_some_and(ErrorKind::is_temporary);
+        let is_temporary = |Failure { message, .. }: &Failure| {
+            ErrorKind::of(message).is_some_and(ErrorKind::is_temporary) || message.ends_with(BUSY)
+        };
         loop {
             match self.request(words) {
                 Err(failure) if is_temporary(&failure) && Instant::now() < deadline => {
@@ -274,15 +301,25 @@ impl Connection {
     fn remove(&mut self, id: &str) -> Result<(), Failure> {
         let Err(failure) = self.change(&["RAFT.REMOVE", id]) else { return Ok(()) };
         match self.wait(REMOVAL_TIME_MAX, |members| role_of(members, id).is_none()) {
-            Ok(true) => Ok(()),
+            Ok(true) if self.missing()?.iter().all(|missing| missing.to_string() != id) => Ok(()),
             _ => Err(failure),
         }
     }
 
     /// The id of the node at the other end.
     fn own_id(&mut self) -> Result<String, Failure> {
+        self.info("node")
+    }
+
+    /// The nodes that are wanted as voters, and are no members.
+    fn missing(&mut self) -> Result<Vec<u16>, Failure> {
+        Ok(self.info("missing_members")?.split(',').filter_map(|id| id.parse().ok()).collect())
+    }
+
+    /// A field of INFO; empty if the node does not send it.
+    fn info(&mut self, field: &str) -> Result<String, Failure> {
         let info = self.request(&["INFO"])?.text().unwrap_or_default();
-        Ok(info.lines().find_map(|line| line.strip_prefix("node:")).unwrap_or_default().to_owned())
+        Ok(parse_info(&info).remove(field).unwrap_or_default())
     }
 
     fn members(&mut self) -> Result<Vec<Member>, Failure> {

@@ -76,6 +76,8 @@ pub struct Modes {
     pub other_clients: Cell<ClientTotals>,
     /// The setting `redis-version`.
     pub redis_version: OnceCell<String>,
+    /// The lines of INFO with the settings that should be equal on all nodes.
+    pub compared_settings: OnceCell<String>,
     /// Set if the node runs with a configuration of Redis.
     pub files: OnceCell<Box<dyn SaveFiles + Send>>,
 }

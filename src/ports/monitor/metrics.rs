@@ -9,7 +9,8 @@ use std::fmt::{Display, Write};
 use quorate_base::budget::MemoryUse;
 use quorate_base::histogram::Histogram;
 use quorate_commands::{
-    Condition, FileHealth, KeyCounts, NodeHealth, NodeInfo, ProcessInfo, ShardCounts, Statistics,
+    Condition, FileHealth, KeyCounts, MemberHealth, NodeHealth, NodeInfo, ProcessInfo, ShardCounts,
+    Statistics,
 };
 use quorate_store::ArchiveState;
 use quorate_store::shards::Shard;
@@ -88,6 +89,9 @@ impl Metrics {
         }
         let voters = node.members.iter().filter(|member| !member.role.is_learner()).count();
         self.gauge("quorate_voters", voters, "Members with a vote.");
+        let wanted = node.members.iter().filter(|member| member.role() != "learner").count();
+        let help = "Voters, staging members and missing nodes.";
+        self.gauge("quorate_wanted_voters", wanted + statistics.members.missing.len(), help);
         let help = "Whether the clock of this machine differs from most others, and is ignored.";
         self.gauge("quorate_clock_ignored", u8::from(node.clock.is_ignored), help);
         let help = "Whether this node can send to another member and, if it is the leader, gets replies.";
@@ -110,6 +114,16 @@ impl Metrics {
         self.histogram(name, "", &statistics.commits);
         self.health(node.health);
         self.files(node.statistics.borrow().files);
+        self.members(&statistics.members);
+    }
+
+    fn members(&mut self, members: &MemberHealth) {
+        let help = "Nodes that should be voters, but are not members.";
+        self.gauge("quorate_missing_members", members.missing.len(), help);
+        let help = "Nodes at addresses of this cluster that run with the data of another cluster.";
+        self.gauge("quorate_foreign_nodes", members.foreign.len(), help);
+        let help = "Whether a recovered or restored cluster has replaced that of this node.";
+        self.gauge("quorate_superseded", u8::from(members.is_superseded), help);
     }
 
     fn health(&mut self, health: NodeHealth) {

@@ -35,6 +35,10 @@ pub(super) struct Report {
     role: String,
     term: u64,
     members: Vec<MemberReport>,
+    /// See [`MemberHealth`](quorate_commands::MemberHealth).
+    missing_members: Vec<u16>,
+    foreign_nodes: Vec<u16>,
+    is_superseded: bool,
     tolerated_failures: Option<usize>,
     /// On the leader: how many entries each follower lacks.
     lags: BTreeMap<u16, u64>,
@@ -183,6 +187,9 @@ impl Report {
             role: node.role().to_owned(),
             term: node.status.term.0,
             members: members.collect(),
+            missing_members: statistics.members.missing.iter().map(|id| id.0).collect(),
+            foreign_nodes: statistics.members.foreign.iter().map(|id| id.0).collect(),
+            is_superseded: statistics.members.is_superseded,
             tolerated_failures: node.tolerated_failures(),
             lags: node.lags().map(|(id, lag)| (id.0, lag)).collect(),
             time: node.clock.time.0,

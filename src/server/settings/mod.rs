@@ -491,6 +491,23 @@ impl Settings {
         Ok(())
     }
 
+    /// The lines of INFO with which `quorate status` compares the settings of the nodes.
+    pub(crate) fn compared_fields(&self) -> String {
+        let ids: Vec<String> = self.peers.iter().map(|(id, _)| id.0.to_string()).collect();
+        let fields = [
+            ("cluster", self.cluster.escape_debug().to_string()),
+            ("auto_membership", self.auto_membership.to_string()),
+            ("election_timeout", (self.election_timeout.0 / 1_000).to_string()),
+            ("heartbeat", (self.heartbeat.0 / 1_000).to_string()),
+            ("leases", self.leases.to_string()),
+            ("value_bytes_max", self.value_bytes_max.to_string()),
+        ];
+        // Without `auto-membership`, `peers` only has addresses, and may be outdated.
+        let peers = self.auto_membership.then(|| ("peers", ids.join(",")));
+        let line = |(name, value)| format!("{name}_of_node:{value}\r\n");
+        fields.into_iter().chain(peers).map(line).collect()
+    }
+
     /// The addresses for clients, with their roles.
     pub(crate) fn client_listeners(&self) -> impl Iterator<Item = (&Address, ListenerRole)> {
         self.client.iter().zip(self.client_roles.iter().copied())

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::members::{id_of, reports};
 use super::query::Problem;
+use super::wanted::is_superseded;
 use super::{Report, Row, is_removed, leader};
 
 /// A node that was started less than this time ago may know no leader although nothing is wrong.
@@ -68,7 +69,7 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
     let Some(leader) = leader(rows) else { return all().map(|failure| failure.describe()).collect() };
     let mut warnings = Vec::new();
     let may_run = |(_, report): &&Row| match report {
-        Ok(report) => !is_removed(rows, report),
+        Ok(report) => !is_removed(rows, report) && !is_superseded(report),
         Err(problem) => matches!(problem, Problem::NoLeader | Problem::Rejected(_)),
     };
     for row @ (address, report) in rows.iter().filter(may_run) {

@@ -21,6 +21,12 @@ pub(super) fn latest_term(rows: &[Row]) -> Option<u64> {
     reports(rows).filter_map(|report| report.number("term")).max()
 }
 
+/// A text like `node 1` or `nodes 1, 2`.
+pub(super) fn node_list(ids: &[impl ToString]) -> String {
+    let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
+}
+
 fn host(address: &Address) -> Option<&str> {
     match address {
         Address::Unix(_) => None,

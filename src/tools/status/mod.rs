@@ -27,7 +27,9 @@ mod links;
 mod members;
 mod query;
 mod ready;
+mod settings;
 mod shards;
+mod wanted;
 
 const NOTES: &str = "\
 On a terminal, problems have colors unless NO_COLOR is set.
@@ -37,12 +39,14 @@ keys, space for the log (ok or full), memory.
 
 Roles: leader and follower are voters. A learner has no vote, or not yet. A joining node still receives \
 the data for the first time. A candidate knows no leader. A removed node does not belong to the cluster \
-any more, and can be stopped.
+any more, and can be stopped. A superseded node belongs to a cluster that a recovery or restore has replaced.
 
 Exit codes for monitoring, according to the nodes in --connect:
   0   the cluster works and survives as many failures as its number of voters allows
-  1   there is no leader, writes are impossible or get OOM, or the nodes belong to different clusters
-  2   the cluster works, but survives fewer failures: a voter is down, far behind, out of space or in repair
+  1   there is no leader, writes are impossible or get OOM, the nodes belong to different clusters,
+      or one is superseded
+  2   the cluster works, but a voter is down, missing, far behind, out of space or in repair,
+      or a node has the data of another cluster
   64  invalid arguments";
 
 /// The command line.
@@ -205,6 +209,7 @@ impl Report {
     /// has added it.
     fn role(&self) -> &str {
         match self.text("state") {
+            _ if wanted::is_superseded(self) => "superseded",
             "removed" if self.leader().is_some() => "joining",
             state => state,
         }
@@ -240,6 +245,7 @@ fn is_removed(rows: &[Row], report: &Report) -> bool {
         members.peek().is_some() && members.all(|(id, ..)| id != report.text("node"))
     };
     report.leader().is_none()
+        && !wanted::is_superseded(report)
         && (report.text("state") == "removed"
             || (lists_only_others(report) && best_report(rows).is_some_and(lists_only_others)))
 }
@@ -264,6 +270,8 @@ struct Health {
     tolerated: Option<u64>,
     /// How many voters could fail if all of them worked now.
     possible: u64,
+    /// Whether a wanted node is no member, or runs with the data of another cluster.
+    lacks_nodes: bool,
     /// Why writes get `OOM`, if they do.
     refusal: Option<&'static str>,
     /// If a shard does not serve slots because of a recovery: the exit code for that, and the reason.
@@ -295,15 +303,17 @@ fn clusters(rows: &[Row]) -> Vec<Vec<String>> {
 
 impl Health {
     fn of(rows: &[Row]) -> Health {
-        let report = best_report(rows).filter(|_| clusters(rows).len() <= 1);
-        let Some(report) = report else {
+        let is_one_cluster = clusters(rows).len() <= 1 && !members::reports(rows).any(wanted::is_superseded);
+        let Some(report) = best_report(rows).filter(|_| is_one_cluster) else {
             return Health::default();
         };
-        // A staging member is meant to vote.
-        let voters = report.members().filter(|(_, _, role)| *role != "learner").count() as u64;
+        // Staging members and missing nodes are meant to vote.
+        let missing = wanted::missing(rows).len();
+        let voters = (report.members().filter(|(_, _, role)| *role != "learner").count() + missing) as u64;
+        let lacks_nodes = missing > 0 || !wanted::foreign(rows).is_empty();
         let (tolerated, possible) = (report.number("tolerated_failures"), voters.saturating_sub(1) / 2);
         let (refusal, recovery) = (data::refusal(report), shards::recovery(report));
-        Health { has_leader: true, tolerated, possible, refusal, recovery }
+        Health { has_leader: true, tolerated, possible, lacks_nodes, refusal, recovery }
     }
 
     fn exit_code(self) -> u8 {
@@ -311,7 +321,7 @@ impl Health {
             None => EXIT_FAILED,
             Some(_) if self.refusal.is_some() => EXIT_FAILED,
             Some(_) if let Some((code, _)) = self.recovery => code,
-            Some(count) if count < self.possible => EXIT_DEGRADED,
+            Some(count) if count < self.possible || self.lacks_nodes => EXIT_DEGRADED,
             Some(_) => 0,
         }
     }
@@ -388,6 +398,9 @@ fn to_json(rows: &[Row]) -> serde_json::Value {
         "term": members::latest_term(rows),
         "link_failures": links::to_json(rows),
         "members": members::newest_report(rows).map(|it| it.members().map(member).collect::<Vec<_>>()),
+        "missing_members": wanted::missing(rows),
+        "foreign_nodes": wanted::foreign(rows),
+        "different_settings": settings::differences(rows),
         "nodes": rows.iter().map(node).collect::<Vec<_>>(),
     })
 }
@@ -440,6 +453,7 @@ fn describe(rows: &[Row], has_colors: bool) -> String {
         members::describe_without_leader(rows).iter().for_each(|lines| add(PLAIN, lines));
     }
     warnings(rows).iter().for_each(|warning| add(RED, warning));
+    settings::warnings(rows).iter().for_each(|warning| add(YELLOW, warning));
     for (address, _) in rows.iter().filter(|(_, report)| report.as_ref().is_ok_and(|it| is_removed(rows, it)))
     {
         add(YELLOW, &format!("the node at {address} was removed from the cluster"));
@@ -502,6 +516,7 @@ fn warnings(rows: &[Row]) -> Vec<String> {
             clusters.join(" | ")
         ));
     }
+    warnings.extend(wanted::warnings(rows));
     warnings.extend(links::warnings(rows));
     let reports = rows.iter().filter_map(|(address, report)| Some((address, report.as_ref().ok()?)));
     for (address, report) in reports {

@@ -12,12 +12,18 @@ const CONDITIONS = new Map([
 ])
 
 // Shows whether the cluster works, and how many more failures it survives.
-function showState({ reports, leader, members, memory, shards }) {
-  const spare = leader?.tolerated_failures, voters = members.filter(it => it.role != "learner").length
+function showState({ reports, leader, newest, members, memory, shards }) {
+  const spare = leader?.tolerated_failures, missing = newest.missing_members ?? []
+  const voters = members.filter(it => it.role != "learner").length + missing.length
+  const foreign = [...new Set(reports.flatMap(report => report.foreign_nodes ?? []))]
   const refusedAt = memory?.limit ? memory.policy == "noeviction" && memory.limit : leader?.capacity
   const isMemoryLow = refusedAt && memory?.used > refusedAt * MEMORY_WARNING
   const warnings = [
-    ...members.filter(member => !member.report).map(member => `Node ${member.id} does not answer.`),
+    ...members.filter(it => !it.report && !foreign.includes(it.id)).map(it => `Node ${it.id} does not answer.`),
+    ...missing.map(id => `Node ${id} should be a voter, but is not a member.`),
+    ...foreign.map(id => `Node ${id} runs with the data of another cluster.`),
+    ...reports.filter(report => report.is_superseded)
+      .map(report => `Node ${report.node} is superseded by a recovered or restored cluster.`),
     ...reports.filter(report => report.is_disk_full).map(report => `The disk of node ${report.node} is full.`),
     ...reports.filter(report => CONDITIONS.has(report.condition))
       .map(report => `Node ${report.node} ${CONDITIONS.get(report.condition)}.`),

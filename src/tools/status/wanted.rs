@@ -1,0 +1,51 @@
+//! Nodes that should be members and are not: missing ones, those of another cluster, and superseded ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::members::{newest_report, node_list, reports};
+use super::{Report, Row};
+use crate::member::describe_missing;
+
+fn ids(report: &Report, field: &str) -> Vec<u16> {
+    report.text(field).split(',').filter_map(|id| id.parse().ok()).collect()
+}
+
+/// The nodes that are wanted as voters, and are no members.
+pub(super) fn missing(rows: &[Row]) -> Vec<u16> {
+    newest_report(rows).map(|report| ids(report, "missing_members")).unwrap_or_default()
+}
+
+/// The nodes at whose addresses one of the queried nodes has found another cluster.
+pub(super) fn foreign(rows: &[Row]) -> BTreeSet<u16> {
+    reports(rows).flat_map(|report| ids(report, "foreign_nodes")).collect()
+}
+
+/// Whether a recovered or restored cluster has replaced that of a node.
+pub(super) fn is_superseded(report: &Report) -> bool {
+    report.text("superseded") == "1"
+}
+
+/// Names each of these nodes, with the remedy.
+pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
+    let mut warnings: Vec<String> = missing(rows).into_iter().map(describe_missing).collect();
+    let mut finders: BTreeMap<Vec<u16>, Vec<&str>> = BTreeMap::new();
+    for report in reports(rows) {
+        finders.entry(ids(report, "foreign_nodes")).or_default().push(report.text("node"));
+    }
+    for (foreign, finders) in finders.iter().filter(|(foreign, _)| !foreign.is_empty()) {
+        warnings.push(format!(
+            "WARNING: {} found the data of another cluster on {}. It may be the only copy: before you \
+             empty a directory, see 'Two clusters run' in docs/operations.md.",
+            node_list(finders),
+            node_list(foreign)
+        ));
+    }
+    for (address, _) in rows.iter().filter(|(_, report)| report.as_ref().is_ok_and(is_superseded)) {
+        warnings.push(format!(
+            "WARNING: the node at {address} is superseded by a recovered or restored cluster. It keeps its \
+             data, and does not serve. To save its writes and add it again, see 'Two clusters run' in \
+             docs/operations.md."
+        ));
+    }
+    warnings
+}

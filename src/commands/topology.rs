@@ -98,7 +98,7 @@ fn all_shards(call: &Call<'_, '_>) -> Vec<ShardView> {
     let (node, uses_tls) = (call.node, call.client.is_tls);
     let Some(own) = &node.shard else { return vec![own_shard(node, uses_tls)] };
     let view = |(id, claim): (ShardId, &Claim)| {
-        if id == own.id {
+        if id == own.id && !own.recovery.is_replaced {
             return own_shard(node, uses_tls);
         }
         let nodes = claim.nodes.iter().map(|it| {

@@ -27,6 +27,7 @@ use crate::log_repair::LogRepair;
 use crate::records::{PeerRecords, Report};
 use crate::request::{Requester, check_administration};
 use crate::resources::Resources;
+use crate::shard_holds::ShardHolds;
 use crate::standing::{Duty, Standing};
 use crate::succession::Succession;
 use crate::workers::{LogReport, LogRequest, SnapshotReport, SnapshotRequest};
@@ -81,8 +82,7 @@ pub struct Group {
     pub(crate) has_flushed: bool,
     /// Whether a request was submitted since the replica's last turn began, so that it needs another turn.
     pub(crate) has_new_requests: bool,
-    /// See [`ClusterView::hold_publishers`](crate::ClusterView::hold_publishers).
-    pub(crate) holds_publishers: bool,
+    pub(crate) shard_holds: ShardHolds,
     /// The clock reading of this turn. Every message to another replica contains it.
     clocks: ClockReading,
     /// Whether the log's disk is full.
@@ -137,7 +137,7 @@ impl Group {
             output: Output::default(),
             has_flushed: false,
             has_new_requests: false,
-            holds_publishers: false,
+            shard_holds: ShardHolds::default(),
             clocks: ClockReading::default(),
             is_disk_full: false,
             shards_of_leader: None,
@@ -394,7 +394,7 @@ impl Group {
             false => Some(batch),
         };
         let Some(batch) = batch else { return };
-        if self.holds_publishers && quorate_commands::publishes_to_all_shards(&batch.request.batch) {
+        if self.shard_holds.holds_own(self.replica.store(), &batch.request.batch) {
             return self.pending.enqueue(number, batch);
         }
         let Some(leader) = self.leader(now.monotonic, peers) else {

@@ -34,6 +34,7 @@ mod replay;
 mod request;
 mod resources;
 mod roster;
+mod shard_holds;
 mod shared_changes;
 mod silence;
 mod snapshot_schedule;

@@ -268,6 +268,11 @@ impl ClusterView<'_> {
         &self.shared.members
     }
 
+    /// Whether the operator has named nodes that this recovered or restored cluster replaces.
+    pub fn is_declared_successor(&self) -> bool {
+        !self.peers.identities.roster().replaces().is_empty()
+    }
+
     /// The URL of the etcd port of a member; empty if it has none, or if that is unknown.
     pub fn etcd_url(&self, member: NodeId) -> &str {
         self.peers.etcd_url(member)
@@ -355,11 +360,6 @@ impl ClusterView<'_> {
     /// The actions for connections, and the connections with unsent output, to append to them.
     pub fn sockets(&mut self) -> (&mut Vec<Action>, &mut Vec<ConnectionId>) {
         (&mut self.shared.actions, &mut self.shared.unsent)
-    }
-
-    /// Sets whether requests with PUBLISH wait on this node, because another shard is far behind.
-    pub fn hold_publishers(&mut self, is_behind: bool) {
-        self.group.holds_publishers = is_behind;
     }
 
     /// Tells the operator about an event.

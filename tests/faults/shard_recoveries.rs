@@ -1,13 +1,14 @@
 //! Shards that have lost their majority, and their old nodes.
 
 use std::fs;
+use std::os::unix::net::UnixStream;
 use std::process::Command;
 
 use super::backup::{program, succeed};
 use super::client::Reply;
 use super::nodes::{Nodes, wait_until};
 use super::shard_backups::{assert_fails, file, restore};
-use super::shard_set::{ShardSet, id};
+use super::shard_set::{ShardSet, id, state_at};
 use super::shards::run;
 
 /// It has the key `b`, but not `a`.
@@ -17,8 +18,7 @@ const STATUS: [&str; 3] = ["status", "--connect", "unix:c1"];
 
 pub(super) fn recover(nodes: &mut Nodes) {
     succeed(nodes, &["recover", "--data", "d1", "--yes"]);
-    nodes.start_with_options(1, &[]);
-    nodes.await_ready(1);
+    start(nodes);
 }
 
 /// A second shard of three nodes with the key `b`.
@@ -76,6 +76,89 @@ fn old_nodes_do_not_take_back_a_restored_shard() {
     assert_eq!(run(&mut new.client(1), "GET b"), Reply::bulk("old"));
 }
 
+/// Recovers a copy of the second shard's stopped node, for other addresses. Does not start it.
+fn recovered_copy(set: &ShardSet) -> Nodes {
+    let copy = Nodes::new("recoveries-copy", 1).for_shard();
+    let status = Command::new("cp").arg("-a").args([set.0[1].data(1), copy.data(1)]).status();
+    assert!(status.expect("cp starts").success());
+    succeed(&copy, &["recover", "--data", "d1", "--yes"]);
+    copy
+}
+
+fn start(nodes: &mut Nodes) {
+    nodes.start_with_options(1, &[]);
+    nodes.await_ready(1);
+}
+
+/// Two shards of one node. The second one owns the key `b`, and is stopped.
+fn with_stopped_shard(name: &str) -> ShardSet {
+    let mut set = ShardSet::started(name, 2, 1);
+    set.move_slots(0, 1, HALF);
+    set.0[1].kill(1);
+    set
+}
+
+#[test]
+fn old_nodes_ask_the_other_shards_before_they_serve() {
+    let mut set = with_three_nodes("recoveries-asking");
+    wait_until("node 1 has the slots", || {
+        set.0[1].info(1, "commit") == set.0[1].info(set.0[1].leader(), "commit")
+    });
+    (1..=3).for_each(|node| set.0[1].kill(node));
+    let mut new = recovered_copy(&set);
+    start(&mut new);
+    wait_until("it serves", || new.client(1).run_once(&["SET", "b", "new"]) == Reply::ok());
+    let address = new.tcp_address(1).expect("it has one");
+    [2, 3].into_iter().for_each(|node| set.0[1].start(node, &[]));
+    let (old, moved) = (&set.0[1], &Reply::Error(format!("MOVED 3300 {address}")));
+    // The writes wait for the election, on the next leader and on its follower.
+    std::thread::scope(|scope| {
+        for node in [2, 3] {
+            scope.spawn(move || {
+                wait_until("it listens", || UnixStream::connect(old.socket(node)).is_ok());
+                wait_until("it refers to the new node", || {
+                    let reply = old.client(node).run_once(&["SET", "b", "lost"]);
+                    assert_ne!(reply, Reply::ok());
+                    reply == *moved
+                });
+            });
+        }
+    });
+    let nodes = succeed(old, &["cli", "--connect", &format!("unix:c{}", old.leader()), "CLUSTER", "NODES"]);
+    assert!(nodes.contains(&address) && !nodes.contains("myself"), "{nodes}");
+}
+
+#[test]
+fn a_shard_serves_after_its_start_while_the_others_hang() {
+    let mut set = with_stopped_shard("recoveries-alone");
+    set.0[0].signal(1, "STOP");
+    set.0[1].restart(1);
+    assert_eq!(set.client(1).run_once(&["SET", "b", "1"]), Reply::ok());
+}
+
+#[test]
+fn a_rehearsal_does_not_replace_a_shard_that_works() {
+    let mut set = with_stopped_shard("recoveries-rehearsal");
+    let mut copy = recovered_copy(&set);
+    set.0[1].restart(1);
+    assert_eq!(run(&mut set.client(1), "SET b 1"), Reply::ok());
+    start(&mut copy);
+    copy.await_log(1, "its old nodes still work");
+    let state = state_at(&copy, 1).expect("it is a shard");
+    assert_eq!(state.directory.address(3300, false), None, "its generation must not refer to old nodes");
+    assert_eq!(run(&mut copy.client(1), "SHARD.RESUME"), Reply::ok());
+    assert_eq!(run(&mut copy.client(1), "SET b copy"), Reply::ok());
+    set.0[1].kill(1);
+    set.0[1].restart(1);
+    assert_eq!(run(&mut set.client(1), "GET b"), Reply::bulk("1"));
+    assert_eq!(set.state(0).directory.generation(id(1)), 0);
+
+    set.0[1].kill(1);
+    copy.kill(1);
+    start(&mut copy);
+    wait_until("it replaces stopped nodes", || set.state(0).directory.generation(id(1)) > 0);
+}
+
 #[test]
 #[ignore = "slow"] // The restore waits for the reply of the frozen node.
 fn a_node_that_was_only_frozen_learns_of_its_replacement() {
@@ -89,7 +172,11 @@ fn a_node_that_was_only_frozen_learns_of_its_replacement() {
     assert_eq!(code, Some(0), "{text}");
     wait_until("the new node serves", || new.client(1).run_once(&["GET", "b"]) == Reply::Nil);
     set.0[1].signal(1, "CONT");
-    wait_until("the old node stops", || set.0[1].client(1).run_once(&["GET", "b"]).is_error("MOVED 3300"));
+    wait_until("the old node stops", || {
+        let reply = set.0[1].client(1).run_once(&["SET", "b", "lost"]);
+        assert_ne!(reply, Reply::ok());
+        reply.is_error("MOVED 3300")
+    });
 }
 
 /// Moves half of the slots to the second shard. Then the shard `behind` is down, with its data of before.

@@ -83,7 +83,9 @@ impl Group {
         } else if !request.batch.is_read_only() && self.silence.may_be_old(now.monotonic, from) {
             // The client may have left long ago. If not, its node sends the request again.
             self.output.replies.push(Reply { reply_to, response: Response::NotLeader(request) });
-        } else if self.hold_for_subscribers(now.monotonic, &request.batch, peers) {
+        } else if self.shard_holds.holds_forwarded(self.replica.store(), &request.batch)
+            || self.hold_for_subscribers(now.monotonic, &request.batch, peers)
+        {
             // The other node sends the request again after a pause.
             self.output.replies.push(Reply { reply_to, response: Response::NotLeader(request) });
         } else if self.leads() && self.rejects_write(&request) {

@@ -223,9 +223,7 @@ impl Caller {
                 self.reply(Value::Okay, cluster).map(|()| State::Ready(shard))
             }
             (&State::Ready(shard), Message::Probe) => {
-                cluster.status().leader.ok_or("it has no leader")?;
-                let generation =
-                    cluster.store().shard().map_or(0, |own| own.directory.generation(alias(shard)));
+                let generation = known_generation(alias(shard), cluster)?;
                 self.reply(Value::Integer(generation.cast_signed()), cluster).map(|()| State::Ready(shard))
             }
             // Old nodes learn of their replacement, and what only they know does not count.
@@ -256,5 +254,15 @@ impl Caller {
             }
             _ => Err(UNEXPECTED.to_owned()),
         }
+    }
+}
+
+/// The reply to a probe of this shard. An error says why this node does not work.
+fn known_generation(caller: ShardId, cluster: &ClusterView<'_>) -> Result<u64, &'static str> {
+    cluster.status().leader.ok_or("it has no leader")?;
+    match cluster.store().shard() {
+        // A recovered copy asks whether its old nodes still work.
+        Some(own) if own.id == caller && own.recovery.is_replaced => Err("it was replaced"),
+        own => Ok(own.map_or(0, |own| own.directory.generation(caller))),
     }
 }

@@ -61,6 +61,8 @@ pub(crate) struct Contacts {
     contacts: BTreeMap<ShardId, Contact>,
     /// The shard of each connection.
     shards: BTreeMap<ConnectionId, ShardId>,
+    /// See [`Contacts::beginning_with`].
+    first_node: usize,
 }
 
 #[derive(Debug, Default)]
@@ -70,6 +72,8 @@ struct Contact {
     queue: VecDeque<(Purpose, Vec<u8>)>,
     /// The requests that were sent and have no reply yet, with their sizes.
     awaited: VecDeque<(Purpose, usize)>,
+    /// See [`Contacts::beginning_with`].
+    first_node: usize,
     /// The number of failures since the last reply.
     failures: usize,
     /// The cause of the last one.
@@ -91,6 +95,11 @@ struct Connection {
 }
 
 impl Contacts {
+    /// Contacts that first try the node at this place in the claim of a shard, instead of its leader.
+    pub(crate) fn beginning_with(first_node: usize) -> Contacts {
+        Contacts { first_node, ..Contacts::default() }
+    }
+
     /// Queues a request. The caller limits the number of those that have no response yet.
     pub(crate) fn send(&mut self, to: ShardId, purpose: Purpose, operation: Operation) {
         self.send_message(to, purpose, &Message::Request(operation));
@@ -98,7 +107,8 @@ impl Contacts {
 
     /// The same for any message that gets a reply.
     pub(crate) fn send_message(&mut self, to: ShardId, purpose: Purpose, message: &Message) {
-        self.contacts.entry(to).or_default().queue.push_back((purpose, codec::encode(message)));
+        let new = || Contact { first_node: self.first_node, ..Contact::default() };
+        self.contacts.entry(to).or_insert_with(new).queue.push_back((purpose, codec::encode(message)));
     }
 
     pub(crate) fn link(&mut self, id: ConnectionId) -> Option<&mut Link> {
@@ -255,7 +265,8 @@ impl Contact {
         nodes: &[ShardNode],
         cluster: &mut ClusterView<'_>,
     ) -> Result<(), String> {
-        let node = nodes.get(self.failures % nodes.len().max(1)).ok_or("its addresses are unknown")?;
+        let place = (self.first_node + self.failures) % nodes.len().max(1);
+        let node = nodes.get(place).ok_or("its addresses are unknown")?;
         let address: Address = node.peer_address.parse()?;
         let mut link = Link::new(cluster.new_call_id(ConnectionKind::Peer), Buffers::default());
         cluster.sockets().0.push(Action::Connect(link.id, address));

@@ -11,6 +11,7 @@ use crate::announcements::{Announcements, own_nodes};
 use crate::contacts::{Contacts, Purpose, Response};
 use crate::departure::Departures;
 use crate::own_requests::{OwnRequests, Task};
+use crate::predecessor::Predecessor;
 use crate::probes::Probes;
 use crate::relay::Relay;
 use crate::sharing::Sharing;
@@ -24,11 +25,12 @@ const ARRIVAL_TIMEOUT: Span = Span::milliseconds(15_000);
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(crate) term: Term,
-    pub(crate) contacts: Contacts,
+    contacts: Contacts,
     pub(crate) own: OwnRequests,
     pub(crate) departures: Departures,
     pub(crate) announcements: Announcements,
-    pub(crate) probes: Probes,
+    probes: Probes,
+    predecessor: Predecessor,
     sharing: Sharing,
     relay: Relay,
     next_check: Instant,
@@ -45,6 +47,7 @@ impl Leader {
             departures: Departures::default(),
             announcements: Announcements::default(),
             probes: Probes::default(),
+            predecessor: Predecessor::default(),
             sharing: Sharing::default(),
             relay: Relay::default(),
             next_check: Instant(0),
@@ -52,15 +55,19 @@ impl Leader {
         }
     }
 
+    pub(crate) fn contacts(&self) -> impl Iterator<Item = &Contacts> {
+        [&self.contacts, &self.probes.contacts].into_iter().chain(&self.predecessor.awaited)
+    }
+
+    pub(crate) fn contacts_mut(&mut self) -> impl Iterator<Item = &mut Contacts> {
+        [&mut self.contacts, &mut self.probes.contacts].into_iter().chain(&mut self.predecessor.awaited)
+    }
+
     /// When [`Leader::turn`] has work, unless the state of the shard changes before.
     pub(crate) fn deadline(&self) -> Instant {
-        let deadlines = [
-            self.contacts.deadline(),
-            self.probes.contacts.deadline(),
-            self.own.deadline(),
-            self.departures.deadline(),
-        ];
-        deadlines.into_iter().flatten().fold(self.next_check, Instant::min)
+        let deadlines =
+            self.contacts().map(Contacts::deadline).chain([self.own.deadline(), self.departures.deadline()]);
+        deadlines.flatten().fold(self.next_check, Instant::min)
     }
 
     pub(crate) fn turn(&mut self, now: Now, shard: &Shard, cluster: &mut ClusterView<'_>) {
@@ -86,6 +93,7 @@ impl Leader {
         if let Some(witness) = self.probes.turn(now.monotonic, shard, cluster) {
             self.announcements.repeat(witness);
         }
+        self.predecessor.turn(now.monotonic, shard, cluster);
         if self.next_check <= now.monotonic {
             self.next_check = now.monotonic + CHECK_INTERVAL;
             self.announcements.retry(shard);
@@ -98,7 +106,7 @@ impl Leader {
         if shard.cleanup.is_some() && !self.departures.delays_cleanup(now.monotonic, shard) {
             self.own.submit(now, Task::Clean, &Operation::Clean, cluster);
         }
-        if shard.recovery.is_replaced {
+        if shard.recovery.is_replaced || !self.predecessor.is_replaceable() {
             self.departures = Departures::default();
             return cluster.hold_publishers(false);
         }
@@ -146,7 +154,8 @@ impl Leader {
         let problem =
             problem.or_else(|| self.announcements.problem(shard)).or_else(|| self.departures.problem(shard));
         let problem = problem.or_else(|| self.sharing.problem()).filter(|_| !shard.recovery.is_replaced);
-        let problems: Vec<String> = shard.recovery_problem().into_iter().chain(problem).collect();
+        let of_recovery = self.predecessor.problem().map(str::to_owned).or_else(|| shard.recovery_problem());
+        let problems: Vec<String> = of_recovery.into_iter().chain(problem).collect();
         let problem = Shard::shorten(&problems.join("; "));
         if problem == shard.problem && unreachable == shard.unreachable {
             return;

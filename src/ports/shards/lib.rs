@@ -1,7 +1,8 @@
 //! The connections between shards, and the work of a leader that moves slots.
 //!
 //! A shard changes another one only by sending it an [`Operation`](quorate_store::shards::Operation), which
-//! that shard executes through its log. Only leaders send, except for `changes`; any node receives.
+//! that shard executes through its log. Only leaders send, except for `changes` and `successor`; any node
+//! receives.
 //!
 //! Nothing here is needed after a restart: the next leader continues from the replicated state.
 //! `docs/internals/shards.md` has the protocol.
@@ -20,6 +21,8 @@
 //! | `changes` | orders the changes of these by this node's clients, and confirms them |
 //! | `relay` | sends published messages to the other shards |
 //! | `probes` | finds the shards that have failed |
+//! | `successor` | whether a node that returns was replaced in a recovery |
+//! | `predecessor` | whether a recovered shard may replace its old nodes |
 //! | `leader` | what a leader does, and when |
 //! | `port` | what the node calls |
 
@@ -34,8 +37,10 @@ mod leader;
 mod link;
 mod own_requests;
 mod port;
+mod predecessor;
 mod probes;
 mod relay;
 mod sharing;
+mod successor;
 
 pub use port::ShardPort;

@@ -5,11 +5,14 @@ use quorate_group::{
     Action, Buffers, Caller, Changes, ClusterView, ConnectionId, Outcome, Port, Read, Received,
 };
 use quorate_raft::Term;
+use quorate_store::shards::ShardId;
 
 use crate::callers::Callers;
 use crate::changes::{LockQueue, SharedChanges};
+use crate::contacts::Contacts;
 use crate::leader::Leader;
 use crate::link::Link;
+use crate::successor::SuccessorSearch;
 
 /// The connections of a node with other shards. In a cluster without shards, it does nothing.
 #[derive(Debug, Default)]
@@ -18,6 +21,7 @@ pub struct ShardPort {
     /// The callers that want to change users, functions or settings.
     lock: LockQueue,
     changes: SharedChanges,
+    successor: SuccessorSearch,
     /// `None` unless this node leads a shard.
     leader: Option<Box<Leader>>,
     /// The digest of the shard at the end of the last turn.
@@ -46,11 +50,12 @@ impl ShardPort {
     pub fn turn(&mut self, now: Now, clients: &dyn Port, cluster: &mut ClusterView<'_>) {
         self.callers.turn(now, &mut self.lock, cluster);
         self.changes.turn(now, &|id| clients.contains(id), cluster);
+        self.successor.turn(now.monotonic, cluster);
+        cluster.hold_keys(self.successor.holds_keys(cluster.store()));
         cluster.sockets().1.append(&mut self.opened);
         let term = term_led(cluster);
-        if let Some(former) = self.leader.take_if(|leader| Some(leader.term) != term) {
-            former.contacts.close(cluster);
-            former.probes.contacts.close(cluster);
+        if let Some(mut former) = self.leader.take_if(|leader| Some(leader.term) != term) {
+            former.contacts_mut().for_each(|contacts| std::mem::take(contacts).close(cluster));
             cluster.hold_publishers(false);
         }
         let has_news = std::mem::take(&mut self.has_news);
@@ -66,6 +71,11 @@ impl ShardPort {
     /// Whether [`ShardPort::deliver_changes`] needs the keys that log entries change.
     pub fn is_copying(&self) -> bool {
         self.leader.as_ref().is_some_and(|leader| leader.departures.is_copying())
+    }
+
+    /// Whether this node has stopped waiting for a shard to say if a recovery has replaced the node.
+    pub fn has_given_up_on(&self, shard: ShardId) -> bool {
+        self.successor.has_given_up_on(shard)
     }
 
     /// See [`Changes::announced_moves`].
@@ -102,6 +112,7 @@ impl ShardPort {
     pub fn deliver_changes(&mut self, changes: &Changes, cluster: &ClusterView<'_>) {
         let digest = cluster.store().shard_digest().wrapping_add(cluster.store().sharing_digest());
         self.has_news |= std::mem::replace(&mut self.shard_digest, digest) != digest
+            || self.successor.is_due(cluster)
             || term_led(cluster) != self.leader.as_ref().map(|leader| leader.term);
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.departures.is_copying()) else {
             return;
@@ -115,10 +126,16 @@ impl ShardPort {
         }
     }
 
+    /// All connections that this node has opened.
+    fn contacts(&self) -> impl Iterator<Item = &Contacts> {
+        let of_leader = self.leader.iter().flat_map(|leader| leader.contacts());
+        [&self.changes.requests.contacts].into_iter().chain(of_leader).chain(&self.successor.rounds)
+    }
+
     fn link(&mut self, id: ConnectionId) -> Option<&mut Link> {
         self.callers.link(id).or_else(|| self.changes.requests.contacts.link(id)).or_else(|| {
-            let Leader { contacts, probes, .. } = self.leader.as_deref_mut()?;
-            contacts.link(id).or_else(|| probes.contacts.link(id))
+            let of_leader = self.leader.iter_mut().flat_map(|leader| leader.contacts_mut());
+            of_leader.chain(&mut self.successor.rounds).find_map(|contacts| contacts.link(id))
         })
     }
 }
@@ -142,12 +159,7 @@ impl Port for ShardPort {
     }
 
     fn contains(&self, id: ConnectionId) -> bool {
-        self.callers.contains(id)
-            || self.changes.requests.contacts.contains(id)
-            || self
-                .leader
-                .as_ref()
-                .is_some_and(|it| it.contacts.contains(id) || it.probes.contacts.contains(id))
+        self.callers.contains(id) || self.contacts().any(|contacts| contacts.contains(id))
     }
 
     fn mark_readable(&mut self, id: ConnectionId) {
@@ -156,8 +168,7 @@ impl Port for ShardPort {
 
     fn reads(&mut self, _: Instant, reads: &mut Vec<Read>) {
         reads.extend(self.callers.reads());
-        reads.extend(self.changes.requests.contacts.reads());
-        reads.extend(self.leader.iter().flat_map(|it| it.contacts.reads().chain(it.probes.contacts.reads())));
+        reads.extend(self.contacts().flat_map(Contacts::reads));
     }
 
     fn receive(&mut self, id: ConnectionId, bytes: &[u8], received: Received) {
@@ -177,7 +188,8 @@ impl Port for ShardPort {
             return Some(now);
         }
         let of_leader = self.leader.as_ref().map(|leader| leader.deadline());
-        let deadlines = [self.callers.deadline(), self.changes.deadline(), of_leader];
+        let deadlines =
+            [self.callers.deadline(), self.changes.deadline(), self.successor.deadline(), of_leader];
         deadlines.into_iter().flatten().min().map(|deadline| deadline.max(now))
     }
 }

@@ -45,6 +45,11 @@ pub(crate) fn alias(id: ShardId) -> ShardId {
     ShardId(!id.0)
 }
 
+/// The generation of the caller's shard in the reply to a probe. Release 0.4.0 knows none.
+pub(crate) fn generation_in(reply: &Value) -> u64 {
+    if let Value::Integer(generation) = reply { u64::try_from(*generation).unwrap_or(0) } else { 0 }
+}
+
 impl Probes {
     /// Serves the connections, and records the responses. Returns a shard that knows a later generation of
     /// this one: these nodes were replaced or forgotten.
@@ -56,8 +61,8 @@ impl Probes {
     ) -> Option<ShardId> {
         let mut witness = None;
         for Response { from, reply, .. } in self.contacts.turn(now, alias(shard.id), shard, cluster) {
-            let own = shard.directory.generation(shard.id).cast_signed();
-            witness = witness.or(matches!(reply, Some(Value::Integer(known)) if known > own).then_some(from));
+            let known = reply.as_ref().map_or(0, generation_in);
+            witness = witness.or((known > shard.directory.generation(shard.id)).then_some(from));
             let sent_at = self.awaited.remove(&from).unwrap_or(now);
             if reply.is_some() || !shard.directory.contains(from) {
                 self.failing.remove(&from);

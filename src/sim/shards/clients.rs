@@ -241,7 +241,7 @@ impl ShardSet {
             if request.is_read() {
                 self.checker.check_served(shard, request.tag, sent_at)?;
             } else if matches!(request.kind, Kind::Checked(_) | Kind::Push) && !unfinished.is_uncertain {
-                self.note_acknowledged_write(shard, *number);
+                self.check_acknowledged_write(shard, *number, sent_at)?;
             }
             if !request.is_read() && request.is_repeatable() && !self.faults_stopped && self.prng.chance(100)
             {
@@ -259,8 +259,9 @@ impl ShardSet {
         {
             self.checker.counters.count(Situation::Redirected, true);
             client.routes.insert(request.tag, place);
-            let is_loop = place.0 == shard && self.checker.is_old(shard);
-            self.recoveries.redirects_to_itself = is_loop.then_some(shard);
+            if place.0 == shard && self.checker.is_old(shard) {
+                return fail("M11", format!("the old nodes of shard {shard} refer to themselves: {error}"));
+            }
         } else if workload::is_result(error) && !matches!(request.kind, Kind::Generated) {
             return Ok(());
         } else if error.contains("OOM ") {

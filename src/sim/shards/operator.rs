@@ -18,6 +18,7 @@ impl ShardSet {
     pub(super) fn next_administration(&mut self) -> Option<Request> {
         let (shard, command) = self
             .resume_shard()
+            .or_else(|| self.connect_successor())
             .or_else(|| self.add_shard())
             .or_else(|| self.remove_shard())
             .or_else(|| self.move_slots())?;
@@ -35,7 +36,7 @@ impl ShardSet {
 
     /// After the faults, does what the manual leaves to the operator.
     pub(super) fn help_shards(&mut self) {
-        if let Some((at, command)) = self.resume_shard() {
+        if let Some((at, command)) = self.resume_shard().or_else(|| self.connect_successor()) {
             self.administer(at, command);
         }
         for at in self.checker.members() {
@@ -59,6 +60,14 @@ impl ShardSet {
             self.checker.members().into_iter().find(|at| self.checker.shard(*at).is_some_and(has_lost))?;
         self.checker.coverage.excuse(Excuse::SlotsResumed);
         Some((at, words("shard.resume")))
+    }
+
+    /// Like `quorate shard add --no-balance`, for a recovered shard whose old nodes have returned first.
+    fn connect_successor(&self) -> Option<(usize, Vec<Vec<u8>>)> {
+        self.checker.members().into_iter().find_map(|at| {
+            let shard = self.checker.shard(at).filter(|it| it.problem.contains("old nodes still work"))?;
+            Some((at, [words(&format!("shard.join {}", shard.id)), vec![codec::encode(shard)]].concat()))
+        })
     }
 
     fn add_shard(&mut self) -> Option<(usize, Vec<Vec<u8>>)> {

@@ -115,12 +115,7 @@ impl ShardSet {
             }
         }
         self.abandon_requests();
-        self.history.check(&mut summary.sometimes)?;
-        // This comes last, so that it hides no other violation.
-        let Some(write) = self.recoveries.lost_write.take().filter(|_| self.options.bug.is_none()) else {
-            return Ok(());
-        };
-        fail("M11", write)
+        self.history.check(&mut summary.sometimes)
     }
 
     /// Stops the faults, and waits for the repairs and the members of each cluster. Returns their working

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_base::time::Span;
+use quorate_base::time::{Instant, Span};
 use quorate_raft::Position;
 use quorate_storage::disk::Survival;
 use quorate_store::{Rule, Store};
@@ -18,7 +18,7 @@ use crate::bug::Bug;
 use crate::events::Event;
 use crate::excuse::Excuse;
 use crate::feature::Feature;
-use crate::oracle::{Checked, Violation};
+use crate::oracle::{Checked, Violation, fail};
 use crate::settings::ELECTION_TIMEOUT;
 
 /// The faults go on for at least this number of events after a copy, and after a recovery.
@@ -32,12 +32,14 @@ pub(super) struct Recoveries {
     away: BTreeMap<usize, Vec<usize>>,
     /// The shard that is never recovered. All recovered ones find the others through it.
     witness: Option<usize>,
-    /// For each cluster that has returned: the shards that already knew its successor.
-    informed: BTreeMap<usize, Vec<usize>>,
-    /// Describes a write that old nodes have acknowledged although they could reach such a shard.
-    pub(super) lost_write: Option<String>,
-    /// The old cluster that has sent the latest `MOVED`, if that named the cluster itself.
-    pub(super) redirects_to_itself: Option<usize>,
+    returned: BTreeMap<usize, Returned>,
+}
+
+/// A lost cluster that runs again.
+struct Returned {
+    since: Instant,
+    /// The shards that knew its successor by then, unless faults may have kept them from saying so.
+    informed: Vec<usize>,
 }
 
 struct RecoveredData {
@@ -168,7 +170,7 @@ impl ShardSet {
         }
         let mut informed = self.checker.members();
         informed.retain(|other| self.checker.knows_successor(*other, at) && self.checker.knows(at, *other));
-        self.recoveries.informed.insert(at, informed);
+        self.recoveries.returned.insert(at, Returned { since: self.now, informed });
         // A client may have kept trying the old address.
         let idle = (0..self.clients.len() - 1).find(|client| self.clients[*client].is_idle());
         if let Some(client) = idle.filter(|_| self.options.bug.is_none() && self.prng.chance(500)) {
@@ -178,18 +180,35 @@ impl ShardSet {
         }
     }
 
-    /// Called when a cluster has committed a write of a client, and the reply has arrived.
-    pub(super) fn note_acknowledged_write(&mut self, at: usize, request: u64) {
-        let can_answer = |other: &&usize| {
-            let world = &self.worlds[**other];
-            (0..world.machines.len()).any(|machine| world.leads(machine))
-                && [(at, **other), (**other, at)].iter().all(|path| !self.links.cut.contains(path))
-        };
-        if let Some(other) = self.recoveries.informed.get(&at).into_iter().flatten().find(can_answer) {
-            self.recoveries.lost_write = Some(format!(
-                "the old nodes of shard {at} acknowledge request {request}, although they can reach shard \
-                 {other}, which knows their successor"
-            ));
+    /// Called after each event. Old nodes wait only briefly, and the stores of both sides can be behind. So a
+    /// shard no longer counts once an old node may have missed its answer for one of these reasons.
+    pub(super) fn note_missed_answers(&mut self) {
+        let processes = |at: usize| self.worlds[at].machines.iter().filter_map(|it| it.process.as_ref());
+        for (old, returned) in &mut self.recoveries.returned {
+            returned.informed.retain(|other| {
+                let [old_id, other_id] = [old, other].map(|at| id_of(self.checker.shard_of(*at)));
+                let generation = |store: &Store, id| {
+                    store.shard().filter(|it| it.directory.contains(id)).map(|it| it.directory.generation(id))
+                };
+                let all_know = |at: usize, id| {
+                    let mut active = processes(at).filter(|it| it.replica().status().leader.is_some());
+                    let known = generation(self.checker.store(*other), id);
+                    known.is_some() && active.all(|it| generation(it.replica().store(), id) == known)
+                };
+                !self.checker.is_old(*other)
+                    && all_know(*old, other_id)
+                    && all_know(*other, old_id)
+                    && !processes(*old).any(|it| it.node.ports.shards.has_given_up_on(other_id))
+            });
         }
+    }
+
+    /// M11: old nodes that have returned acknowledge no write if another shard can name their successor.
+    pub(super) fn check_acknowledged_write(&self, at: usize, request: u64, sent_at: Instant) -> Checked {
+        let returned = self.recoveries.returned.get(&at).filter(|it| it.since <= sent_at);
+        let informed = returned.and_then(|it| it.informed.first()).filter(|_| self.options.bug.is_none());
+        let Some(other) = informed else { return Ok(()) };
+        let write = format!("the old nodes of shard {at} acknowledge request {request}");
+        fail("M11", format!("{write}, although they can reach shard {other}, which knows their successor"))
     }
 }

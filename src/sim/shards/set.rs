@@ -220,6 +220,7 @@ impl ShardSet {
                 self.handle_event(event)?;
             }
         }
+        self.note_missed_answers();
         for shard in 0..self.worlds.len() {
             for event in std::mem::take(&mut self.worlds[shard].outside) {
                 self.handle_outside(shard, event)?;

@@ -234,8 +234,17 @@ impl Directory {
     /// Gives a shard its next generation, or `at_least` if that is higher.
     pub(super) fn begin_generation(&mut self, shard: ShardId, at_least: u64) {
         let generation = (self.generation(shard) + 1).max(at_least).min((u64::MAX >> GENERATION_SHIFT) - 1);
-        let claim = self.claim(shard).cloned().unwrap_or_default();
+        let mut claim = self.claim(shard).cloned().unwrap_or_default();
+        // Old nodes can get this claim, and would send their clients to themselves.
+        for node in &mut claim.nodes {
+            (node.client_address, node.tls_address) = Default::default();
+        }
         self.set_claim(shard, Claim { counter: generation << GENERATION_SHIFT, ..claim });
+    }
+
+    /// The claim of a shard, if it has not changed since [`Directory::begin_generation`].
+    pub(super) fn inherited_claim(&self, shard: ShardId) -> Option<&Claim> {
+        self.claim(shard).filter(|it| it.counter > 0 && it.counter.trailing_zeros() >= GENERATION_SHIFT)
     }
 
     /// Confirms the owner of refused slots, so that no recovery of the receiver brings an adoption back.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use quorate_base::time::WallClock;
 use serde::{Deserialize, Serialize};
 
-use super::directory::{Directory, ShardId};
+use super::directory::{Directory, ShardId, ShardNode};
 use super::error::ShardError;
 use super::slot_set::SlotSet;
 use super::state::Shard;
@@ -35,6 +35,11 @@ impl Shard {
     /// Whether a slot of this shard is not served because of a recovery.
     pub(super) fn is_withheld(&self, slot: u16) -> bool {
         self.recovery.is_unconfirmed || self.recovery.lost.contains(slot)
+    }
+
+    /// The nodes before a recovery, until the new ones have claimed the shard. Otherwise none.
+    pub fn old_nodes(&self) -> &[ShardNode] {
+        self.directory.inherited_claim(self.id).filter(|_| !self.has_left()).map_or(&[], |claim| &claim.nodes)
     }
 
     /// Why slots are not served because of a recovery, and what to do.

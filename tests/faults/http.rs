@@ -5,7 +5,8 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use super::client::Reply;
+use super::backup::succeed;
+use super::client::{Reply, command};
 use super::nodes::{Nodes, wait_until};
 
 /// Nodes with an HTTP port each.
@@ -51,6 +52,28 @@ fn probes_and_metrics_show_the_state_of_a_node() {
     wait_until("the leader steps down", || get(&nodes, leader, "/readyz").contains(" 503 "));
     assert!(get(&nodes, leader, "/readyz").ends_with("no leader is known\n"));
     assert!(get(&nodes, leader, "/livez").contains(" 200 "));
+}
+
+#[test]
+fn a_superseded_node_is_not_ready_and_sends_its_clients_away() {
+    let mut nodes = nodes("http-superseded", 3).started();
+    let (old, survivor) = (nodes.leader(), nodes.followers()[0]);
+    let (mut subscriber, mut blocked) = (nodes.client(old), nodes.client(old));
+    subscriber.run(&["SUBSCRIBE", "news"]);
+    blocked.send(&command(&["BLPOP", "jobs", "0"])).expect("it is open");
+    wait_until("the survivor has caught up", || get(&nodes, survivor, "/readyz").contains(" 200 "));
+    nodes.kill(survivor);
+    succeed(&nodes, &["recover", "--id", &survivor.to_string(), "--data", &format!("d{survivor}"), "--yes"]);
+    nodes.start(survivor, &[]);
+    let reason = "has superseded that of this node";
+    wait_until("the old node knows", || get(&nodes, old, "/readyz").contains(reason));
+    assert_eq!(nodes.info(old, "blocked_clients"), "0");
+    assert!(subscriber.is_closed());
+    nodes.await_log(old, reason);
+    for words in [&["GET", "a"][..], &["CLUSTER", "SLOTS"]] {
+        let reply = nodes.client(old).run_once(words);
+        assert!(matches!(&reply, Reply::Error(text) if text.contains(reason)), "{words:?}: {reply:?}");
+    }
 }
 
 #[test]

@@ -109,9 +109,12 @@ impl Group {
         let began_at = || roster.lineage(peers.cluster(), self.replica.store()).began_at();
         if !roster.replaces().is_empty() && now.wall.0.saturating_sub(began_at().0) < DECLARATION_MILLISECONDS
         {
-            let addresses =
-                roster.replaces().iter().filter_map(|text| Address::parse_only(text, Url::Peer).ok());
-            targets.extend((0..).map(Target::Replaced).zip(addresses));
+            // An address that a voter of this cluster has taken has no old node any more.
+            let voters = || membership.members().iter().filter(|member| !member.role.is_learner());
+            let declared = roster.replaces().iter().enumerate();
+            for (place, text) in declared.filter(|(_, text)| voters().all(|voter| *voter.note != ***text)) {
+                targets.extend(Address::parse_only(text, Url::Peer).map(|it| (Target::Replaced(place), it)));
+            }
         }
         targets
     }

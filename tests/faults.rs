@@ -72,6 +72,7 @@ mod faults {
     mod import_config;
     mod import_losses;
     mod io_threads;
+    mod kept_directories;
     mod large_commands;
     mod large_replies;
     mod large_values;

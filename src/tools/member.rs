@@ -70,7 +70,7 @@ pub fn command() -> Command {
                 "the id of the member",
             )),
             subcommand("keep", "remove all voters and missing nodes except these, one after the other").arg(
-                operand("ids", "ID,...", "the nodes that remain; they need not be members yet")
+                operand("ids", "ID,...", "the nodes that remain; ID=ADDRESS also adds a node")
                     .required(true)
                     .value_parser(id_list),
             ),
@@ -84,8 +84,20 @@ fn id_operand(name: &'static str, placeholder: &'static str, help: &'static str)
     operand(name, placeholder, help).required(true).value_parser(parse)
 }
 
-fn id_list(text: &str) -> Result<Vec<u16>, String> {
-    text.split(',').map(|id| parse_number("ID", id.trim(), &(0..=u16::MAX))).collect()
+/// A node in the list of `keep`.
+#[derive(Clone)]
+struct KeptNode {
+    id: u16,
+    address: Option<String>,
+}
+
+fn id_list(text: &str) -> Result<Vec<KeptNode>, String> {
+    let node = |text: &str| {
+        let (id, address) = text.split_once('=').map_or((text, None), |(id, address)| (id, Some(address)));
+        let address = address.map(peer_address).transpose()?;
+        Ok(KeptNode { id: parse_number("ID", id.trim(), &(0..=u16::MAX))?, address })
+    };
+    text.split(',').map(node).collect()
 }
 
 /// Checks the address before anything is changed. The nodes look up its host themselves.
@@ -135,7 +147,8 @@ pub(crate) fn describe_missing(id: u16) -> String {
 
 /// Removes the members and the missing nodes that are not listed, except for learners.
 fn keep(mut node: Connection, matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let ids: Vec<i64> = required::<Vec<u16>>(matches, "ids").into_iter().map(i64::from).collect();
+    let kept: Vec<KeptNode> = required(matches, "ids");
+    let ids: Vec<i64> = kept.iter().map(|node| node.id.into()).collect();
     // Without a linearizable read, a node that is cut off could answer with an old list.
     node.change(&["DBSIZE"])?;
     // In this order, a missing node that is added meanwhile is in one of the lists.
@@ -143,6 +156,7 @@ fn keep(mut node: Connection, matches: &ArgMatches) -> Result<ExitCode, Failure>
     if !members.iter().any(|member| ids.contains(&member.id) && member.role == "voter") {
         return Err(failed("nothing was done: none of these nodes is a voter".to_owned()));
     }
+    add_missing(&mut node, &kept, &members)?;
     members.retain(|member| !ids.contains(&member.id) && member.role != "learner");
     missing.retain(|id| !ids.contains(&i64::from(*id)));
     if members.is_empty() && missing.is_empty() {
@@ -160,6 +174,22 @@ fn keep(mut node: Connection, matches: &ArgMatches) -> Result<ExitCode, Failure>
         show(&format!("node {id} was removed, and can be stopped\n"))?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Adds the nodes that have an address and are no members. They need not run yet.
+fn add_missing(node: &mut Connection, kept: &[KeptNode], members: &[Member]) -> Result<(), Failure> {
+    for KeptNode { id, address } in kept {
+        let id = id.to_string();
+        let Some(address) = address.as_ref().filter(|_| role_of(members, &id).is_none()) else { continue };
+        // The node may have added itself meanwhile.
+        if let Err(failure) = node.change(&["RAFT.ADD", &id, address])
+            && role_of(&node.members()?, &id).is_none()
+        {
+            return Err(failure);
+        }
+        show(&format!("node {id} was added, and becomes a voter when it has caught up\n"))?;
+    }
+    Ok(())
 }
 
 /// Adds a voter, which can replace the member `old`. Returns the state of the new node.

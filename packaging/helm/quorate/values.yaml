@@ -146,5 +146,5 @@ restore:
   # Like backup.secret.
   secret: ""
 
-# After a lost majority: the pod with whose data its shard continues.
+# After a lost majority: the pod with whose data its shard continues. "quorate recover --choose" names it.
 recover: ""

@@ -3,13 +3,18 @@
 {{- $ids := until (int .Values.replicas) | join "," }}
 
 {{- /* Members and shards must leave before its pods are deleted. An upgrade knows what exists now; a rollback does not. */}}
+{{- /* A removed node with its old volume is not ready until it is added, and a rolling update would wait for it. */}}
 {{- $others := list }}{{ $allNodes := list }}{{ $keepAll := list }}{{ $keepPresent := list }}
 {{- range $number := until (int .Values.shards) }}
   {{- $addresses := include "quorate.shard.entry" (list $ $number) }}
   {{- $present := include "quorate.shard.presentReplicas" (list $ $number) }}
-  {{- $keep := list "member" "keep" $ids "--connect" $addresses }}
+  {{- $keep := list "member" "keep" (include "quorate.shard.peers" (list $ $number)) "--connect" $addresses }}
   {{- $keepAll = append $keepAll $keep }}
-  {{- if gt (int $present) (int $.Values.replicas) }}{{ $keepPresent = append $keepPresent $keep }}{{ end }}
+  {{- if gt (int $present) (int $.Values.replicas) }}
+    {{- $keepPresent = append $keepPresent (list "member" "keep" $ids "--connect" $addresses) }}
+  {{- else if and (int $present) (lt (int $present) (int $.Values.replicas)) }}
+    {{- $keepPresent = append $keepPresent $keep }}
+  {{- end }}
   {{- if $number }}{{ $others = append $others $addresses }}{{ end }}
   {{- $allNodes = append $allNodes (include "quorate.shard.clients" (list $ $number)) }}
 {{- end }}
@@ -51,7 +56,7 @@ data: { {{- $size }}: wanted}
 {{- end }}
 {{- if $keepPresent }}
 ---
-{{ include "quorate.job" (dict "root" $ "name" "shrink" "hook" "pre-upgrade" "commands" $keepPresent) }}
+{{ include "quorate.job" (dict "root" $ "name" "resize" "hook" "pre-upgrade" "commands" $keepPresent) }}
 {{- end }}
 ---
 {{ include "quorate.job" (dict "root" $ "name" "rollback" "hook" "pre-rollback" "commands" (prepend $keepAll $keepShards)) }}

@@ -417,6 +417,12 @@ fn raft(node: &NodeInfo) -> String {
             change.term.0, change.cause,
         );
     }
+    text + &members(node)
+}
+
+/// The part of the section `raft` about the members.
+fn members(node: &NodeInfo) -> String {
+    let (statistics, mut text) = (node.statistics.borrow(), String::new());
     for (name, nodes) in [
         ("stalled_disks", &statistics.stalled_disks),
         ("missing_members", &statistics.members.missing),

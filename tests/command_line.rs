@@ -257,7 +257,8 @@ fn nodes_accept_clients_over_ipv4_and_ipv6() {
 #[test]
 fn damaged_data_causes_exit_code_65_and_an_unusable_directory_74() {
     let folder = Folder::new("damage");
-    fs::create_dir_all(folder.path("data")).expect("a folder can be made");
+    fs::create_dir_all(folder.path("data/log")).expect("a folder can be made");
+    fs::write(folder.path("data/log/0000000000000001.wal"), "").expect("a file can be written");
     fs::write(folder.path("data/identity"), "not a number").expect("a file can be written");
     let places = ["--client", &folder.path("c"), "--peer", &folder.path("p")];
     let serve = |data: &str| run(&[&["serve", "--data", data, "--bootstrap"], &places[..]].concat());

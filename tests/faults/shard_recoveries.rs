@@ -60,7 +60,18 @@ fn old_nodes_do_not_take_back_a_recovered_shard() {
     recover(&mut set.0[1]);
     wait_until("it serves", || set.0[1].client(1).run_once(&["SET", "b", "new"]) == Reply::ok());
     let new = set.0[1].tcp_address(1).expect("it has one");
-    assert_fenced(&mut set, &new);
+    let moved = Reply::Error(format!("MOVED 3300 {new}"));
+    wait_until("the first shard knows the new node", || run(&mut set.client(0), "GET b") == moved);
+    // The old nodes find their successor at the address of a member, before they elect a leader.
+    [2, 3].into_iter().for_each(|node| set.0[1].start(node, &[]));
+    for node in [2, 3] {
+        wait_until("the old node is superseded", || {
+            let reply = set.0[1].client(node).run_once(&["SET", "b", "lost"]);
+            assert_ne!(reply, Reply::ok());
+            matches!(reply, Reply::Error(text) if text.contains("superseded"))
+        });
+    }
+    assert_eq!(run(&mut set.client(0), "GET b"), moved);
     assert_eq!(run(&mut set.0[1].client(1), "GET b"), Reply::bulk("new"));
 }
 

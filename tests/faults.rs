@@ -85,6 +85,8 @@ mod faults {
     mod long_commands;
     mod long_scripts;
     mod lost_disks;
+    mod member_health;
+    mod member_histories;
     mod members;
     mod memory_limit;
     mod migrate;

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 use quorate_test_support::client::Reply;
 use quorate_test_support::nodes::{Nodes, program, wait_until};
 
-fn cluster(name: &str) -> Nodes {
+pub(super) fn cluster(name: &str) -> Nodes {
     let mut nodes = Nodes::new(name, 3).with_election_timeout(400);
     [3, 1, 2].into_iter().for_each(|id| nodes.start(id, &[]));
     (1..=3).for_each(|id| nodes.await_ready(id));
@@ -19,7 +19,7 @@ fn tool(nodes: &Nodes, line: &str) -> Output {
 }
 
 /// Waits until each of these nodes has the key, and knows that exactly they are the voters.
-fn await_voters(nodes: &mut Nodes, ids: &[u16]) {
+pub(super) fn await_voters(nodes: &mut Nodes, ids: &[u16]) {
     let expected: Vec<String> = ids.iter().map(|id| format!("{id} voter")).collect();
     for id in ids {
         nodes.await_ready(*id);
@@ -32,9 +32,44 @@ fn await_voters(nodes: &mut Nodes, ids: &[u16]) {
     }
 }
 
-fn lose_disk(nodes: &mut Nodes, id: u16) {
+pub(super) fn lose_disk(nodes: &mut Nodes, id: u16) {
     nodes.kill(id);
     fs::remove_dir_all(nodes.data(id)).unwrap();
+}
+
+/// Writes a value through a node, and waits until all members have it.
+pub(super) fn replicate(nodes: &Nodes, id: u16, key: &str, value: &str) {
+    let mut client = nodes.client(id);
+    wait_until("a write succeeds", || client.run(&["SET", key, value]) == Reply::ok());
+    wait_until("all members have the write", || {
+        let others = nodes.info(id, "members").parse::<i64>().unwrap() - 1;
+        client.run(&["WAIT", &others.to_string(), "1000"]) == Reply::Integer(others)
+    });
+}
+
+/// Waits until the log has what the settings `peers` say. In the first round the leader gets the lists, in
+/// the second an earlier change ends, and in the third the entry is replicated.
+pub(super) fn await_lists(nodes: &Nodes) {
+    (0..3).for_each(|_| replicate(nodes, 1, "k", "v"));
+}
+
+/// Restarts these nodes one after the other, with the nodes up to `size` in `peers`.
+pub(super) fn change_peers(nodes: &mut Nodes, ids: &[u16], size: u16) {
+    nodes.size = size;
+    for id in ids {
+        nodes.kill(*id);
+        nodes.restart(*id);
+    }
+}
+
+/// Runs `member keep`. A leader rejects changes while the replies of a slow machine are late.
+pub(super) fn keep(nodes: &Nodes, ids: &str) {
+    wait_until("the other voters are removed", || {
+        let kept = tool(nodes, &format!("member keep {ids} --connect unix:c1"));
+        let is_late = String::from_utf8_lossy(&kept.stderr).contains("too few voters respond");
+        assert!(kept.status.success() || is_late, "{kept:?}");
+        !is_late
+    });
 }
 
 fn await_log(nodes: &Nodes, id: u16, text: &str) {
@@ -113,22 +148,24 @@ fn the_members_follow_the_setting_peers() {
     nodes.size = 5;
     (4..=5).for_each(|id| nodes.start(id, &[]));
     await_voters(&mut nodes, &[1, 2, 3, 4, 5]);
-    // The others have never listed them.
+    change_peers(&mut nodes, &[1, 2, 3], 5);
+    await_lists(&nodes);
+    change_peers(&mut nodes, &[1, 2, 3], 3);
     (4..=5).for_each(|id| nodes.kill(id));
     await_voters(&mut nodes, &[1, 2, 3]);
+    // They return with their data.
+    nodes.size = 5;
     (4..=5).for_each(|id| nodes.start(id, &[]));
+    change_peers(&mut nodes, &[1, 2, 3], 5);
     await_voters(&mut nodes, &[1, 2, 3, 4, 5]);
     let refused = tool(&nodes, "member keep 7,8 --connect unix:c1");
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    for _ in 0..2 {
-        let kept = tool(&nodes, "member keep 1,2,3,9 --connect unix:c1");
-        assert!(kept.status.success(), "{kept:?}");
-    }
+    (0..2).for_each(|_| keep(&nodes, "1,2,3,9"));
     await_voters(&mut nodes, &[1, 2, 3]);
-    // A removed node does not return at once, even if it restarts.
+    // A removed node does not return, even if it restarts.
     nodes.kill(4);
     nodes.start(4, &[]);
-    await_log(&nodes, 4, "it was just removed");
+    await_log(&nodes, 4, "it was removed");
     (2..=3).for_each(|id| nodes.kill(id));
     assert!(!tool(&nodes, "member keep 1,2,3 --connect unix:c1").status.success(), "its list may be old");
 }

@@ -103,6 +103,18 @@ fn a_cluster_with_version_8_replays_its_scripts_with_the_same_results() {
     }
 }
 
+/// Without the files `peers`, only the roster says which directories the members have.
+#[test]
+fn a_cluster_with_a_roster_knows_the_directories_of_its_members() {
+    check_streams("version-8-roster");
+    let mut nodes = Nodes::new("golden-roster", 3).with_manual_membership();
+    unpack("version-8-roster.tar.gz", &nodes);
+    fs::remove_file(nodes.data(1).join("peers")).unwrap();
+    fs::remove_dir_all(nodes.data(3)).unwrap();
+    [1, 3].into_iter().for_each(|id| nodes.start(id, &["--bootstrap"]));
+    nodes.await_log(3, "node 3 has come back with an empty disk");
+}
+
 #[test]
 fn two_shards_with_version_6_open_and_finish_their_move() {
     check_shards("version-6-shards.tar.gz");

@@ -2,6 +2,8 @@
 //!
 //! Meanwhile the cluster executes generated requests for all commands, and the nodes compare their data.
 
+mod origins;
+
 use std::path::Path;
 
 use quorate_base::prng::Prng;

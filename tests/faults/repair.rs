@@ -45,8 +45,10 @@ fn flip(path: &Path, text: &str) {
     file.write_all_at(&[bytes[offset] ^ 4], offset as u64).and_then(|()| file.sync_all()).expect("space");
 }
 
-fn flip_in_log(nodes: &Nodes, id: u16, text: &str) {
-    flip(&nodes.files(id, "log", ".wal")[0], text);
+pub(super) fn flip_in_log(nodes: &Nodes, id: u16, text: &str) {
+    let has_text = |path: &Path| String::from_utf8_lossy(&fs::read(path).expect("a segment")).contains(text);
+    let segments = nodes.files(id, "log", ".wal");
+    flip(segments.iter().find(|path| has_text(path)).expect("the log has the text"), text);
 }
 
 fn await_intact(nodes: &Nodes, id: u16) {

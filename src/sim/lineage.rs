@@ -16,6 +16,12 @@ use crate::world::World;
 const TIMEOUTS_TO_NOTICE: u64 = 15;
 
 impl Process {
+    /// Whether this node wants another one that is no member, and has its address.
+    fn misses(&self, id: NodeId) -> bool {
+        self.node.group.member_health(&self.node.peers).missing.contains(&id)
+            && self.node.peers.address(id).is_some()
+    }
+
     /// Whether this node takes another one for a member, and has its address.
     fn knows_member(&self, id: NodeId) -> bool {
         self.replica().membership().get(id).is_some() && self.node.peers.address(id).is_some()
@@ -60,11 +66,11 @@ impl World {
         Ok(ClusterId(self.prng.next_u64()))
     }
 
-    /// Whether a running node takes another machine for a member, has its address, and can reach it.
+    /// Whether a running node wants another machine as a member, has its address, and can reach it.
     pub(crate) fn calls(&self, from: usize, to: usize) -> bool {
         let (machine, id) = (&self.machines[from], NodeId(self.machines[to].id()));
         let process = machine.process.as_ref().filter(|_| !machine.is_paused && !self.is_foreign(from));
-        self.can_reach(from, to) && process.is_some_and(|it| it.knows_member(id))
+        self.can_reach(from, to) && process.is_some_and(|it| it.knows_member(id) || it.misses(id))
     }
 
     fn can_reach(&self, from: usize, to: usize) -> bool {

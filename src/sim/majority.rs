@@ -71,6 +71,7 @@ impl World {
     /// Returns `false` if the cluster cannot continue.
     pub(crate) fn await_members(&mut self, majority: &mut Vec<usize>) -> Result<bool, Violation> {
         self.stop_waiting_for_directories();
+        self.await_called_nodes()?;
         self.undo_changes_of_peers()?;
         self.check_lineage()?;
         self.empty_foreign_nodes()?;

@@ -2,12 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use quorate_raft::NodeId;
+
 use crate::bug::Bug;
 use crate::excuse::Excuse;
 use crate::fault::Fault;
-use crate::oracle::Checked;
-use crate::settings::Origin;
+use crate::oracle::{Checked, fail};
+use crate::settings::{ELECTION_TIMEOUT, Origin};
 use crate::world::World;
+
+/// How many election timeouts the replacement of lost disks may take.
+const TIMEOUTS_TO_RETURN: u64 = 100;
 
 /// The machines that nodes list, in ascending order.
 #[derive(Default)]
@@ -64,6 +69,35 @@ impl World {
         }
         let PeerLists { used, changed } = &self.lifecycle.peers;
         changed.get(&at).or(used.get(&at)).cloned()
+    }
+
+    /// L15: a voter that the leader calls gets its place back, whatever it lists.
+    pub(crate) fn await_called_nodes(&mut self) -> Checked {
+        let is_possible = self.settings.has_auto_membership()
+            && self.has_roster()
+            && !self.has_damaged_files()
+            && !self.has_broken_commands();
+        let Some(first @ (leader, _)) = self.latest_leader().filter(|_| is_possible) else { return Ok(()) };
+        let end = self.now + ELECTION_TIMEOUT.times(TIMEOUTS_TO_RETURN);
+        while self.latest_leader() == Some(first) && !self.lacks_majority(&[]) && self.bug.is_none() {
+            let Some(at) = (0..self.machines.len()).find(|at| self.waits_for(*at, leader)) else { break };
+            if self.now >= end {
+                return fail("L15", format!("node {at} is no member, although its leader {leader} calls it"));
+            }
+            let next = self.now + ELECTION_TIMEOUT;
+            while self.step(next)? {}
+        }
+        Ok(())
+    }
+
+    /// Whether a leader calls a node, and has yet to add its directory.
+    fn waits_for(&self, at: usize, leader: usize) -> bool {
+        let process = self.machines[leader].process.as_ref();
+        let member = process.and_then(|it| it.replica().membership().get(NodeId(self.machines[at].id())));
+        self.is_available(at)
+            && (self.has_directory(at) || self.lifecycle.empty.contains_key(&at))
+            && self.calls(leader, at)
+            && member.is_none_or(|it| !it.role.is_learner() && !self.has_disk_of(at, it.since))
     }
 
     /// Ends [`Fault::ChangePeers`].

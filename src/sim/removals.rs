@@ -68,7 +68,7 @@ impl World {
         }
     }
 
-    fn has_roster(&self) -> bool {
+    pub(crate) fn has_roster(&self) -> bool {
         let mut processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         processes.any(|process| process.replica().store().version().has(Rule::Rosters))
     }

@@ -20,6 +20,7 @@ use super::inquirer::{Answers, Inquirer, Question, Reply};
 use super::message::{Answer, Inquiry};
 use super::waiting::Waiting;
 use crate::peers::call_interval_max;
+use crate::succession::inviter;
 
 /// With fewer nodes in `peers`, their empty disks say too little, so the node waits for calls of others.
 const CONCLUSIVE_PEERS_MIN: usize = 3;
@@ -141,6 +142,9 @@ impl Newcomer {
 
     /// Returns what to send back for the inquiry of another node.
     pub fn answer(&mut self, bytes: &[u8]) -> Vec<u8> {
+        if let Some((member, address)) = inviter(bytes, &self.inquirer.settings.key) {
+            self.record_call(member, &address);
+        }
         let own = &self.inquirer.settings;
         let inquiry = match Inquiry::decode(bytes, own) {
             Ok(inquiry) => inquiry,

@@ -14,6 +14,7 @@ mod turn;
 
 use std::collections::BTreeMap;
 
+pub(crate) use probe::inviter;
 pub use probe::is_probe;
 use probe::{Probe, Purpose};
 use quorate_base::prng::Prng;
@@ -34,6 +35,8 @@ enum Target {
     Member(NodeId),
     /// The setting `peers` has it for this node, which is no member.
     Listed(NodeId),
+    /// It belongs to this node, which is wanted as a member.
+    Missing(NodeId),
     /// It has this place among the addresses that the cluster replaces.
     Replaced(usize),
 }
@@ -80,7 +83,7 @@ impl Succession {
     /// The nodes that run with the data of another cluster.
     pub(crate) fn foreign(&self) -> impl Iterator<Item = NodeId> {
         self.searches.iter().filter(|(_, search)| search.is_foreign).filter_map(|(target, _)| match target {
-            Target::Member(id) | Target::Listed(id) => Some(*id),
+            Target::Member(id) | Target::Listed(id) | Target::Missing(id) => Some(*id),
             Target::Replaced(_) => None,
         })
     }
@@ -106,7 +109,11 @@ impl Succession {
                 continue;
             }
             let is_foreign = last.is_some_and(|search| search.is_foreign && search.open.is_none());
-            let purpose = if let Target::Replaced(_) = target { Purpose::Supersede } else { Purpose::Ask };
+            let purpose = match target {
+                Target::Replaced(_) => Purpose::Supersede,
+                Target::Missing(_) => Purpose::Invite,
+                Target::Member(_) | Target::Listed(_) => Purpose::Ask,
+            };
             let nonce = self.prng.next_u64();
             let bytes = Probe { purpose, nonce, ..own.clone() }.encode(key);
             self.searches

@@ -17,6 +17,8 @@ pub(super) enum Purpose {
     /// The operator has declared that the sender's cluster replaces the node at the receiver's address.
     Supersede,
     Answer,
+    /// The receiver is wanted as a member. It may not have the address of any.
+    Invite,
 }
 
 /// A node introduces itself.
@@ -49,4 +51,9 @@ impl Probe {
 /// Whether a connection has brought a probe, which a node without a cluster cannot answer.
 pub fn is_probe(bytes: &[u8], key: &ClusterKey) -> bool {
     Probe::decode(bytes, key).is_some()
+}
+
+/// The sender and its address, if these bytes are a probe for a missing member.
+pub(crate) fn inviter(bytes: &[u8], key: &ClusterKey) -> Option<(NodeId, Box<str>)> {
+    Probe::decode(bytes, key).filter(|it| it.purpose == Purpose::Invite).map(|it| (it.from, it.address))
 }

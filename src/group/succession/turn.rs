@@ -98,13 +98,12 @@ impl Group {
         let rejecting = peers.rejecting().filter(|(id, _)| membership.get(*id).is_some());
         let mut targets: Vec<_> =
             rejecting.map(|(id, address)| (Target::Member(id), address.clone())).collect();
-        let listed = |id| Some((Target::Listed(id), peers.first_address(id)?));
-        // A missing node may not have the address of any member.
-        targets.extend(roster.missing().filter_map(listed));
+        targets
+            .extend(roster.missing().filter_map(|id| Some((Target::Missing(id), peers.first_address(id)?))));
         if roster.has_predecessor() || membership.members().len() == 1 && !self.leads() {
             let unknown =
                 peers.listed().filter(|id| roster.wants(*id).is_none() && membership.get(*id).is_none());
-            targets.extend(unknown.filter_map(listed));
+            targets.extend(unknown.filter_map(|id| Some((Target::Listed(id), peers.first_address(id)?))));
         }
         let began_at = || roster.lineage(peers.cluster(), self.replica.store()).began_at();
         if !roster.replaces().is_empty() && now.wall.0.saturating_sub(began_at().0) < DECLARATION_MILLISECONDS

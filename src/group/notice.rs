@@ -200,7 +200,7 @@ impl Notice {
             }
             Notice::Superseded { by } => format!(
                 "the cluster at {by} was recovered or restored from this one, and has superseded it. This \
-                 node keeps its data, and does not serve; see 'The majority is lost' in docs/operations.md"
+                 node keeps its data, and does not serve; see 'Two clusters run' in docs/operations.md"
             ),
             Notice::NotAdded(text) => text.clone(),
             _ => return None,

@@ -14,12 +14,11 @@ use quorate_storage::node_files::NodeFiles;
 
 use crate::administrator::Administrator;
 use crate::bug::Bug;
-use crate::directories::Directories;
+use crate::directories::{Directories, Witness};
 use crate::events::Event;
 use crate::excuse::Excuse;
 use crate::fault::Fault;
 use crate::newcomers::EmptyProcess;
-use crate::older_copies::Witness;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, fail};
 use crate::peer_lists::PeerLists;

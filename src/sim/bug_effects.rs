@@ -359,9 +359,7 @@ impl World {
 
     /// Injects bugs into a message. Returns how many copies of it arrive.
     fn alter_message(&mut self, bug: Bug, at: usize, from: usize, message: &mut PeerMessage) -> usize {
-        if self.is_vote_withheld(from, message)
-            || matches!((bug, &message), (Bug::IgnoreCommitReports, PeerMessage::Committed(_)))
-        {
+        if self.is_vote_withheld(from, message) || self.is_report_ignored(message) {
             return 0;
         }
         let now = self.local_time(at);

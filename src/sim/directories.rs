@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::identity::{ClusterId, Incarnation};
-use quorate_raft::{Index, NodeId};
+use quorate_raft::{Index, NodeId, Position};
 use quorate_storage::disk::{SimDisk, Survival};
 
 use crate::auto_membership::Formatting;
@@ -30,6 +30,16 @@ pub(crate) struct Directories {
     pub(crate) returned: BTreeSet<usize>,
     /// The machines whose directory comes from an older copy.
     pub(crate) rolled_back: BTreeSet<usize>,
+}
+
+/// A process that was running when a node started with an older copy.
+#[derive(Clone, Copy)]
+pub(crate) struct Witness {
+    pub(crate) at: usize,
+    /// The machine with the copy.
+    pub(crate) of: usize,
+    /// What the witness knew to be committed then.
+    pub(crate) commit: Position,
 }
 
 /// A directory, and what the simulator knows about it.

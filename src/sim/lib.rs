@@ -32,8 +32,8 @@
 //! Two things show that the checks are effective: each injected [`Bug`] must be found, and [`Sometimes`]
 //! counts how often the runs reach each rare situation. [`shrink()`] reduces a failing run.
 //!
-//! A [`CoverageReport`] shows which faults and features have met, and each [`Excuse`] for a check that was left
-//! out.
+//! A [`CoverageReport`] shows which faults and features have met, and each [`Excuse`] for a check that was
+//! left out.
 
 mod abandoned;
 mod administrator;

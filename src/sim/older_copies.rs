@@ -3,23 +3,16 @@
 //! It cannot know what it has lost until a node that knows better has reached it. From then on, it votes for
 //! no log without the entries that this node had committed (D13). Before that, a wrong vote ends the run.
 
-use quorate_raft::{NodeId, Position};
+use quorate_group::peers::PeerMessage;
+use quorate_raft::NodeId;
 use quorate_store::Rule;
 
+use crate::bug::Bug;
+use crate::directories::Witness;
 use crate::excuse::Excuse;
-use crate::oracle::Violation;
+use crate::oracle::{Checked, Violation};
 use crate::wires::{End, Wire};
 use crate::world::World;
-
-/// A process that was running when a node started with an older copy.
-#[derive(Clone, Copy)]
-pub(crate) struct Witness {
-    at: usize,
-    /// The machine with the copy.
-    of: usize,
-    /// What the witness knew to be committed then.
-    commit: Position,
-}
 
 impl World {
     /// Called when a machine starts a process.
@@ -89,9 +82,14 @@ impl World {
         is_excused
     }
 
-    /// The fault for the bug in this: a follower falls behind, the other one returns to that state, and the
+    /// Whether the bug of the run drops this message.
+    pub(crate) fn is_report_ignored(&self, message: &PeerMessage) -> bool {
+        self.bug == Some(Bug::IgnoreCommitReports) && matches!(message, PeerMessage::Committed(_))
+    }
+
+    /// The fault for that bug: a follower falls behind, the other one returns to that state, and the
     /// two reach each other.
-    pub(crate) fn roll_back_beside_lagging_node(&mut self, leader: usize) -> crate::oracle::Checked {
+    pub(crate) fn roll_back_beside_lagging_node(&mut self, leader: usize) -> Checked {
         let [lagging, other] = [1, 2].map(|step| (leader + step) % self.machines.len());
         if self.network.cut.is_empty() {
             self.copy_directories();

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! empty node       leader
-//! Inquiry    ->             removes the member with this id, if that has stopped replying, and keeps its seat
+//! Inquiry    ->             keeps a seat, and removes a member with this id that has stopped replying
 //! Inquiry    ->
 //!            <-    Join     the cluster, and the first log entry that may add the node
 //! (formats its directory, and starts)

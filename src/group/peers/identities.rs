@@ -45,7 +45,7 @@
 //! These do not apply to nodes with `auto-membership`.
 //!
 //! * Releases before cluster version 8 do not name that entry. While a new node receives the log from such a
-//!   leader, it may take the entry of an earlier member for its own.
+//!   leader, it may take the entry of an earlier member for its own, unless that member was the only voter.
 //! * If a founder is wiped and bootstrapped again before the log names it, and before this node has ever been
 //!   connected to it, this node does not notice, since there is nothing to compare with.
 //!
@@ -198,6 +198,8 @@ impl PeerIdentities {
     /// stored, because an entry that adds a member can be truncated and replaced by another one at the same
     /// index.
     pub fn configure(&mut self, peers: &[NodeId], membership: &Membership) -> Vec<NodeId> {
+        let own_record = self.recorded.get(&self.node).copied();
+        self.ignore_lone_predecessor(membership);
         let added_by = |id: NodeId| membership.get(id).map(|member| member.since);
         // A node that was removed and added again first receives old log entries. In them, its id belongs to
         // the founder that it replaces, which was added at index 0.
@@ -213,11 +215,12 @@ impl PeerIdentities {
         self.voters = voters.map(|member| member.id).collect();
         self.peers = peers.iter().map(|id| (*id, added_by(*id))).collect();
         // `peers` contains a removed member until its removal is committed.
-        let keeps_own = self.has_lost_disk || self.first_entry > Index(0);
+        let keeps_own = self.has_lost_disk || self.first_entry > Index(0) || self.began_empty();
         let keeps_other = |id: &NodeId| self.keeps_records || self.peers.contains_key(id);
         let is_kept = |id: &NodeId| if *id == self.node { keeps_own } else { keeps_other(id) };
         let mut changed: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
         self.recorded.retain(|id, _| !changed.contains(id));
+        changed.extend((self.recorded.get(&self.node) != own_record.as_ref()).then_some(self.node));
         for id in peers.iter().filter(|id| **id != self.node) {
             if let Some(known) = self.known(*id)
                 && self.recorded.insert(*id, known) != Some(known)
@@ -226,6 +229,29 @@ impl PeerIdentities {
             }
         }
         changed
+    }
+
+    /// The record under its own id of a node that has joined, and has not found that id in the log yet.
+    fn empty_mark(&self) -> MemberIdentity {
+        MemberIdentity { added_by: Index(0), incarnation: self.incarnation }
+    }
+
+    fn began_empty(&self) -> bool {
+        !self.is_founder && self.recorded.get(&self.node) == Some(&self.empty_mark())
+    }
+
+    /// A node that joins is a learner first. So if the log begins with its id as the only voter, that is the
+    /// first node of a restored cluster. A leader of an earlier release does not say so.
+    fn ignore_lone_predecessor(&mut self, membership: &Membership) {
+        let (node, mark) = (self.node, self.empty_mark());
+        if membership.members().is_empty() && !self.is_founder && !self.keeps_records {
+            self.recorded.entry(node).or_insert(mark);
+        } else if let Some(member) = membership.get(node).filter(|_| self.began_empty()) {
+            self.recorded.remove(&node);
+            if membership.has_quorum(|id| id == node) {
+                self.set_first_entry(member.since.next());
+            }
+        }
     }
 
     /// The roster of the latest configuration.
@@ -673,6 +699,23 @@ mod tests {
         configure(&mut damaged, &naming(founders(), OLD_DISK));
         assert_eq!(damaged.check(&hello_of_3(NEW_DISK, None, 1)), Ok(()));
         assert!(damaged.check(&hello_of_3(OLD_DISK, Some(&founders()), 1)).is_err());
+    }
+
+    #[test]
+    fn a_node_that_began_empty_is_not_the_first_node_of_a_restored_cluster() {
+        let start = |recorded| PeerIdentities::new(NodeId(3), NEW_DISK, false, recorded);
+        let mut empty = start(BTreeMap::new());
+        assert_eq!(empty.configure(&[], &Membership::default()), [NodeId(3)], "the mark must be stored");
+        let (mut restored, mut joined) = (start(BTreeMap::new()), start(empty.recorded().clone()));
+        for (node, abstains) in [(&mut restored, false), (&mut joined, true)] {
+            configure(node, &Membership::of_single_voter(NodeId(3), Index(5)));
+            assert_eq!(node.must_abstain(false), abstains);
+        }
+        for node in [&mut joined, &mut empty] {
+            configure(node, &with_node_3_again());
+            configure(node, &Membership::of_single_voter(NodeId(3), ADDED_AGAIN));
+            assert!(!node.must_abstain(false), "it has become the only voter");
+        }
     }
 
     #[test]

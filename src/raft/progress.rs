@@ -381,9 +381,15 @@ impl Progress {
         self.matched = self.matched.max(index);
         self.rejections = 0;
         self.next = self.next.max(self.matched.next());
-        // A snapshot transfer continues until the follower has all entries that the snapshot includes.
-        if !matches!(self.state, ProgressState::Snapshot(transfer) if index < transfer.id.last.index) {
-            self.state = ProgressState::Replicate;
+        match self.state {
+            // A snapshot transfer continues until the follower has all entries that the snapshot includes.
+            ProgressState::Snapshot(transfer) if index < transfer.id.last.index => {}
+            // Nothing is in flight. If `next` stayed further ahead, an idle leader would never learn that the
+            // follower has the entries in between, and so would not let it commit them.
+            ProgressState::Snapshot(_) => {
+                (self.state, self.next) = (ProgressState::Replicate, self.matched.next())
+            }
+            ProgressState::Probe | ProgressState::Replicate => self.state = ProgressState::Replicate,
         }
         while self.inflight.pop_front_if(|append| append.last <= index).is_some() {}
         // The follower works, so replies that are still expected get the full time again.
@@ -662,6 +668,13 @@ mod tests {
         follower.connection_reset(Instant(30));
         follower.use_newest_snapshot(snapshot(8));
         assert_eq!((next_chunk(&follower), follower.pinned_snapshot()), (Some(100), Some(snapshot(7))));
+    }
+
+    #[test]
+    fn the_entries_after_a_snapshot_follow_even_if_they_were_sent_before() {
+        let mut follower = follower_with_snapshot();
+        follower.record_match(Instant(20), Index(7), &config());
+        assert_eq!((follower.state, follower.next), (ProgressState::Replicate, Index(8)));
     }
 
     #[test]

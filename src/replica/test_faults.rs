@@ -37,7 +37,8 @@ pub fn corrupt(store: &mut Store, number: u64) {
 
 /// The node on this thread, if the command has this bug there.
 fn affected(invocation: &Invocation<'_>, bug: &str) -> Option<NodeId> {
-    let node = NODE.get()?;
+    // The bug is in the command of a client, not in the eviction of its key.
+    let node = NODE.get().filter(|_| invocation.command.name != "_evict")?;
     let is_named = |word: &[u8]| {
         let nodes = str::from_utf8(word).ok().and_then(|word| word.strip_prefix(bug)?.split(':').next());
         nodes.is_some_and(|nodes| nodes == "all" || nodes.split(',').any(|id| id.parse() == Ok(node.0)))

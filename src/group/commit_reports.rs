@@ -4,6 +4,9 @@
 //! then votes for no log without these entries. That is right for every node, so it needs no proof of a loss.
 //! A node that was the leader also knows what the receiver has acknowledged. If that is missing, the receiver
 //! counts as damaged.
+//!
+//! A copy from a time when the node was the only voter needs no votes, and may have continued by itself. Its
+//! log is then long enough, but lacks the members that have joined since. It yields to them.
 
 use quorate_base::identity::Incarnation;
 use quorate_base::time::Instant;
@@ -13,7 +16,7 @@ use quorate_store::Rule;
 use crate::group::send_if_supported;
 use crate::peers::{PeerMessage, Peers};
 use crate::records::Report;
-use crate::{CommitReport, Group};
+use crate::{CommitReport, Group, Notice, Roster};
 
 impl Group {
     /// If this node leads, records which committed entries its followers have on their disks.
@@ -38,15 +41,27 @@ impl Group {
         let report = CommitReport {
             directory: known.incarnation,
             commit,
+            is_in_roster: Roster::of(self.replica.applied_membership()).identity(self.id()).is_some(),
             acknowledged: acknowledged.min(commit.index),
         };
         send_if_supported(to, Rule::CommitReports, &PeerMessage::Committed(report), peers);
     }
 
     /// Handles a report, before any later request for a vote. `own` is the directory of this node.
-    pub(crate) fn receive_commit_report(&mut self, now: Instant, report: CommitReport, own: Incarnation) {
+    pub(crate) fn receive_commit_report(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        report: CommitReport,
+        own: Incarnation,
+    ) {
         if report.directory != own {
             return;
+        }
+        let should_know = report.is_in_roster && self.replica.status().last >= report.commit;
+        if should_know && !self.is_superseded() && Roster::of(self.replica.membership()).has_never_had(from) {
+            self.succession.supersede(&format!("node {}", from.0));
+            self.file_checks.note_damage(Notice::ContinuedOlderCopy { member: from });
         }
         self.replica.record_commit(now, report.commit);
         if self.replica.status().last.index < report.acknowledged && !self.lacks_entries() {

@@ -61,6 +61,7 @@ pub enum Notice {
     EntriesMissing { first: Index, last: Index },
     LogRepaired,
     OlderCopy { last: Index },
+    ContinuedOlderCopy { member: NodeId },
     Superseded { by: Box<str> },
 }
 
@@ -155,6 +156,7 @@ impl Notice {
                 | Notice::FileDamaged(_)
                 | Notice::EntriesMissing { .. }
                 | Notice::OlderCopy { .. }
+                | Notice::ContinuedOlderCopy { .. }
                 | Notice::Superseded { .. }
         )
     }
@@ -367,6 +369,11 @@ impl Notice {
                 "the log ends at entry {}, but this node has acknowledged later ones: its directory is an \
                  older copy, or its disk has lost writes. It does not lead until it has them again",
                 last.0
+            ),
+            Notice::ContinuedOlderCopy { member } => format!(
+                "this node has continued from an older copy of its directory, made before node {} joined. It \
+                 keeps its data, and counts as superseded; see 'Two clusters run' in docs/operations.md",
+                member.0
             ),
             Notice::LogRepaired => "repaired the log with the entries of other nodes".to_owned(),
             _ => return None,

@@ -93,7 +93,7 @@ impl Group {
         match message {
             PeerMessage::Raft(envelope, clocks) => self.receive_raft(now, from, envelope, clocks),
             PeerMessage::Progress(progress) => self.replica.receive_progress(from, progress),
-            PeerMessage::Committed(report) => self.receive_commit_report(now.monotonic, report, own),
+            PeerMessage::Committed(report) => self.receive_commit_report(now.monotonic, from, report, own),
             other => return Some(other),
         }
         None

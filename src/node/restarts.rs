@@ -75,7 +75,8 @@ impl Node {
         };
         let wanted = membership.members().iter().filter(is_wanted).count()
             + self.group.member_health(&self.peers).missing.len();
-        (membership.has_quorum(|node| node != own) || wanted >= 3)
+        !self.group.is_superseded()
+            && (membership.has_quorum(|node| node != own) || wanted >= 3)
             && membership.has_quorum(|node| node == own || others.contains(&node))
             && !membership.has_quorum(|node| others.contains(&node))
     }

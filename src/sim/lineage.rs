@@ -95,7 +95,10 @@ impl World {
             let leader = machine.process.as_ref().and_then(|it| it.replica().status().leader);
             let is_member = |at: usize| {
                 let id = NodeId(self.machines[at].id());
-                machine.process.as_ref().is_some_and(|it| it.knows_member(id))
+                machine
+                    .process
+                    .as_ref()
+                    .is_some_and(|it| it.knows_member(id) && it.replica().membership().will_vote(id))
             };
             let counts = |at: usize| self.lifecycle.is_declared || is_member(at);
             if is_old(self, old)

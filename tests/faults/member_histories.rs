@@ -165,3 +165,27 @@ fn a_volume_that_returns_to_a_new_cluster_is_reported() {
     nodes.restart(3);
     assert_eq!(await_status(&nodes, "unix:c1", 0, "")["foreign_nodes"], json!([]));
 }
+
+#[test]
+fn a_copy_that_has_continued_alone_yields_to_the_later_members() {
+    let mut nodes = Nodes::new("lone-copy", 1).with_election_timeout(400).started();
+    nodes.kill(1);
+    nodes.copy_data(1);
+    nodes.size = 3;
+    nodes.start_all();
+    await_voters(&mut nodes, &[1, 2, 3]);
+    await_lists(&nodes);
+    replicate(&nodes, 1, "k", "of three");
+    (2..=3).for_each(|id| nodes.kill(id));
+    roll_back(&mut nodes, 1);
+    // This gives it the higher term.
+    for _ in 0..4 {
+        nodes.restart(1);
+        replicate(&nodes, 1, "k", "of one");
+        nodes.kill(1);
+    }
+    nodes.restart(1);
+    (2..=3).for_each(|id| nodes.start(id, &[]));
+    wait_until("the copy stops", || nodes.data(1).join("successor").exists());
+    wait_until("the others serve", || nodes.client(2).run(&["GET", "k"]) == Reply::bulk("of three"));
+}

@@ -148,6 +148,13 @@ fn a_rehearsal_stops_nothing_and_a_declared_successor_does() {
             let info = new.client(1).run(&["INFO", "raft"]);
             matches!(info, Reply::Bulk(text) if String::from_utf8_lossy(&text).contains("foreign_nodes:2,3"))
         });
+        // Nor does the mistake of adding its machine.
+        wait_until("it is added", || old.client(2).run(&["RAFT.ADD", "4", &peer(&new, 1)]) == Reply::ok());
+        wait_until("it is found", || {
+            let info = old.client(2).run(&["INFO", "raft"]);
+            matches!(info, Reply::Bulk(text) if String::from_utf8_lossy(&text).contains("foreign_nodes:4"))
+        });
+        run(&old, "member remove 4 --connect unix:c2");
         (1..=3).for_each(|id| write(&old, id, "old"));
         new.kill(1);
         fs::remove_dir_all(new.data(1)).unwrap();

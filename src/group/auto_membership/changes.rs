@@ -5,7 +5,7 @@ use quorate_raft::{Change, ChangeOutcome, ChangeRejection, Member, MemberRole, N
 use quorate_replica::{AdminRequest, Event, Replica, Reply, ReplyTo, Response};
 use quorate_store::Rule;
 
-use super::message::{Answer, Formatted, Inquiry};
+use super::message::{Answer, Inquiry};
 use crate::Notice;
 use crate::peers::Peers;
 use crate::roster::Roster;
@@ -67,6 +67,10 @@ impl Changes<'_> {
     fn add(&mut self, inquiry: &Inquiry) -> Answer {
         let (node, mut roster) = (inquiry.from, Roster::of(self.replica.membership()));
         let Some(removed_at) = self.replica.removed_at(node) else { return Answer::InProgress };
+        let is_stranger = roster.wants(node).is_none() && *self.replaced != Some(node) && has_data(inquiry);
+        if is_stranger && self.has_roster() {
+            return refused(REMOVED);
+        }
         // The log may contain entries that have added an earlier directory with this id.
         if inquiry.directory.is_some_and(|directory| directory.first_entry > removed_at) {
             let change = Change::AddVoter { id: node, note: (&*inquiry.address).into(), replaces: None };
@@ -74,13 +78,11 @@ impl Changes<'_> {
             return self.begin(&change, &roster, Some(Notice::Adding { node }));
         }
         let join = Answer::Join(self.peers.cluster(), removed_at.next());
-        let has_data = |directory: Formatted| directory.added_by.is_some() || directory.unique_id.is_some();
         let voters = self.replica.membership().members().iter().filter(|it| it.role != MemberRole::Learner);
         match (roster.wants(node), inquiry.directory) {
             (Some(true), _) => join,
-            (None, _) if *self.replaced == Some(node) => join,
             (Some(false), Some(_)) => refused(REMOVED),
-            (None, Some(directory)) if has_data(directory) => refused(REMOVED),
+            _ if is_stranger => refused(REMOVED),
             _ if voters.count() >= VOTERS_MAX => too_many_members(),
             _ if !self.has_roster() => join,
             _ => {
@@ -104,6 +106,8 @@ impl Changes<'_> {
             Answer::InProgress
         } else if member.role == MemberRole::Learner {
             refused("a learner has its id; remove the learner, or start this node with the setting join")
+        } else if has_data(inquiry) && !member.note.is_empty() && *member.note != *inquiry.address {
+            refused("it was replaced by a node at another address. Stop it, or empty its data directory")
         } else if !self.replica.has_stopped_replying(self.now.monotonic, node) {
             refused("a member with its id is running, and has another data directory")
         } else {
@@ -157,6 +161,11 @@ pub(crate) fn administrate(
     }
     replica.on(now, Event::Admin(reply_to, request));
     None
+}
+
+/// Whether the asking node has received a part of the log.
+fn has_data(inquiry: &Inquiry) -> bool {
+    inquiry.directory.is_some_and(|directory| directory.added_by.is_some() || directory.unique_id.is_some())
 }
 
 fn removing(node: Option<NodeId>) -> Change {

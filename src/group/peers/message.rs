@@ -153,4 +153,6 @@ pub struct CommitReport {
     pub(crate) commit: Position,
     /// A committed entry that the receiver has had on its disk.
     pub(crate) acknowledged: Index,
+    /// Whether a committed roster names the directory of the sender.
+    pub(crate) is_in_roster: bool,
 }

@@ -131,6 +131,11 @@ impl Roster {
         self.seats.get(&id).map(Seat::is_wanted)
     }
 
+    /// Whether no earlier roster of this log had a seat for a node.
+    pub(crate) fn has_never_had(&self, id: NodeId) -> bool {
+        (1..FORMER_MAX).contains(&self.seats.len()) && !self.seats.contains_key(&id)
+    }
+
     /// The nodes that should be voters, and are no members.
     pub(crate) fn missing(&self) -> impl Iterator<Item = NodeId> {
         self.seats.iter().filter(|(_, seat)| seat.since.is_none() && seat.is_wanted()).map(|(id, _)| *id)
@@ -158,8 +163,14 @@ impl Roster {
             // Every node lists itself.
             let says = |voter| list_of(voter).filter(|_| voter != *id).map(|list| list.contains(id));
             let majority_says = |is_listed| membership.has_quorum(|voter| says(voter) == Some(is_listed));
+            // Of two voters, the other one is no majority.
+            let is_listed_by_both = || {
+                !membership.has_quorum(|voter| voter != *id)
+                    && membership.has_quorum(|voter| voter == *id || says(voter) == Some(true))
+                    && !membership.has_quorum(|voter| voter == *id)
+            };
             seat.wish = match seat.wish {
-                Wish::Added | Wish::Unlisted if majority_says(true) => Wish::Listed,
+                Wish::Added | Wish::Unlisted if majority_says(true) || is_listed_by_both() => Wish::Listed,
                 Wish::Listed | Wish::Removed if majority_says(false) => Wish::Unlisted,
                 wish => wish,
             };

@@ -38,6 +38,12 @@ fn only_a_majority_takes_a_node_out() {
 }
 
 #[test]
+fn one_of_two_voters_can_be_exchanged() {
+    let two = step(&Roster::default(), &[1, 2], &[&[1, 2], &[1, 2]]);
+    assert_eq!(step(&two, ALL, &[&[1, 3], &[1, 2], &[1, 3]]).wants(NodeId(2)), Some(false));
+}
+
+#[test]
 fn a_removed_node_is_wanted_when_it_is_listed_anew() {
     let removed = step(&three(), &[1], &[ALL]);
     assert_eq!(step(&removed, &[1], &[ALL]).missing().count(), 0);
@@ -67,6 +73,7 @@ fn a_replaced_member_is_missing_until_it_is_added_or_given_up() {
 fn the_roster_does_not_grow_without_end() {
     let roster = (2..200).fold(three(), |roster, id| step(&roster, &[1, id], &[]));
     assert_eq!(roster.seats.len(), 2 + FORMER_MAX);
+    assert!(!roster.has_never_had(NodeId(150)) && three().has_never_had(NodeId(150)));
 }
 
 #[test]

@@ -33,7 +33,7 @@ const ANSWER_TIMEOUT: Span = Span::milliseconds(2_000);
 enum Target {
     /// It belongs to this member.
     Member(NodeId),
-    /// The setting `peers` has it for this node, which is no member.
+    /// It was given for this node, which has never joined.
     Listed(NodeId),
     /// It belongs to this node, which is wanted as a member.
     Missing(NodeId),
@@ -148,8 +148,15 @@ impl Succession {
     }
 
     fn yield_to(&mut self, other: &Probe, own: &Probe) {
-        if !self.is_superseded() && other.cluster != own.cluster && other.lineage.succeeds(own.lineage) {
-            (self.successor, self.store_at) = (Some(other.address.clone()), Some(Instant(0)));
+        if other.cluster != own.cluster && other.lineage.succeeds(own.lineage) {
+            self.supersede(&other.address);
+        }
+    }
+
+    /// Stops this node in favour of the cluster at this place.
+    pub(crate) fn supersede(&mut self, by: &str) {
+        if !self.is_superseded() {
+            (self.successor, self.store_at) = (Some(by.into()), Some(Instant(0)));
         }
     }
 }

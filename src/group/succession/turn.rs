@@ -95,9 +95,14 @@ impl Group {
             return Vec::new();
         }
         let (membership, roster) = (self.replica.membership(), peers.identities.roster());
-        let rejecting = peers.rejecting().filter(|(id, _)| membership.get(*id).is_some());
+        // A node that was added, but has never joined, may have been running a rehearsal all along.
+        let target = |id| match membership.get(id)?.role.is_learner() && peers.identities.known(id).is_none()
+        {
+            true => Some(Target::Listed(id)),
+            false => Some(Target::Member(id)),
+        };
         let mut targets: Vec<_> =
-            rejecting.map(|(id, address)| (Target::Member(id), address.clone())).collect();
+            peers.rejecting().filter_map(|(id, address)| Some((target(id)?, address.clone()))).collect();
         targets
             .extend(roster.missing().filter_map(|id| Some((Target::Missing(id), peers.first_address(id)?))));
         if roster.has_predecessor() || membership.members().len() == 1 && !self.leads() {

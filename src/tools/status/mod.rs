@@ -301,10 +301,18 @@ fn clusters(rows: &[Row]) -> Vec<Vec<String>> {
     clusters.into_values().collect()
 }
 
+/// Whether another node leads, and is a member only by its own log.
+fn has_rival(rows: &[Row], best: &Report) -> bool {
+    members::reports(rows).any(|other| {
+        let is_in = |report: &Report| report.members().any(|(id, ..)| id == other.text("node"));
+        other.leader() == Some(other.text("node")) && is_in(other) && !is_in(best)
+    })
+}
+
 impl Health {
     fn of(rows: &[Row]) -> Health {
         let is_one_cluster = clusters(rows).len() <= 1 && !members::reports(rows).any(wanted::is_superseded);
-        let Some(report) = best_report(rows).filter(|_| is_one_cluster) else {
+        let Some(report) = best_report(rows).filter(|best| is_one_cluster && !has_rival(rows, best)) else {
             return Health::default();
         };
         // Staging members and missing nodes are meant to vote.
@@ -717,6 +725,14 @@ mod tests {
             );
             assert_eq!(text.contains("does not accept the node at unix:/b"), !is_removed, "{text}");
         }
+    }
+
+    #[test]
+    fn two_leaders_with_different_members_are_no_cluster() {
+        let mut alone = report(1, 3, "1", 90);
+        alone.fields.retain(|name, _| !["member2", "member3"].contains(&name.as_str()));
+        let rows = [(address("a"), Ok(alone)), (address("b"), Ok(report(2, 2, "2", 90)))];
+        assert_eq!([&rows[..1], &rows].map(|rows| Health::of(rows).exit_code()), [0, EXIT_FAILED]);
     }
 
     #[test]

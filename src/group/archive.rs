@@ -47,6 +47,8 @@ pub(super) struct Archives {
     pub(super) requests: Vec<Index>,
     /// The entry that was requested last, and when.
     needed: Option<(Index, Instant)>,
+    /// The first entry that a follower needs after it has got a snapshot, or a part of one.
+    needed_by_follower: Option<Index>,
     /// The positions up to which the log would have been deleted, oldest first.
     postponed: VecDeque<Position>,
     /// The last entry of the latest snapshot from a leader. Until the log worker has deleted the entries up
@@ -104,8 +106,23 @@ impl Archives {
         Some((read.request, range.map_or(Value::Nil, |range| read.reply(&range.entries, replica))))
     }
 
-    /// Changes the report of a new snapshot, so that the log keeps the entries that a client still needs.
-    /// Otherwise two snapshots in quick succession would cause a gap in the archive.
+    /// Notes what followers need, from a transfer until they have all entries of the snapshot before the new
+    /// one. Called for each new snapshot.
+    pub(super) fn note_followers(&mut self, now: Instant, replica: &Replica) {
+        let previous = replica.status().snapshot;
+        let members = replica.membership().members().iter().map(|member| member.id);
+        let matched =
+            members.filter(|id| !replica.has_stopped_replying(now, *id)).filter_map(|id| replica.matched(id));
+        let continuing = matched.filter(|last| {
+            *last < previous && self.needed_by_follower.is_some_and(|first| first <= last.next())
+        });
+        let receiving = replica.pinned_snapshots().into_iter().map(|id| id.last.index);
+        self.needed_by_follower = receiving.chain(continuing).min().map(Index::next);
+    }
+
+    /// Changes the report of a new snapshot, so that the log keeps the entries that a client or a follower
+    /// still needs. Otherwise two snapshots in quick succession would cause a gap in the archive, or another
+    /// transfer (B7).
     pub(super) fn keep_needed_entries(
         &mut self,
         now: Instant,
@@ -118,11 +135,12 @@ impl Archives {
                 self.postponed.clear();
             }
             SnapshotReport::Taken(_, keep_after @ Some(_)) => {
-                let needed = self.needed.filter(|(_, at)| now < *at + IDLE_MAX && !is_disk_full);
+                let needed = self.needed.filter(|(_, at)| now < *at + IDLE_MAX).map(|(index, _)| index);
+                let needed =
+                    needed.into_iter().chain(self.needed_by_follower).min().filter(|_| !is_disk_full);
                 self.postponed.extend(keep_after.take());
                 while self.postponed.front().is_some_and(|oldest| {
-                    self.postponed.len() > POSTPONED_MAX
-                        || needed.is_none_or(|(index, _)| oldest.index < index)
+                    self.postponed.len() > POSTPONED_MAX || needed.is_none_or(|index| oldest.index < index)
                 }) {
                     *keep_after = self.postponed.pop_front();
                 }
@@ -176,6 +194,10 @@ mod tests {
 
     #[test]
     fn needed_entries_are_kept_for_a_limited_number_of_snapshots() {
+        let mut leader = Archives { needed_by_follower: Some(Index(15)), ..Archives::default() };
+        let mut report = SnapshotReport::Taken(snapshot(30), Some(snapshot(20).last));
+        leader.keep_needed_entries(Instant(0), false, &mut report);
+        assert!(matches!(report, SnapshotReport::Taken(_, None)));
         let mut archives = Archives { needed: Some((Index(15), Instant(0))), ..Archives::default() };
         let mut deleted = |now, is_disk_full, index| {
             let mut report = SnapshotReport::Taken(snapshot(index + 10), Some(snapshot(index).last));

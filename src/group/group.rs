@@ -605,6 +605,9 @@ impl Group {
         let is_short = self.snapshots.free_log_if_short(&self.replica, &mut report);
         let is_repair = self.file_checks.note_snapshot(&mut report);
         let must_delete = self.is_disk_full || is_short || is_repair;
+        if let SnapshotReport::Taken(..) = report {
+            self.archives.note_followers(now.monotonic, &self.replica);
+        }
         self.archives.keep_needed_entries(now.monotonic, must_delete, &mut report);
         if let SnapshotReport::ReadForBackup { request, bytes } = report {
             self.backups.read_completed(now.wall, RequestNumber(request), bytes.as_ref().map_or(0, Vec::len));

@@ -60,7 +60,10 @@ impl World {
     /// Moves nodes to the majority of the machines until it contains a majority of the members. The creation
     /// of a cluster needs all.
     pub(crate) fn add_needed_members(&self, majority: &mut Vec<usize>, outsiders: &mut Vec<usize>) {
-        while (!self.has_cluster() || self.lacks_majority(outsiders))
+        // An older copy refuses to elect a log without the entries that it has lost.
+        let copies = self.lifecycle.directories.rolled_back.iter().copied();
+        let incomplete: Vec<usize> = copies.filter(|at| self.oracle.lacks_entries(*at)).collect();
+        while (!self.has_cluster() || self.lacks_majority(&[&outsiders[..], &incomplete].concat()))
             && let Some(at) = outsiders.pop_if(|at| !self.is_unrecoverable(*at))
         {
             majority.push(at);

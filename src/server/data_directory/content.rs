@@ -190,9 +190,9 @@ mod tests {
     /// The source or the exit code: with `auto-membership`, `bootstrap`, `join`, and none of them.
     fn sources(content: &Content, nodes: u16) -> [Result<Source, u8>; 4] {
         [0, 1, 2, 3].map(|way| {
-            let peers = (1..=nodes).map(|id| (NodeId(id), "unix:p".parse().unwrap())).collect();
-            let (auto_membership, bootstrap, join) = (way == 0, way == 1, way == 2);
-            let settings = Settings { auto_membership, bootstrap, join, peers, ..Settings::default() };
+            let mut settings = Settings::default();
+            settings.peers = (1..=nodes).map(|id| (NodeId(id), "unix:p".parse().unwrap())).collect();
+            (settings.auto_membership, settings.bootstrap, settings.join) = (way == 0, way == 1, way == 2);
             content.source(&settings).map_err(|failure| failure.code)
         })
     }

@@ -18,6 +18,8 @@ pub(super) struct Transfers {
     snapshots: BTreeMap<Path, (SnapshotId, bool)>,
     /// Data sent in each leader's term since the faults have stopped.
     after_faults: BTreeMap<(Path, Term), Sent>,
+    /// The paths to a process that has ended, until the sender connects again. Nothing arrives on them.
+    broken: BTreeSet<Path>,
     /// Whether the next transfer of a snapshot must be interrupted after one of its chunks.
     is_interruption_due: bool,
     /// The latest term when the faults stopped. Acknowledgements to its leader may have been lost.
@@ -74,7 +76,8 @@ impl World {
         }
         let key = (path, envelope.term);
         // A follower that is halted or restarts for a repair lacks more than its log shows.
-        if self.is_halted(path.1) || self.machines[path.1].process.is_none() {
+        let is_down = self.machines[path.1].process.is_none() || self.transfers.broken.contains(&path);
+        if self.is_halted(path.1) || is_down {
             self.transfers.after_faults.remove(&key);
             return;
         }
@@ -113,6 +116,7 @@ impl World {
         let path = |other: &NodeId| (at, usize::from(other.0));
         match notice {
             Notice::Connected { to, .. } => {
+                self.transfers.broken.remove(&path(to));
                 // The previous connection was lost, and with it any snapshot transfer in progress.
                 if let Some((_, is_interrupted)) = self.transfers.snapshots.get_mut(&path(to)) {
                     *is_interrupted = true;
@@ -149,6 +153,11 @@ impl World {
         self.network.cut.insert(path);
         let span = ELECTION_TIMEOUT + up_to(&mut self.prng, ELECTION_TIMEOUT.times(6));
         self.enqueue(span, Event::RestorePath(path));
+    }
+
+    /// The process of a node has ended, which the other nodes notice later.
+    pub(super) fn note_broken_connections(&mut self, to: usize) {
+        self.transfers.broken.extend((0..self.machines.len()).map(|from| (from, to)));
     }
 
     /// A node has formatted an empty disk. So it lacks all entries, also those that its lost disk had.

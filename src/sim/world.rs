@@ -469,6 +469,7 @@ impl World {
         machine.is_powered_off = !has_power;
         let id = NodeId(machine.id());
         self.close_connections(at, has_power);
+        self.note_broken_connections(at);
         self.trace_line(|| format!("node {at} is down"));
         self.oracle.process_ended(at, id)
     }

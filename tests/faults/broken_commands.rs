@@ -256,6 +256,8 @@ fn a_learner_that_has_executed_a_skipped_entry_is_repaired_without_a_comparison(
     nodes.start_without_peers(2);
     assert_eq!(nodes.client(1).run(&["RAFT.ADD", "2", "unix:p2", "LEARNER"]), Reply::ok());
     nodes.await_ready(2);
+    // The entry that names the directory of the learner comes first, so that the failing entry is the last.
+    (0..3).for_each(|_| super::auto_membership::replicate(&nodes, 1, "kept", "1"));
     let mut client = nodes.client(1);
     client.send(&super::client::command(&["INCR", "test:panic:1"])).unwrap();
     await_info(&nodes, &[1], "data_condition:failed");

@@ -169,6 +169,7 @@ fn a_volume_that_returns_to_a_new_cluster_is_reported() {
 #[test]
 fn a_copy_that_has_continued_alone_yields_to_the_later_members() {
     let mut nodes = Nodes::new("lone-copy", 1).with_election_timeout(400).started();
+    replicate(&nodes, 1, "k", "v");
     nodes.kill(1);
     nodes.copy_data(1);
     nodes.size = 3;

@@ -13,7 +13,7 @@ mod simulation {
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorate_sim::{Bug, Fault, RunFailure, RunOptions, RunStatistics, run, run_and_diagnose, shrink};
+use quorate_sim::{Bug, Fault, RunFailure, RunOptions, RunStatistics, run, shrink};
 
 /// The number of threads.
 const THREADS: usize = 2;

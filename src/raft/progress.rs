@@ -387,7 +387,7 @@ impl Progress {
             // Nothing is in flight. If `next` stayed further ahead, an idle leader would never learn that the
             // follower has the entries in between, and so would not let it commit them.
             ProgressState::Snapshot(_) => {
-                (self.state, self.next) = (ProgressState::Replicate, self.matched.next())
+                (self.state, self.next) = (ProgressState::Replicate, self.matched.next());
             }
             ProgressState::Probe | ProgressState::Replicate => self.state = ProgressState::Replicate,
         }

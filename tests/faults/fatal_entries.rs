@@ -154,6 +154,8 @@ fn an_entry_that_a_learner_has_executed_is_not_skipped() {
     nodes.start_without_peers(2);
     assert_eq!(nodes.client(1).run(&["RAFT.ADD", "2", "unix:p2", "LEARNER"]), Reply::ok());
     nodes.await_ready(2);
+    // The entry that names the directory of the learner comes first, so that the failing entry is the last.
+    (0..3).for_each(|_| super::auto_membership::replicate(&nodes, 1, "k", "v"));
     let mut client = nodes.client(2);
     client.send(&command(&["INCR", "test:panic:1"])).unwrap();
     nodes.await_log(1, "cannot execute log entry");

@@ -4,8 +4,8 @@
 //! The roster is the note of the membership, as JSON. Raft copies that note when an administrator changes the
 //! members, so [`Roster::of`] adapts it to the members.
 //!
-//! The setting `peers` of one node decides nothing. A node is no longer wanted when a majority of the voters
-//! has listed it, and a majority has then taken it out. So an outdated list removes nobody.
+//! The setting `peers` removes a member only if a majority of the voters once had it in that setting, and a
+//! majority no longer has. So a node with an outdated setting cannot cause the removal of a newer member.
 
 mod lineage;
 #[cfg(test)]

@@ -33,7 +33,7 @@ const ANSWER_TIMEOUT: Span = Span::milliseconds(2_000);
 enum Target {
     /// It belongs to this member.
     Member(NodeId),
-    /// It was given for this node, which has never joined.
+    /// The setting `peers` or `member add` has given it for this node, which has never joined.
     Listed(NodeId),
     /// It belongs to this node, which is wanted as a member.
     Missing(NodeId),

@@ -48,6 +48,7 @@ mod faults {
     mod etcd;
     mod etcd_delays;
     mod etcd_leases;
+    mod etcd_limits;
     mod etcd_lists;
     mod expensive_entries;
     mod expiry;

@@ -163,7 +163,9 @@ pub(super) fn to_version(args: &Arguments<'_>) -> Result<ClusterVersion, Command
 /// `_version number`: activates a cluster version. It goes through the log, so all nodes enable the commands
 /// and the behavior of that version at the same entry.
 fn activate_version(store: &mut Store, args: &Arguments<'_>) -> Outcome {
-    store.activate(to_version(args)?);
+    let version = to_version(args)?;
+    store.keep_member_ids(version);
+    store.activate(version);
     Ok(Value::Okay)
 }
 

@@ -266,6 +266,11 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
     settings.push(("notify-keyspace-events", node.events.to_string()));
     settings.push((quorate_store::Setting::SCRIPT_STEPS_MAX, node.script_steps_max.to_string()));
     settings.push((quorate_store::Setting::ONCE_BYTES_MAX, node.once_bytes_max.to_string()));
+    let cluster = &node.keyspace.settings;
+    settings.push(("etcd-request-bytes-max", cluster.etcd_request_bytes_max().to_string()));
+    settings.push(("etcd-operations-max", cluster.etcd_operations_max().to_string()));
+    settings.push(("etcd-leases-max", cluster.etcd_leases_max().to_string()));
+    settings.push(("etcd-history-bytes-max", cluster.etcd_history_bytes_max().unwrap_or(0).to_string()));
     settings.push(("unixsocketperm", format!("{:o}", node.modes.socket_mode.get())));
     settings.push(("port", node.port().to_string()));
     // A write needs a majority, which includes the leader.

@@ -8,6 +8,7 @@ use std::fmt::Debug;
 
 use super::entry::EntryRef;
 use super::key::Key;
+use super::settings::Settings;
 use super::table::Table;
 use super::types::{ClusterTime, Database};
 use super::version::ClusterVersion;
@@ -21,7 +22,13 @@ pub(crate) trait Extension: Any + Debug + Send + Sync {
     fn forget_changes(&mut self);
 
     /// A command has ended. `entries` has the new values of the keys that it has changed.
-    fn end_command(&mut self, entries: &Table, clock: ClusterTime, version: ClusterVersion);
+    fn end_command(
+        &mut self,
+        entries: &Table,
+        clock: ClusterTime,
+        version: ClusterVersion,
+        settings: &Settings,
+    );
 
     /// When something of the extension expires next.
     fn next_expiry(&self) -> Option<ClusterTime>;

@@ -656,7 +656,7 @@ impl Keyspace {
         if let Some(extension) = &mut self.extension
             && !(self.old_entries.is_recording() && self.version.has(Rule::UndoRestoresEtcd))
         {
-            extension.end_command(&self.entries, self.clock, self.version);
+            extension.end_command(&self.entries, self.clock, self.version, &self.settings);
         }
     }
 

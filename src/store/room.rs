@@ -15,7 +15,7 @@
 
 use quorate_base::budget::{Budget, Consumer, Shares};
 use quorate_base::limits::{
-    BLOCKED_BYTES_MAX, COMPILER_BYTES, ETCD_RECENT_HISTORY_BYTES_MAX, FUNCTIONS_BYTES_MAX,
+    BLOCKED_BYTES_MAX, COMPILER_BYTES, ETCD_LEASES_MAX, ETCD_RECENT_HISTORY_BYTES_MAX, FUNCTIONS_BYTES_MAX,
     LOADED_LIBRARIES_BYTES_MAX, ONCE_BYTES_MAX, REPLY_BYTES_MAX, SCRIPT_MEMORY_BYTES_MAX, SCRIPTS_BYTES_MAX,
     SUBSCRIPTIONS_BYTES_MAX,
 };
@@ -50,6 +50,9 @@ const BYTES_PER_TEXT_BYTE: usize = 7;
 
 /// The memory of the queues for a key that blocked clients wait for, in bytes.
 const AWAITED_KEY_BYTES: usize = 640;
+
+/// The memory that must stay free for each lease of the etcd API, for its renewals and snapshots, in bytes.
+const FREE_BYTES_PER_LEASE: usize = 512;
 
 /// Marks the fourth size in the encoding of a room without shares. Otherwise that size equals the fifth.
 const POOL_BIT: u32 = 1 << 31;
@@ -130,10 +133,11 @@ impl Room {
             return Room { keys_allowed, ..Room::default() };
         }
         let (lasting, history) = (store.lasting_bytes(), store.etcd_history_bytes().midpoint(free));
+        let history_max = store.databases().settings().etcd_history_bytes_max();
         Room {
             keys_allowed,
             lasting_max: Units::of(lasting.saturating_add(growth as u64)),
-            etcd_history: Units::of(history.min(ETCD_RECENT_HISTORY_BYTES_MAX) as u64),
+            etcd_history: Units::of(history.min(history_max.unwrap_or(ETCD_RECENT_HISTORY_BYTES_MAX)) as u64),
             memory: Memory::Pool { free: Units::of(free as u64), lasting: Units::of(lasting) },
             lacks_permit: false,
         }
@@ -217,7 +221,11 @@ impl Room {
 
     /// The limit for the history of the etcd API, in bytes.
     pub fn history_bytes_max(self) -> usize {
-        to_usize(self.etcd_history.bytes()).clamp(HISTORY_BYTES_MIN, ETCD_RECENT_HISTORY_BYTES_MAX)
+        let bytes = to_usize(self.etcd_history.bytes()).max(HISTORY_BYTES_MIN);
+        match self.memory {
+            Memory::Shares { .. } => bytes.min(ETCD_RECENT_HISTORY_BYTES_MAX),
+            Memory::Pool { .. } => bytes,
+        }
     }
 
     /// The upper bound of [`Store::once_bytes_max`], unless `once-bytes-max` is set.
@@ -426,10 +434,16 @@ impl Store {
         limit(bytes as u64 + growth / weight as u64, bound)
     }
 
+    /// The limit for the leases of the etcd API: the setting, as far as the memory allows more than usual.
+    pub fn etcd_leases_max(&self) -> usize {
+        let possible = self.room().free_bytes().unwrap_or(usize::MAX) / FREE_BYTES_PER_LEASE;
+        self.databases().settings().etcd_leases_max().min(possible.max(ETCD_LEASES_MAX))
+    }
+
     /// Deletes the oldest revisions of the etcd API while its history is too large for the room.
     pub fn trim_etcd_history(&mut self) {
         let mut bytes_max = self.room().history_bytes_max();
-        if self.etcd_history_bytes() <= bytes_max {
+        if self.etcd_history_bytes() <= bytes_max || self.room().etcd_history == Units(u32::MAX) {
             return;
         }
         if let Memory::Pool { lasting, .. } = self.room().memory {

@@ -264,5 +264,13 @@ rules! {
         Rosters,
         /// Nodes tell each other on every new connection which entries are committed.
         CommitReports,
+        /// The history of etcd records which keys have lost changes, and which compaction a client requested.
+        LostEtcdChanges,
+        /// The limits of the etcd API are settings of the cluster.
+        EtcdLimitSettings,
+        /// The etcd API changes users and roles.
+        EtcdRoles,
+        /// Members have long ids in the etcd API, unless the cluster was upgraded from an earlier version.
+        LongEtcdMemberIds,
     }
 }

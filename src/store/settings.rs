@@ -5,9 +5,13 @@
 //! and the value. To add a setting, add a field and a row to [`SETTINGS`].
 
 use std::fmt::Write;
+use std::ops::RangeInclusive;
 
 use quorate_base::codec::DecodeError;
-use quorate_base::limits::{ONCE_BYTES_MAX, ONCE_BYTES_SETTING, SCRIPT_STEPS_MAX, SCRIPT_STEPS_SETTING};
+use quorate_base::limits::{
+    ETCD_LEASES_MAX, ETCD_READ_BYTES_MAX, ETCD_REQUEST_BYTES_MAX, ONCE_BYTES_MAX, ONCE_BYTES_SETTING,
+    SCRIPT_STEPS_MAX, SCRIPT_STEPS_SETTING,
+};
 use quorate_base::units::{ShortSuffix, parse_size};
 use quorate_wire::resp::number::parse_i64;
 use xxhash_rust::xxh3::xxh3_64;
@@ -27,6 +31,12 @@ pub struct Settings {
     script_steps_max: Option<usize>,
     once_bytes_max: Option<usize>,
     stream_node_max_entries: Option<u64>,
+    etcd_request_bytes_max: Option<usize>,
+    etcd_operations_max: Option<usize>,
+    etcd_leases_max: Option<usize>,
+    etcd_history_bytes_max: Option<usize>,
+    /// Whether the cluster had the etcd API before [`Rule::LongEtcdMemberIds`].
+    pub(crate) keeps_short_member_ids: bool,
     declared_password: Option<u64>,
     declared_users: Option<u64>,
     /// The latest declarations of watched files.
@@ -36,6 +46,9 @@ pub struct Settings {
     /// All shards have the items of this one whose versions have at most this counter.
     pub(crate) confirmed_items: Option<u64>,
 }
+
+/// The default of `etcd-operations-max`, as in etcd (`--max-txn-ops`).
+const ETCD_OPERATIONS_MAX: usize = 128;
 
 /// How many declarations a cluster remembers.
 const DECLARATIONS_MAX: usize = 16;
@@ -121,7 +134,7 @@ pub struct Setting {
     set: fn(&mut Settings, &str) -> Result<(), String>,
 }
 
-static SETTINGS: [Setting; 6] = [
+static SETTINGS: [Setting; 10] = [
     Setting {
         name: "maxmemory",
         get: |settings| settings.maxmemory.map(|bytes| bytes.to_string()),
@@ -168,12 +181,7 @@ static SETTINGS: [Setting; 6] = [
         name: Setting::ONCE_BYTES_MAX,
         get: |settings| settings.once_bytes_max.map(|bytes| bytes.to_string()),
         set: |settings, value| {
-            let bytes = parse_size(value, ShortSuffix::Decimal).and_then(|bytes| usize::try_from(bytes).ok());
-            let bytes = bytes.filter(|bytes| ONCE_BYTES_SETTING.contains(bytes));
-            let (min, max) = ONCE_BYTES_SETTING.into_inner();
-            let bytes = bytes.ok_or_else(|| format!("argument must be between {min} and {max} inclusive"))?;
-            settings.once_bytes_max = Some(bytes);
-            Ok(())
+            parse_limit(value, ONCE_BYTES_SETTING).map(|limit| settings.once_bytes_max = Some(limit))
         },
     },
     Setting {
@@ -186,10 +194,40 @@ static SETTINGS: [Setting; 6] = [
             Ok(())
         },
     },
+    Setting {
+        name: "etcd-request-bytes-max",
+        get: |settings| settings.etcd_request_bytes_max.map(|limit| limit.to_string()),
+        set: |settings, value| {
+            parse_limit(value, ETCD_REQUEST_BYTES_MAX..=ETCD_READ_BYTES_MAX / 2)
+                .map(|limit| settings.etcd_request_bytes_max = Some(limit))
+        },
+    },
+    Setting {
+        name: "etcd-operations-max",
+        get: |settings| settings.etcd_operations_max.map(|limit| limit.to_string()),
+        set: |settings, value| {
+            parse_limit(value, ETCD_OPERATIONS_MAX..=16_384)
+                .map(|limit| settings.etcd_operations_max = Some(limit))
+        },
+    },
+    Setting {
+        name: "etcd-leases-max",
+        get: |settings| settings.etcd_leases_max.map(|limit| limit.to_string()),
+        set: |settings, value| {
+            parse_limit(value, 1..=1_000_000).map(|limit| settings.etcd_leases_max = Some(limit))
+        },
+    },
+    Setting {
+        name: "etcd-history-bytes-max",
+        get: |settings| settings.etcd_history_bytes_max.map(|limit| limit.to_string()),
+        set: |settings, value| {
+            parse_limit(value, 0..=1 << 30).map(|limit| settings.etcd_history_bytes_max = Some(limit))
+        },
+    },
 ];
 
 /// Values that are stored like settings, but that clients can neither see nor change.
-static HIDDEN: [Setting; 5] = [
+static HIDDEN: [Setting; 6] = [
     Setting {
         name: Setting::DECLARED_PASSWORD,
         get: |settings| settings.declared_password.map(|digest| digest.to_string()),
@@ -215,7 +253,23 @@ static HIDDEN: [Setting; 5] = [
         get: |settings| settings.confirmed_items.map(|counter| counter.to_string()),
         set: |settings, value| parse_digest(value).map(|counter| settings.confirmed_items = Some(counter)),
     },
+    Setting {
+        name: Setting::SHORT_MEMBER_IDS,
+        get: |settings| settings.keeps_short_member_ids.then(|| "yes".to_owned()),
+        set: |settings, value| {
+            settings.keeps_short_member_ids = value == "yes";
+            Ok(())
+        },
+    },
 ];
+
+/// Parses a number, which can have the suffix of a size.
+fn parse_limit(value: &str, valid: RangeInclusive<usize>) -> Result<usize, String> {
+    let limit = parse_size(value, ShortSuffix::Decimal).and_then(|limit| usize::try_from(limit).ok());
+    let limit = limit.filter(|limit| valid.contains(limit));
+    let (min, max) = valid.into_inner();
+    limit.ok_or_else(|| format!("argument must be between {min} and {max} inclusive"))
+}
 
 fn parse_digest(value: &str) -> Result<u64, String> {
     value.parse().map_err(|_| "the digest is not a number".to_owned())
@@ -265,6 +319,9 @@ impl Setting {
     /// The name of the counter up to which items are confirmed. Each shard has its own.
     pub(crate) const CONFIRMED_ITEMS: &str = "confirmed-items";
 
+    /// The name of the mark for [`Store::has_short_member_ids`](crate::Store::has_short_member_ids).
+    pub(crate) const SHORT_MEMBER_IDS: &str = "short-member-ids";
+
     /// The setting with this name, in upper or lower case.
     pub fn find(name: &[u8]) -> Option<&'static Setting> {
         SETTINGS.iter().find(|setting| name.eq_ignore_ascii_case(setting.name.as_bytes()))
@@ -276,6 +333,8 @@ impl Setting {
             Setting::DECLARED_PASSWORD | Setting::DECLARED_USERS => Rule::DeclaredUsers.since(),
             Setting::DECLARATIONS | Setting::REPLACED => Rule::DeclarationHistory.since(),
             Setting::CONFIRMED_ITEMS => Rule::ConfirmedItems.since(),
+            Setting::SHORT_MEMBER_IDS => Rule::LongEtcdMemberIds.since(),
+            name if name.starts_with("etcd-") => Rule::EtcdLimitSettings.since(),
             Setting::ONCE_BYTES_MAX => Rule::TimedTokens.since(),
             Setting::SCRIPT_STEPS_MAX => Rule::ScriptStepsSetting.since(),
             Setting::STREAM_NODE_MAX_ENTRIES => Rule::StreamBlockSetting.since(),
@@ -474,6 +533,26 @@ impl Settings {
     /// The most entries in a new block of a stream; 0: only its size is limited.
     pub fn stream_node_max_entries(&self) -> u64 {
         self.stream_node_max_entries.unwrap_or(crate::stream::BLOCK_ENTRIES)
+    }
+
+    /// The limit for a request of the etcd API, in bytes.
+    pub fn etcd_request_bytes_max(&self) -> usize {
+        self.etcd_request_bytes_max.unwrap_or(ETCD_REQUEST_BYTES_MAX)
+    }
+
+    /// The limit for the operations on a path through nested transactions of the etcd API.
+    pub fn etcd_operations_max(&self) -> usize {
+        self.etcd_operations_max.unwrap_or(ETCD_OPERATIONS_MAX)
+    }
+
+    /// The limit for the number of leases of the etcd API.
+    pub fn etcd_leases_max(&self) -> usize {
+        self.etcd_leases_max.unwrap_or(ETCD_LEASES_MAX)
+    }
+
+    /// The size of the history of the etcd API, in bytes. `None`: it depends on the age of the changes.
+    pub fn etcd_history_bytes_max(&self) -> Option<usize> {
+        self.etcd_history_bytes_max.filter(|bytes| *bytes > 0)
     }
 
     /// The settings for a snapshot; empty if none was changed.

@@ -13,7 +13,6 @@ import time
 
 from bench.systems.process import StartFailed
 from cluster.ports import HOST
-from cluster.resp import Connection
 
 from .etcd_failover import QuorateNodes
 from .etcdctl import Etcdctl
@@ -25,6 +24,30 @@ from .results import Results
 AS_USER = [
     "put own/a 1", "get own/ --prefix", "put other 1", "get other", "get own --prefix", "del own/a",
     "watch other", "lease grant 50", "user list", "role list", "user get someone --detail",
+]
+
+# Commands that create the users, with some mistakes. In the end, `someone` has only its own role.
+SETUP = [
+    "auth disable", "auth enable", "user add root:secret", "auth enable", "role add root",
+    "user grant-role root root", "user add someone:first", "user add someone:again",
+    "user add plain --no-password", "role add someone", "role add someone", "role add readers",
+    "user grant-role someone none", "user grant-role nobody readers", "user delete nobody",
+    "user grant-role someone someone", "user grant-role someone someone", "role delete none",
+    "user grant-role someone readers", "user grant-role plain readers", "user list", "role list",
+    "role grant-permission none read a", "role grant-permission readers write other",
+    "role grant-permission readers read other", "role grant-permission readers write b --prefix",
+    "role get readers", "role revoke-permission readers b", "user get someone --detail",
+    "role revoke-permission readers b --prefix", "user revoke-role plain someone",
+    "user revoke-role plain readers", "user get plain", "auth enable", "get other",
+    *(f"{words} --user=someone:first" for words in [
+        "get other", "put other 1", "role get readers", "role get root", "user add a:b",
+        "user grant-role someone root", "auth disable"]),
+    *(f"{words} --user=root:secret" for words in [
+        "auth enable", "user delete root", "user revoke-role root root", "role delete root",
+        "role grant-permission someone readwrite own/ --prefix", "role delete readers",
+        "user delete plain", "user passwd someone --interactive=false", "user list", "role list",
+        "auth disable"]),
+    "get other", "auth enable", "get own/a --user=someone:first",
 ]
 
 
@@ -40,7 +63,7 @@ def members(ctl: Etcdctl) -> dict[str, str]:
     """Changes the leader, and removes a member."""
     leader, (first, second) = each_id(ctl)
     found = {words: ctl.run(*words.replace("FIRST", first).split()) for words in [
-        "move-leader FIRST", "move-leader 7f", "member remove 7f"]}
+        "move-leader FIRST", "move-leader 7f", "member remove 3"]}
     found["the new leader"] = str(each_id(ctl)[0] == first)
     found["member remove"] = ctl.run("member", "remove", second)
     found["member list"] = str(len(ctl.raw("member", "list").splitlines()))
@@ -58,23 +81,16 @@ def users(ctl: Etcdctl) -> dict[str, str]:
         "user get someone --user=root:secret", "role get someone --user=root:secret"]}
 
 
-def add_users_to_etcd(ctl: Etcdctl) -> None:
-    for words in ["user add root:secret", "user grant-role root root", "user add someone:password",
-                  "role add someone", "user grant-role someone someone", "auth enable",
-                  "role grant-permission someone readwrite own/ --prefix --user=root:secret"]:
-        ctl.raw(*words.split())
-
-
-def add_users_to_quorate(ctl: Etcdctl, port: int) -> None:
-    """Returns when all nodes know the users."""
-    with Connection((HOST, port), 10) as connection:
-        connection.ask("ACL", "SETUSER", "someone", "on", ">password", "~own/*", "+get", "+set",
-                       "+del")
-        connection.ask("ACL", "SETUSER", "root", "on", ">secret", "~*", "&*", "+@all")
-        connection.ask("ACL", "SETUSER", "default", "off")
+def add_users(ctl: Etcdctl) -> dict[str, str]:
+    """Returns the output of each command when all nodes know the users."""
+    # Another member of etcd might not know the previous change yet.
+    one = Etcdctl(ctl.address.split(",")[0], ctl.prefix)
+    found = {f"{number}: {words}": one.run(*words.split(), text="password\n")
+             for number, words in enumerate(SETUP)}
     for address in ctl.address.split(","):
         while "user name is empty" not in Etcdctl(address, ctl.prefix).raw("get", "a"):
             time.sleep(0.1)
+    return found
 
 
 def outputs(kind: type[QuorateNodes | EtcdNodes], folder: str) -> dict[str, str]:
@@ -83,11 +99,7 @@ def outputs(kind: type[QuorateNodes | EtcdNodes], folder: str) -> dict[str, str]
         assert isinstance(nodes, (QuorateNodes, EtcdNodes))
         nodes.start_all()
         ctl = Etcdctl(",".join(f"{HOST}:{port}" for port in nodes.etcd_ports.values()), "unused/")
-        if isinstance(nodes, QuorateNodes):
-            add_users_to_quorate(ctl, nodes.sentinel_ports()[0])
-        else:
-            add_users_to_etcd(ctl)
-        found = users(ctl)
+        found = add_users(ctl) | users(ctl)
         ctl.environment["ETCDCTL_USER"] = "root:secret"
         return found | members(ctl)
 

@@ -184,20 +184,9 @@ CHECKS: list[Callable[[Etcdctl], list[str]]] = [keys, formats, transactions, lea
 
 # Commands that differ from etcd on purpose, each with a part of the output.
 DIFFERENCES: dict[str, str] = {
-    "user add someone:password": "use 'quorate cli acl setuser'",
-    "role add some": "use 'quorate cli acl setuser'",
-    "user delete someone": "use 'quorate cli acl setuser'",
-    "user passwd someone --interactive=false": "use 'quorate cli acl setuser'",
-    "user grant-role someone some": "use 'quorate cli acl setuser'",
-    "user revoke-role someone some": "use 'quorate cli acl setuser'",
-    "role delete some": "use 'quorate cli acl setuser'",
-    "role grant-permission some read a": "use 'quorate cli acl setuser'",
-    "role revoke-permission some a": "use 'quorate cli acl setuser'",
-    "auth enable": "use 'quorate cli acl setuser'",
-    "auth disable": "use 'quorate cli acl setuser'",
     "member add some --peer-urls=http://127.0.0.1:1": "use 'quorate cli raft.add'",
     "member update 2 --peer-urls=http://127.0.0.1:1": "use 'quorate cli raft.add'",
-    "member promote 2": "can only promote a learner member",
+    "member promote e7cd00001": "can only promote a learner member",
     "member list": "started, node-",
     "member list -w table": "IS LEARNER",
     "member list -w fields": '"IsLearner" : false',

@@ -251,3 +251,47 @@ fn large_lists_are_answered_in_turn() {
     // allocator keeps freed memory for some seconds.
     assert!(grown < 300 << 20, "{grown} bytes");
 }
+
+/// `./run.py clients etcd-administration` compares these calls with etcd.
+#[test]
+fn roles_apply_to_their_users_at_both_ports() {
+    let nodes = nodes("etcd-roles", 1).started();
+    let call = |user: &str, path: &str, request: Value| {
+        let mut connection = connect(&nodes, 1);
+        let (_, login) = connection.call("/v3/auth/authenticate", &json!({"name": user, "password": "x"}));
+        let header = login["token"].as_str().map(|it| format!("Authorization: {it}\r\n")).unwrap_or_default();
+        connection.exchange(&format!("/v3/{path}"), &header, request.to_string().as_bytes()).0
+    };
+    // From key `a` on.
+    let grant = |end| json!({"name": "r", "perm": {"permType": "READ", "key": "YQ==", "range_end": end}});
+    for (user, path, request, status) in [
+        ("", "auth/user/add", json!({"name": "root", "password": "x"}), 200),
+        ("", "auth/enable", json!({}), 412),
+        ("", "auth/user/grant", json!({"user": "root", "role": "root"}), 200),
+        ("", "auth/enable", json!({}), 200),
+        ("", "auth/disable", json!({}), 400),
+        ("root", "auth/user/add", json!({"name": "app", "password": "x"}), 200),
+        ("root", "auth/user/add", json!({"name": "role:r", "password": "x"}), 412),
+        ("root", "auth/user/add", json!({"name": "a b", "password": "x"}), 412),
+        ("root", "auth/user/delete", json!({"name": "default"}), 400),
+        ("root", "auth/role/add", json!({"name": "r"}), 200),
+        ("root", "auth/user/grant", json!({"user": "app", "role": "r"}), 200),
+        ("root", "auth/role/grant", grant("Yw=="), 412),
+        ("app", "kv/range", json!({"key": "YWE="}), 403),
+        ("root", "auth/role/grant", grant("Yg=="), 200),
+        ("app", "kv/range", json!({"key": "YWE="}), 200),
+        ("app", "kv/put", json!({"key": "YWE="}), 403),
+        ("app", "auth/user/grant", json!({"user": "app", "role": "root"}), 403),
+    ] {
+        assert_eq!(call(user, path, request.clone()), status, "{user}: {path} {request}");
+    }
+    let mut client = nodes.client(1);
+    assert!(client.run(&["GET", "a"]).is_error("NOAUTH"));
+    assert_eq!(client.run(&["AUTH", "app", "x"]), Reply::ok());
+    assert!(client.run(&["GET", "a"]).is_error("NOPERM"), "a role is only for database 15");
+    assert_eq!(call("root", "auth/role/delete", json!({"role": "r"})), 200);
+    assert_eq!(call("app", "kv/range", json!({"key": "YWE="})), 403);
+    assert_eq!(client.run(&["AUTH", "root", "x"]), Reply::ok());
+    assert_eq!(client.run(&["ACL", "SETUSER", "default", "on", ">x"]), Reply::ok());
+    assert_eq!(call("root", "auth/disable", json!({})), 412, "it would open the Redis port");
+}

@@ -103,6 +103,14 @@ fn a_cluster_with_version_8_replays_its_scripts_with_the_same_results() {
     }
 }
 
+/// The snapshot has a lost change, a limit and a role. The log has a user with that role.
+#[test]
+fn a_cluster_with_version_8_keeps_the_state_of_the_etcd_api() {
+    let nodes = check_streams("version-8-etcd");
+    let user = format!("{:?}", nodes.client(1).run(&["ACL", "GETUSER", "patroni"]));
+    assert!(user.contains("%R~a") && user.contains("&role:readers"), "{user}");
+}
+
 /// Without the files `peers`, only the roster says which directories the members have.
 #[test]
 fn a_cluster_with_a_roster_knows_the_directories_of_its_members() {

@@ -10,7 +10,7 @@ pids=
 trap 'kill -9 $pids 2>/dev/null; rm -rf "$folder"' EXIT
 for id in 1 2 3; do
     "$program" serve --bootstrap --id $id --data n$id --client unix:c$id --peer unix:p$id \
-        --peers 1=unix:p1,2=unix:p2,3=unix:p3 --snapshot-bytes 64k >out$id 2>err$id &
+        --peers 1=unix:p1,2=unix:p2,3=unix:p3 --etcd unix:e$id --snapshot-bytes 64k >out$id 2>err$id &
     pids="$pids $!"
 done
 for id in 1 2 3; do
@@ -43,11 +43,18 @@ ask acl setuser chooser resetpass '>changed'
 "$program" cli --connect unix:c2 subscribe news >subscribed 2>&1 &
 pids="$pids $!"
 until grep -q news subscribed; do sleep 0.1; done
+etcd() { curl --silent --fail --unix-socket e1 --data "$2" "localhost/v3/$1" >/dev/null; }
+ask config set etcd-history-bytes-max 1
+etcd kv/put '{"key": "YQ=="}'
+etcd auth/role/add '{"name": "readers"}'
+etcd auth/role/grant '{"name": "readers", "perm": {"key": "YQ=="}}'
 value=$(printf '%0500d' 0)
 for key in $(seq 1 200); do ask set "key:$key" "$value$key"; done
 until ls n1/snapshots n2/snapshots n3/snapshots | grep -c snapshot$ | grep -q '[3-9]'; do sleep 0.1; done
 # Through every node, because the entries of forwarded writes have a format of their own.
 for id in 1 2 3; do "$program" cli --connect unix:c$id append after-snapshot "$(echo yes | cut -c $id)" >/dev/null; done
+etcd auth/user/add '{"name": "patroni", "password": "secret"}'
+etcd auth/user/grant '{"user": "patroni", "role": "readers"}'
 ask once token-2 incr visits
 ask eval "redis.call('set', 'receivers', redis.call('publish', 'news', 'hello'))" 0
 if ask eval "redis.call('flushall') redis.call('get', ('x'):rep(70000))" 0 2>/dev/null; then exit 1; fi

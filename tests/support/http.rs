@@ -35,6 +35,17 @@ impl Connection {
     /// The status and the body of the response to a request.
     pub fn exchange(&mut self, path: &str, headers: &str, body: &[u8]) -> (u16, Vec<u8>) {
         self.send(path, headers, body);
+        self.response()
+    }
+
+    /// The status of the response to a GET request.
+    pub fn get(&mut self, path: &str) -> u16 {
+        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        self.0.get_mut().write_all(request.as_bytes()).expect("the server reads");
+        self.response().0
+    }
+
+    fn response(&mut self) -> (u16, Vec<u8>) {
         let (status, length) = read_head(&mut self.0);
         let mut body = Vec::new();
         match length {

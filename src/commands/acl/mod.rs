@@ -47,7 +47,7 @@ use crate::properties::Items;
 use crate::{settings, tips};
 
 /// The longest name of a user, in bytes.
-const NAME_BYTES_MAX: usize = 256;
+pub(crate) const NAME_BYTES_MAX: usize = 256;
 
 /// The largest number of bits of a generated password, as in Redis.
 const GENERATED_BITS_MAX: i64 = 4096;

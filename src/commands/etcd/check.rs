@@ -5,19 +5,16 @@ use std::ops::Bound;
 
 use quorate_base::limits::{KEY_BYTES_MAX, LIST_DEPTH_MAX, VALUE_BYTES_MAX};
 use quorate_store::etcd::{EtcdKeys, KeyRange, RangeEnd};
-use quorate_store::{Bytes, ClusterVersion, Rule};
+use quorate_store::{Bytes, ClusterVersion, Rule, Settings, Store};
 
 use super::requests::{EtcdError, EtcdRequest, Operation, Txn};
 
-/// Maximum number of operations on any path through nested transactions, as in etcd (`--max-txn-ops`).
-const PATH_OPERATIONS_MAX: usize = 128;
-
 /// Maximum number of operations and comparisons in a transaction, counting both branches at every level. The
 /// limit for each path is not enough: nested transactions can have very many paths.
-const TOTAL_OPERATIONS_MAX: usize = PATH_OPERATIONS_MAX * PATH_OPERATIONS_MAX;
+const TOTAL_OPERATIONS_MAX: usize = 16_384;
 
 /// The same limit before cluster version 6, whose nodes need quadratic time for a transaction.
-const TOTAL_OPERATIONS_MAX_V5: usize = 4 * PATH_OPERATIONS_MAX;
+const TOTAL_OPERATIONS_MAX_V5: usize = 512;
 
 /// Maximum number of keys that a transaction visits. More would block the cluster for seconds.
 const VISITED_KEYS_MAX: usize = 1_000_000;
@@ -41,15 +38,32 @@ pub fn check(request: &EtcdRequest) -> Result<(), EtcdError> {
 ///
 /// Why the request is rejected.
 pub fn check_for_version(request: &EtcdRequest, version: ClusterVersion) -> Result<(), EtcdError> {
-    let count_max =
-        if version.has(Rule::LongEtcdTransactions) { TOTAL_OPERATIONS_MAX } else { TOTAL_OPERATIONS_MAX_V5 };
+    check_within(request, version, Settings::default().etcd_operations_max())
+}
+
+/// Like [`check_for_version`], with the version and the settings of a store.
+///
+/// # Errors
+///
+/// Why the request is rejected.
+pub fn check_for_store(request: &EtcdRequest, store: &Store) -> Result<(), EtcdError> {
+    check_within(request, store.version(), store.databases().settings().etcd_operations_max())
+}
+
+/// `path_max`: the limit for the operations on any path through nested transactions.
+fn check_within(request: &EtcdRequest, version: ClusterVersion, path_max: usize) -> Result<(), EtcdError> {
+    let count_max = match version.has(Rule::LongEtcdTransactions) {
+        // A transaction with three full lists must fit.
+        true => TOTAL_OPERATIONS_MAX.max(1 + 3 * path_max),
+        false => TOTAL_OPERATIONS_MAX_V5,
+    };
     match request {
         EtcdRequest::Keys(operation)
             if count(operation) > count_max || count_past_ranges(operation) > TOTAL_OPERATIONS_MAX_V5 =>
         {
             Err(EtcdError::TooManyOperations)
         }
-        EtcdRequest::Keys(operation) => check_operation(operation, PATH_OPERATIONS_MAX, DEPTH_MAX),
+        EtcdRequest::Keys(operation) => check_operation(operation, path_max, DEPTH_MAX),
         _ => Ok(()),
     }
 }

@@ -9,7 +9,6 @@
 
 use std::borrow::Cow;
 
-use quorate_base::limits::ETCD_LEASES_MAX;
 use quorate_store::etcd::{EtcdKeys, KeyRange, KeyValue, KeyVersion, Lease, LeaseId, Leases, Renewals};
 use quorate_store::{Bytes, Expiry, Key, Keyspace, Object, Rule};
 
@@ -71,14 +70,14 @@ pub(super) fn lease_request(
 }
 
 /// Executes any request. The metadata of the etcd API must exist.
-pub(super) fn write(space: &mut Keyspace, request: &EtcdRequest) -> EtcdReply {
+pub(super) fn write(space: &mut Keyspace, request: &EtcdRequest, leases_max: usize) -> EtcdReply {
     if request.is_read_only() {
         return read(space, request, Room::default());
     }
     let result = match request {
         EtcdRequest::Keys(operation) => change_keys(space, operation),
         EtcdRequest::Compact(revision) => compact(space, *revision),
-        EtcdRequest::Grant(id, seconds) => grant(space, *id, *seconds),
+        EtcdRequest::Grant(id, seconds) => grant(space, *id, *seconds, leases_max),
         // Only logs of earlier builds contain this request and the next one.
         EtcdRequest::KeepAlive(id) => {
             let seconds = etcd(space).leases().get(*id).map(|lease| lease.seconds);
@@ -110,7 +109,12 @@ fn create_or_renew(space: &mut Keyspace, id: LeaseId, seconds: u64) {
 }
 
 /// Creates a lease. Without an id, it gets a random one that is free.
-fn grant(space: &mut Keyspace, id: Option<LeaseId>, seconds: u64) -> Result<EtcdResponse, EtcdError> {
+fn grant(
+    space: &mut Keyspace,
+    id: Option<LeaseId>,
+    seconds: u64,
+    leases_max: usize,
+) -> Result<EtcdResponse, EtcdError> {
     if seconds > LEASE_SECONDS_MAX {
         return Err(EtcdError::LeaseTtlTooLarge);
     }
@@ -123,7 +127,7 @@ fn grant(space: &mut Keyspace, id: Option<LeaseId>, seconds: u64) -> Result<Etcd
             .find(is_free)
             .expect("almost all numbers are free"),
     };
-    if leases.ids().len() >= ETCD_LEASES_MAX {
+    if leases.ids().len() >= leases_max {
         return Err(EtcdError::TooManyLeases);
     }
     let seconds = seconds.max(LEASE_SECONDS_MIN);
@@ -160,7 +164,7 @@ fn compact(space: &mut Keyspace, revision: u64) -> Result<EtcdResponse, EtcdErro
     if revision > etcd.revision() {
         return Err(EtcdError::FutureRevision);
     }
-    if revision <= etcd.history().compacted() {
+    if revision <= etcd.history().compacted_on_request() {
         return Err(EtcdError::Compacted);
     }
     etcd.compact(revision);
@@ -185,7 +189,7 @@ fn change_keys(space: &mut Keyspace, operation: &Operation) -> Result<EtcdRespon
     if let Step::Put(request) = &step {
         check_lease(space, request)?;
     }
-    step.check(space, &mut Changes::default(), &mut Room::default())?;
+    step.check(space, &mut Changes::default(), &mut Room::of_write(space))?;
     step.execute(space)
 }
 

@@ -14,6 +14,7 @@
 //! | `command` | the commands for these requests |
 //! | `check` | checks before a request is executed, with the limits of etcd |
 //! | `permissions` | whether a user may access a range of keys |
+//! | `roles` | users and roles, which the command `_etcd_auth` changes |
 //! | `leases` | what only the leader knows about leases |
 //! | `range` | reads, also of earlier revisions |
 //! | `selection` | reads in steps, for large responses |
@@ -28,12 +29,13 @@ mod leases;
 mod permissions;
 mod range;
 mod requests;
+mod roles;
 mod selection;
 
 #[cfg(test)]
 mod tests;
 
-pub use check::{check, check_duration, check_for_version};
+pub use check::{check, check_duration, check_for_store, check_for_version};
 pub use command::{command, execute_lease_request, renewals_command};
 pub use permissions::allows_watch;
 use quorate_base::codec;
@@ -43,6 +45,7 @@ pub use requests::{
     Comparison, DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operand, Operation,
     PutRequest, RangeRequest, SortTarget, Txn,
 };
+pub use roles::{AuthChange, Roles};
 pub use selection::{Selection, estimate_old_values, estimate_response};
 
 use super::arguments::Arguments;
@@ -68,6 +71,11 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "O(N log N) with N leases"
         "Writes renewals of leases to the log."
         => Run::WriteDatabases(log_renewals);
+    "_etcd_auth" 3 [WRITE INTERNAL VERSION_8 HAS_SECRETS] [] Keys::None,
+        "server" "1.0.0" "O(N) with N users"
+        "Changes a user or a role for a client of the etcd API."
+        => Run::WriteStore(roles::execute),
+        permissions: &["acl|setuser", "acl|deluser"];
 };
 
 /// `_renewals renewals`: renews leases that the leader has renewed before without a log entry.
@@ -102,9 +110,10 @@ fn permitted_request(store: &Store, invocation: &Invocation<'_>) -> Result<EtcdR
 /// `_etcd request`: executes any request. The first one creates the metadata of the etcd API.
 fn write(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     let request = permitted_request(store, invocation)?;
+    let leases_max = store.etcd_leases_max();
     Ok(store.databases_mut().change(invocation.database, |space| {
         space.enable_etcd();
-        encode(&execute::write(space, &request))
+        encode(&execute::write(space, &request, leases_max))
     }))
 }
 

@@ -98,7 +98,7 @@ fn prefix(pattern: &[u8]) -> Option<&[u8]> {
 }
 
 /// The first key after those with a prefix. `None` if there is no such key.
-fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+pub(super) fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
     Some([&prefix[..last], &[prefix[last] + 1]].concat())
 }

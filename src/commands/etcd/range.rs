@@ -46,6 +46,11 @@ impl Room {
         Room(ETCD_READ_BYTES_MAX)
     }
 
+    /// The room for the response to a write, which can return two of the longest values.
+    pub(super) fn of_write(space: &Keyspace) -> Room {
+        Room(ETCD_RESPONSE_BYTES_MAX.max(2 * space.settings().etcd_request_bytes_max()))
+    }
+
     /// No limit, for a response whose size was checked before.
     pub(super) fn unlimited() -> Room {
         Room(usize::MAX)

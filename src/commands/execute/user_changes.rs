@@ -60,7 +60,7 @@ pub(super) fn change_users(
 }
 
 /// Remembers what a user has lost since it had these digests. The passwords stand for a deleted user.
-fn remember_user(store: &mut Store, name: &str, before @ [_, passwords, _]: [u64; 3]) {
+pub(crate) fn remember_user(store: &mut Store, name: &str, before @ [_, passwords, _]: [u64; 3]) {
     match store.users().get(name).map(|user| UserRules::digests(name, user)) {
         Some(after) => parts::remember(store, before.into_iter().filter(|digest| !after.contains(digest))),
         None => parts::remember(store, [passwords]),

@@ -5,10 +5,11 @@
 
 use quorate_base::time::Instant;
 use quorate_commands::Statistics;
+use quorate_raft::NodeId;
 use quorate_replica::{Bottleneck, Resource};
 use quorate_wire::resp::errors::ErrorKind;
 
-use crate::{Group, Task};
+use crate::{ClusterView, Group, Task};
 
 /// How the errors of commands, scripts and transactions say that growth is refused.
 const FULL: [&str; 2] = [
@@ -39,6 +40,24 @@ impl Group {
         refusals.now = now;
         refusals.cause = keys.filter(|_| is_full).map(cause);
         refusals.task = self.memory_task().map(Task::name);
+    }
+}
+
+impl ClusterView<'_> {
+    /// A node because of whose memory or disk the cluster refuses writes that add data.
+    pub fn node_without_space(&self) -> Option<NodeId> {
+        let (group, leader) = (&self.group, self.status().leader);
+        let Bottleneck { keys, is_full, .. } = group.replica.bottleneck();
+        let at_limit = keys.filter(|_| is_full).map(|resource| match resource {
+            Resource::Maxmemory => leader.unwrap_or(self.id()),
+            Resource::Memory(node)
+            | Resource::Sessions(node)
+            | Resource::SharedMemory(node)
+            | Resource::Disk(node) => node,
+        });
+        let has_quorum = group.replica.membership().has_quorum(|node| !group.has_full_disk(node));
+        let others = self.members().iter().map(|member| member.id).filter(|_| !has_quorum);
+        at_limit.or_else(|| leader.into_iter().chain(others).find(|node| group.has_full_disk(*node)))
     }
 }
 
@@ -105,8 +124,6 @@ fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_raft::NodeId;
-
     use super::*;
 
     #[test]

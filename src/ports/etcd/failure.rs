@@ -49,6 +49,14 @@ impl Failure {
 
     /// Translates an error of the Redis protocol, with which the cluster has replied to a command.
     pub(super) fn of_reply(error: &str) -> Failure {
+        // A change of users or roles was refused.
+        if let Some(text) = error.strip_prefix("ERR ").filter(|text| text.starts_with("etcdserver: ")) {
+            let is_invalid = text.ends_with("name is empty") || text.ends_with("invalid auth management");
+            return Failure::new(
+                if is_invalid { INVALID_ARGUMENT } else { FAILED_PRECONDITION },
+                text.to_owned(),
+            );
+        }
         let (code, text) = match ErrorKind::of(error) {
             Some(ErrorKind::NotAuthenticated) => (INVALID_ARGUMENT, "etcdserver: user name is empty"),
             Some(ErrorKind::NoPermission) => return Failure::permission_denied(),

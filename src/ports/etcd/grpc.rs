@@ -1,12 +1,9 @@
 //! What gRPC adds to HTTP/2: the paths of the calls, the frames of messages, and the texts of errors.
 
-use quorate_base::limits::ETCD_REQUEST_BYTES_MAX;
-
 use super::failure::{Failure, INTERNAL, RESOURCE_EXHAUSTED, UNIMPLEMENTED};
 
-/// Maximum length of a message, in bytes. As in etcd, it is larger than that of a request, so that the client
-/// gets the error of etcd.
-const MESSAGE_BYTES_MAX: usize = ETCD_REQUEST_BYTES_MAX + (512 << 10);
+/// By how much a message can exceed the limit for a request, in bytes, as in etcd.
+const OVERHEAD_BYTES: usize = 512 << 10;
 
 /// The length of the head of a message: whether it is compressed, and its length.
 const HEAD_BYTES: usize = 5;
@@ -43,6 +40,17 @@ const PATHS: &[(&str, &str)] = &[
     ("/etcdserverpb.Auth/UserGet", "/auth/user/get"),
     ("/etcdserverpb.Auth/RoleList", "/auth/role/list"),
     ("/etcdserverpb.Auth/RoleGet", "/auth/role/get"),
+    ("/etcdserverpb.Auth/AuthEnable", "/auth/enable"),
+    ("/etcdserverpb.Auth/AuthDisable", "/auth/disable"),
+    ("/etcdserverpb.Auth/UserAdd", "/auth/user/add"),
+    ("/etcdserverpb.Auth/UserDelete", "/auth/user/delete"),
+    ("/etcdserverpb.Auth/UserChangePassword", "/auth/user/changepw"),
+    ("/etcdserverpb.Auth/UserGrantRole", "/auth/user/grant"),
+    ("/etcdserverpb.Auth/UserRevokeRole", "/auth/user/revoke"),
+    ("/etcdserverpb.Auth/RoleAdd", "/auth/role/add"),
+    ("/etcdserverpb.Auth/RoleDelete", "/auth/role/delete"),
+    ("/etcdserverpb.Auth/RoleGrantPermission", "/auth/role/grant"),
+    ("/etcdserverpb.Auth/RoleRevokePermission", "/auth/role/revoke"),
     ("/grpc.health.v1.Health/Check", "/health"),
     ("/v3lockpb.Lock/Lock", "/lock/lock"),
     ("/v3lockpb.Lock/Unlock", "/lock/unlock"),
@@ -53,22 +61,14 @@ const PATHS: &[(&str, &str)] = &[
     ("/v3electionpb.Election/Resign", "/election/resign"),
 ];
 
-/// Calls that are not supported, each with the reason. The first part of the path is enough.
-const UNSUPPORTED: &[(&str, &str)] = &[
-    ("/etcdserverpb.Auth/", "users cannot be changed through the etcd API; use 'quorate cli acl setuser'"),
-    (
-        "/etcdserverpb.Cluster/Member",
-        "nodes cannot be added through the etcd API; use 'quorate cli raft.add'",
-    ),
-];
-
 /// Translates the path of a gRPC call to its path in the JSON API, by which both APIs are routed. Fails for
 /// calls that are unknown or not supported.
 pub(super) fn json_path(path: &str) -> Result<&'static str, Failure> {
     let found = PATHS.iter().find(|(grpc, _)| *grpc == path);
     found.map(|(_, json)| *json).ok_or_else(|| {
-        if let Some((_, reason)) = UNSUPPORTED.iter().find(|(start, _)| path.starts_with(start)) {
-            return Failure::new(UNIMPLEMENTED, *reason);
+        if path.starts_with("/etcdserverpb.Cluster/Member") {
+            let reason = "nodes cannot be added through the etcd API; use 'quorate cli raft.add'";
+            return Failure::new(UNIMPLEMENTED, reason);
         }
         let (service, method) = path.trim_start_matches('/').rsplit_once('/').unwrap_or((path, ""));
         let is_known = PATHS.iter().any(|(grpc, _)| grpc[1..].starts_with(&format!("{service}/")));
@@ -79,7 +79,10 @@ pub(super) fn json_path(path: &str) -> Result<&'static str, Failure> {
 
 /// Returns the message at the start of `input`, and its length including the head. `None` if it is not
 /// complete.
-pub(super) fn read_message(input: &[u8]) -> Result<Option<(&[u8], usize)>, Failure> {
+pub(super) fn read_message(
+    input: &[u8],
+    request_bytes_max: usize,
+) -> Result<Option<(&[u8], usize)>, Failure> {
     let Some(([is_compressed, length @ ..], rest)) = input.split_first_chunk::<HEAD_BYTES>() else {
         return Ok(None);
     };
@@ -87,8 +90,9 @@ pub(super) fn read_message(input: &[u8]) -> Result<Option<(&[u8], usize)>, Failu
     if *is_compressed != 0 {
         return Err(Failure::new(UNIMPLEMENTED, "grpc: compressed messages are not supported"));
     }
-    if length > MESSAGE_BYTES_MAX {
-        let text = format!("grpc: received message larger than max ({length} vs. {MESSAGE_BYTES_MAX})");
+    let bytes_max = request_bytes_max + OVERHEAD_BYTES;
+    if length > bytes_max {
+        let text = format!("grpc: received message larger than max ({length} vs. {bytes_max})");
         return Err(Failure::new(RESOURCE_EXHAUSTED, text));
     }
     Ok(rest.get(..length).map(|message| (message, HEAD_BYTES + length)))
@@ -127,6 +131,10 @@ pub(super) fn encode_text(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn read_message(input: &[u8]) -> Result<Option<(&[u8], usize)>, Failure> {
+        super::read_message(input, quorate_base::limits::ETCD_REQUEST_BYTES_MAX)
+    }
 
     #[test]
     fn messages_have_a_head_and_a_limit() {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_base::limits::ETCD_REQUEST_BYTES_MAX;
 use quorate_base::time::Now;
 use quorate_group::{
     Administration, ClientBatch, ClusterView, ConnectionId, ConnectionKind, RequestNumber, Requester,
@@ -21,6 +20,7 @@ use crate::admission::Admission;
 use crate::calls::{Call, Exchange, Kind, Reply, Wire};
 use crate::connections::{Connection, ConnectionState, EtcdConnections, Origin};
 use crate::failure::Failure;
+use crate::grpc;
 use crate::lists::Lists;
 use crate::message::{Encoding, Object};
 use crate::outbox::SharedEvents;
@@ -28,11 +28,12 @@ use crate::port::Metrics;
 use crate::routes::{Answer, api_path, is_stream};
 use crate::session::{Session, StreamCall};
 use crate::watch_index::WatchIndex;
-use crate::{grpc, status};
 
 /// Maximum length of a request in JSON, in bytes. JSON contains binary data in base64, which is a third
 /// longer.
-pub(crate) const BODY_BYTES_MAX: usize = ETCD_REQUEST_BYTES_MAX / 3 * 4 + (64 << 10);
+pub(crate) fn body_bytes_max(request_bytes_max: usize) -> usize {
+    request_bytes_max / 3 * 4 + (64 << 10)
+}
 
 /// Does the work of the port during one step of a turn. Its functions are in the modules that they are about.
 /// The connections are passed separately, so that they can change while it answers one of them.
@@ -107,19 +108,20 @@ impl Handler<'_> {
         id: ConnectionId,
         connection: &mut Connection,
     ) -> Option<(Result<Answer, Failure>, Exchange)> {
-        let input = connection.buffers.input();
+        let (input, bytes_max) = (connection.buffers.input(), body_bytes_max(self.request_bytes_max()));
         let parsed = http::parse(input).and_then(|parsed| {
             let Some((request, head)) = parsed else { return Ok(None) };
             let partial = &mut connection.partial_body;
-            let body = http::read_body(request.body, &input[head..], BODY_BYTES_MAX, partial)?;
+            let body = http::read_body(request.body, &input[head..], bytes_max, partial)?;
             Ok(Some((request, head, body)))
         });
         let (answer, length, exchange) = match parsed {
             Ok(Some((request, head, Some((body, length))))) => {
                 let mut exchange = Exchange::new(false, api_path(request.path).is_some_and(is_stream));
                 (exchange.is_head, exchange.keeps_alive) = (request.method == "HEAD", request.keeps_alive);
+                let target = input.split(|byte| *byte == b' ').nth(1).unwrap_or_default();
                 let answer = self.run_checks(now, id, &mut connection.admission, |handler, admission| {
-                    handler.answer_request(now, &request, &body, &connection.origin, admission)
+                    handler.answer_request(now, (&request, target), &body, &connection.origin, admission)
                 })?;
                 (answer, head + length, exchange)
             }
@@ -155,6 +157,7 @@ impl Handler<'_> {
         let ConnectionState::Http2(session) = &mut connection.state else { return Ok(()) };
         let ((input, output), mut events) = (connection.buffers.both(), Vec::new());
         events.extend(session.interrupted.drain(..).map(Event::Data));
+        session.http2.allow_requests(body_bytes_max(self.request_bytes_max()));
         let length = session.http2.receive(input, output, &mut events)?;
         connection.buffers.consume(length);
         connection.buffers.free_parsed();
@@ -217,7 +220,7 @@ impl Handler<'_> {
     ) {
         let ConnectionState::Http2(session) = &mut connection.state else { return };
         let output = connection.buffers.output();
-        while let Some(message) = session.next_message(stream, output) {
+        while let Some(message) = session.next_message(stream, self.request_bytes_max(), output) {
             let client = self.cluster.new_call_id(ConnectionKind::Etcd);
             let Some(call) = session.calls.get_mut(&stream) else { return };
             let mut admission = std::mem::take(&mut call.admission);
@@ -275,7 +278,8 @@ impl Handler<'_> {
             let path = grpc::json_path(request.path)?;
             self.admit_call((&request, path), (Encoding::Protobuf, message), origin, admission)
         } else {
-            self.answer_request(now, &request, message, origin, admission)
+            let target = stream.head.get(":path").unwrap_or_default().as_bytes();
+            self.answer_request(now, (&request, target), message, origin, admission)
         }
     }
 
@@ -315,6 +319,11 @@ impl Handler<'_> {
         None
     }
 
+    /// The limit for a request, in bytes.
+    fn request_bytes_max(&self) -> usize {
+        self.cluster.store().databases().settings().etcd_request_bytes_max()
+    }
+
     /// The keys, leases and history of the etcd API; `None` before its first command.
     pub(crate) fn etcd_keys(&self) -> Option<&EtcdKeys> {
         self.cluster.store().databases().get(Database::ETCD).etcd()
@@ -329,7 +338,7 @@ impl Handler<'_> {
     pub(crate) fn header(&self, form: Encoding, revision: u64) -> Object {
         form.object()
             .number(("cluster_id", 1), self.cluster.cluster_id().0)
-            .number(("member_id", 2), status::member_id(self.cluster.id().0))
+            .number(("member_id", 2), self.member_id(self.cluster.id()))
             .number(("revision", 3), revision)
             .number(("raft_term", 4), self.cluster.status().term.0)
     }

@@ -2,21 +2,18 @@
 
 use quorate_commands::etcd::{
     Comparison, DeleteRequest, EtcdError, EtcdRequest, Operand, Operation, PutRequest, RangeRequest,
-    SortTarget, Txn, check_for_version,
+    SortTarget, Txn, check_for_store,
 };
 use quorate_store::etcd::{KeyRange, LeaseId, RangeEnd};
-use quorate_store::{Bytes, ClusterVersion, Rule};
+use quorate_store::{Bytes, ClusterVersion, Rule, Store};
 
 use super::failure::Failure;
 use super::message::{Field, Fields};
 
 /// Translates a request to this path below `/v3`. `None`: the path is not that of a request which the cluster
 /// executes as one command.
-pub(super) fn request(
-    path: &str,
-    fields: Fields<'_>,
-    cluster: ClusterVersion,
-) -> Option<Result<EtcdRequest, Failure>> {
+pub(super) fn request(path: &str, fields: Fields<'_>, store: &Store) -> Option<Result<EtcdRequest, Failure>> {
+    let cluster = store.version();
     let request = match path {
         "/kv/range" => range(fields).map(Operation::Range).map(EtcdRequest::Keys),
         "/kv/put" => put(fields).map(Operation::Put).map(EtcdRequest::Keys),
@@ -34,7 +31,7 @@ pub(super) fn request(
         _ => return None,
     };
     Some(request.and_then(|request| {
-        check_for_version(&request, cluster)?;
+        check_for_store(&request, store)?;
         Ok(request)
     }))
 }
@@ -59,7 +56,7 @@ fn existing_lease(fields: Fields<'_>) -> Result<LeaseId, Failure> {
 }
 
 /// The keys that a request is about. `end`: the number of the field `range_end`.
-fn key_range(fields: Fields<'_>, key: u32, end: u32) -> Result<KeyRange, Failure> {
+pub(super) fn key_range(fields: Fields<'_>, key: u32, end: u32) -> Result<KeyRange, Failure> {
     let (start, end) = (fields.bytes(("key", key))?, fields.bytes(("range_end", end))?);
     let end = match &*end {
         [] => RangeEnd::Single,

@@ -53,11 +53,11 @@ pub(super) enum Answer {
 }
 
 impl Handler<'_> {
-    /// Decides how to answer a request that does not use gRPC.
+    /// Decides how to answer a request that does not use gRPC. `target`: its path with the query.
     pub(super) fn answer_request(
         &self,
         now: Now,
-        request: &Request<'_>,
+        (request, target): (&Request<'_>, &[u8]),
         body: &[u8],
         origin: &Origin,
         admission: &Admission,
@@ -67,9 +67,15 @@ impl Handler<'_> {
             ("OPTIONS", ..) => Ok(Answer::Respond(Response::text(Status::Ok, ""))),
             ("GET", "/version", _) => Ok(Answer::Respond(Response::json(Status::Ok, &status::version()))),
             ("GET", "/health", _) => {
-                let is_healthy = self.is_healthy();
-                let status = if is_healthy { Status::Ok } else { Status::Unavailable };
-                let body = json!({"health": is_healthy.to_string()});
+                let ignores_space =
+                    target.split(|byte| b"?&".contains(byte)).any(|it| it == b"exclude=NOSPACE");
+                let (status, body) = if !ignores_space && self.cluster.node_without_space().is_some() {
+                    (Status::Unavailable, json!({"health": "false", "reason": "ALARM NOSPACE"}))
+                } else if self.is_healthy() {
+                    (Status::Ok, json!({"health": "true"}))
+                } else {
+                    (Status::Unavailable, json!({"health": "false"}))
+                };
                 Ok(Answer::Respond(Response::json(status, &body)))
             }
             ("GET", "/readyz", _) if !self.is_healthy() => {
@@ -168,10 +174,10 @@ impl Handler<'_> {
         if let Some(answer) = self.answer_other_service(path, first, form, &user) {
             return answer;
         }
-        let cluster = self.cluster.store().version();
-        let Some(translated) = requests::request(path, first, cluster) else { return Ok(not_found()) };
+        let store = self.cluster.store();
+        let Some(translated) = requests::request(path, first, store) else { return Ok(not_found()) };
         if path == "/lease/keepalive" {
-            let all = requests.iter().filter_map(|fields| requests::request(path, *fields, cluster));
+            let all = requests.iter().filter_map(|fields| requests::request(path, *fields, store));
             let batch = self.etcd_batch(&all.collect::<Result<Vec<_>, _>>()?, user.as_ref())?;
             return Ok(Answer::Execute(batch, Kind::Stream));
         }
@@ -263,6 +269,12 @@ impl Handler<'_> {
         let is_about_all_keys = path.starts_with("/maintenance/hash") || path == "/maintenance/defragment";
         if is_about_all_keys && !self.may_watch(user.as_ref(), &KeyRange::all()) {
             return Some(Err(Failure::permission_denied()));
+        }
+        if path == "/maintenance/alarm" {
+            return Some(self.alarms(fields, form).map(Answer::Done));
+        }
+        if let Some(batch) = self.change_of_users(path, fields, user.as_ref()).transpose() {
+            return Some(batch.map(|batch| Answer::Execute(batch, Kind::Administration)));
         }
         if let Some(answer) = self.answer_about_node(path, form) {
             return Some(Ok(Answer::Done(answer)));

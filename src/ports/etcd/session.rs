@@ -10,7 +10,7 @@ use super::admission::Admission;
 use super::calls::{Call, Exchange, Reply, Wire};
 use super::failure::{Failure, INVALID_ARGUMENT};
 use super::grpc;
-use super::handler::BODY_BYTES_MAX;
+use super::handler::body_bytes_max;
 use super::routes::{api_path, is_stream};
 
 /// A connection with HTTP/2.
@@ -103,7 +103,12 @@ impl Session {
     }
 
     /// Takes the next message of a stream. If there can be none, ends the stream.
-    pub(super) fn next_message(&mut self, id: StreamId, output: &mut Vec<u8>) -> Option<Vec<u8>> {
+    pub(super) fn next_message(
+        &mut self,
+        id: StreamId,
+        request_bytes_max: usize,
+        output: &mut Vec<u8>,
+    ) -> Option<Vec<u8>> {
         let stream = self.calls.get_mut(&id)?;
         if !stream.exchange.has_ended {
             if !stream.awaits_message() {
@@ -114,8 +119,8 @@ impl Session {
             }
             let (body, is_complete) = self.http2.body(id);
             let next = if stream.exchange.is_grpc {
-                grpc::read_message(body)
-            } else if body.len() > BODY_BYTES_MAX {
+                grpc::read_message(body, request_bytes_max)
+            } else if body.len() > body_bytes_max(request_bytes_max) {
                 Err(Failure::new(INVALID_ARGUMENT, "etcdserver: request is too large"))
             } else {
                 Ok(is_complete.then_some((body, body.len())))
@@ -260,12 +265,12 @@ mod tests {
         let mut session = half_closed("/etcdserverpb.Watch/Watch");
         let watches = new_watches(Encoding::Protobuf);
         session.calls.get_mut(&ONE).expect("it is open").call = Some(Call::Watching(watches, None));
-        assert_eq!(session.next_message(ONE, &mut Vec::new()), None);
+        assert_eq!(session.next_message(ONE, 1 << 20, &mut Vec::new()), None);
         assert!(session.is_watching());
         for (path, status) in [("/etcdserverpb.KV/Range", "13"), ("/etcdserverpb.Lease/LeaseKeepAlive", "0")]
         {
             let (mut session, mut output) = (half_closed(path), Vec::new());
-            assert_eq!(session.next_message(ONE, &mut output), None);
+            assert_eq!(session.next_message(ONE, 1 << 20, &mut output), None);
             session.http2.flush(&mut output, usize::MAX);
             assert!(session.calls.is_empty());
             let expected = format!("grpc-status{}{status}", char::from(u8::try_from(status.len()).unwrap()));

@@ -2,7 +2,7 @@
 
 use quorate_commands::Member;
 use quorate_group::AdminRequest;
-use quorate_raft::{Change, MemberRole};
+use quorate_raft::{Change, MemberRole, NodeId};
 use quorate_store::Database;
 use serde_json::{Value, json};
 
@@ -20,14 +20,12 @@ const CLUSTER_VERSION: &str = "3.6.0";
 /// The size that is reported for a database without keys. etcdctl divides by the size.
 const EMPTY_BYTES: u64 = 4096;
 
+/// The id of node 0 as a member. It is below 2^53, so programs such as jq do not round it.
+const MEMBER_ID_BASE: u64 = 0xe_7cd0_0000;
+
 /// The response to `/version`.
 pub(super) fn version() -> Value {
     json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION, "storage": CLUSTER_VERSION})
-}
-
-/// The id of a member. Like those of etcd, it is never 0.
-pub(super) fn member_id(node: u16) -> u64 {
-    u64::from(node) + 1
 }
 
 /// Whether a member does not vote yet.
@@ -36,13 +34,31 @@ fn is_learner(member: &Member) -> bool {
 }
 
 impl Handler<'_> {
+    /// The id of a member, which is never 0. In hexadecimal, as etcdctl shows it, node 12 has `e7cd00012`.
+    pub(super) fn member_id(&self, node: NodeId) -> u64 {
+        let node = u64::from(node.0);
+        if self.cluster.store().has_short_member_ids() {
+            return node + 1;
+        }
+        MEMBER_ID_BASE + (0..5).map(|place| (node / 10_u64.pow(place) % 10) << (4 * place)).sum::<u64>()
+    }
+
+    /// The response to `Alarm`. The alarm shows the present state, so no request raises or ends it.
+    pub(super) fn alarms(&self, fields: Fields<'_>, form: Encoding) -> Result<Object, Failure> {
+        let is_wanted = fields.choice(("alarm", 3), &["NONE", "NOSPACE", "CORRUPT"])? < 2;
+        let alarm = self.cluster.node_without_space().filter(|_| is_wanted).map(|node| {
+            form.object().number(("memberID", 1), self.member_id(node)).choice(("alarm", 2), "NOSPACE", 1)
+        });
+        Ok(form.object().messages(("alarms", 2), alarm.into_iter()))
+    }
+
     /// The members with their addresses.
     pub(super) fn member_list(&self, form: Encoding) -> Object {
         let members = self.cluster.members().iter().map(|member| {
             let peer_url = member.address.replace("tcp:", "http://").replace("tls:", "https://");
             let client_url = Some(self.cluster.etcd_url(member.id)).filter(|url| !url.is_empty());
             form.object()
-                .number(("ID", 1), member_id(member.id.0))
+                .number(("ID", 1), self.member_id(member.id))
                 .text(("name", 2), &format!("node-{}", member.id.0))
                 .texts(("peerURLs", 3), [&*peer_url])
                 .texts(("clientURLs", 4), client_url)
@@ -55,8 +71,8 @@ impl Handler<'_> {
     pub(super) fn answer_about_node(&self, path: &str, form: Encoding) -> Option<Object> {
         match path {
             "/maintenance/status" => Some(self.etcd_status(form)),
-            // There are no alarms, and nothing to defragment.
-            "/maintenance/alarm" | "/maintenance/defragment" => Some(form.object()),
+            // There is nothing to defragment.
+            "/maintenance/defragment" => Some(form.object()),
             "/maintenance/hash" | "/maintenance/hashkv" => {
                 let space = self.cluster.store().databases().get(Database::ETCD);
                 let compacted = self.etcd_keys().map_or(0, |keys| keys.history().compacted());
@@ -82,7 +98,7 @@ impl Handler<'_> {
     ) -> Option<Result<AdminRequest, Failure>> {
         let member = |field| {
             let wanted = fields.unsigned(field)?;
-            let member = self.cluster.members().iter().find(|member| member_id(member.id.0) == wanted);
+            let member = self.cluster.members().iter().find(|member| self.member_id(member.id) == wanted);
             let unknown = || match field {
                 ("targetID", _) => Failure::new(FAILED_PRECONDITION, "etcdserver: bad leader transferee"),
                 _ => Failure::new(NOT_FOUND, "etcdserver: member not found"),
@@ -108,7 +124,10 @@ impl Handler<'_> {
     fn etcd_status(&self, form: Encoding) -> Object {
         let status = self.cluster.status();
         let size = self.cluster.store().databases().get(Database::ETCD).etcd_size() as u64 + EMPTY_BYTES;
-        let leader = status.leader.map_or(0, |leader| member_id(leader.0));
+        let leader = status.leader.map_or(0, |leader| self.member_id(leader));
+        let full = self.cluster.node_without_space();
+        let alarm = full.map(|node| format!("memberID:{} alarm:NOSPACE ", self.member_id(node)));
+        let errors = (leader == 0).then_some("etcdserver: no leader").into_iter().chain(alarm.as_deref());
         let is_this_learner =
             self.cluster.members().iter().any(|member| member.id == self.cluster.id() && is_learner(member));
         form.object()
@@ -119,7 +138,7 @@ impl Handler<'_> {
             .number(("raftIndex", 5), status.commit.0)
             .number(("raftTerm", 6), status.term.0)
             .number(("raftAppliedIndex", 7), status.applied.0)
-            .texts(("errors", 8), (leader == 0).then_some("etcdserver: no leader"))
+            .texts(("errors", 8), errors)
             .number(("dbSizeInUse", 9), size)
             .flag(("isLearner", 10), is_this_learner)
             .text(("storageVersion", 11), CLUSTER_VERSION)

@@ -1,12 +1,12 @@
-//! The part of the Auth service that reads: users and their permissions.
-//!
-//! Quorate has no roles. To etcd clients, each user has one role with its own name.
+//! The calls of the Auth service that read or change users and [`Roles`].
 
-use quorate_commands::{AuthenticatedUser, Batch};
-use quorate_store::{KeyPattern, Value};
+use quorate_commands::etcd::{AuthChange, EtcdError, Roles};
+use quorate_commands::{AuthenticatedUser, Batch, hash_password};
+use quorate_store::{KeyPattern, Rule, Value};
 
-use super::failure::{FAILED_PRECONDITION, Failure};
+use super::failure::{FAILED_PRECONDITION, Failure, INVALID_ARGUMENT, UNIMPLEMENTED};
 use super::message::{Encoding, Fields, Object};
+use super::requests::key_range;
 use crate::handler::Handler;
 
 impl Handler<'_> {
@@ -20,12 +20,8 @@ impl Handler<'_> {
     ) -> Option<Result<Object, Failure>> {
         let users = self.cluster.store().users();
         let response = form.object().message(("header", 1), self.header(form, self.etcd_revision()));
-        let found = |field| {
-            let name = fields.text(field)?;
-            let kind = if path.starts_with("/auth/user") { "user" } else { "role" };
-            let missing = || Failure::new(FAILED_PRECONDITION, format!("etcdserver: {kind} name not found"));
-            users.get(name).map(|user| (name, user)).ok_or_else(missing)
-        };
+        let roles = Roles(users);
+        let missing = |kind| Failure::new(FAILED_PRECONDITION, format!("etcdserver: {kind} name not found"));
         let answer = match path {
             "/auth/status" => {
                 let revision = users.revision();
@@ -33,25 +29,44 @@ impl Handler<'_> {
                     .flag(("enabled", 2), !users.needs_no_password())
                     .number(("authRevision", 3), revision)));
             }
-            "/auth/user/list" | "/auth/role/list" => {
-                let field = if path == "/auth/user/list" { "users" } else { "roles" };
-                // The user `default` of a cluster without users is not a user for etcd clients.
-                let names = users.iter().map(|(name, _)| name).filter(|_| !users.is_open());
-                Ok(response.texts((field, 2), names))
-            }
-            "/auth/user/get" => found(("name", 1)).map(|(name, _)| response.texts(("roles", 2), [name])),
-            "/auth/role/get" => found(("role", 1)).map(|(_, user)| {
-                let keys = user.all_permissions().flat_map(|permissions| &permissions.keys);
-                response.messages(("perm", 2), keys.map(|pattern| permission(form, pattern)))
+            "/auth/user/list" => Ok(response.texts(("users", 2), roles.user_names())),
+            "/auth/role/list" => Ok(response.texts(("roles", 2), roles.names())),
+            "/auth/user/get" => fields.text(("name", 1)).and_then(|name| {
+                Ok(response.texts(("roles", 2), roles.of_user(name).ok_or_else(|| missing("user"))?))
+            }),
+            "/auth/role/get" => fields.text(("role", 1)).and_then(|role| {
+                let keys = roles.keys(role).ok_or_else(|| missing("role"))?;
+                Ok(response.messages(("perm", 2), keys.into_iter().map(|keys| permission(form, keys))))
             }),
             _ => return None,
         };
         // Like in etcd, users may see their own permissions.
-        let wanted = fields.text(if path == "/auth/user/get" { ("name", 1) } else { ("role", 1) });
-        if path.ends_with("/get") && user.is_some_and(|user| wanted == Ok(&*user.name)) {
-            return Some(answer);
+        let is_own = user.is_some_and(|user| match path {
+            "/auth/user/get" => fields.text(("name", 1)) == Ok(&*user.name),
+            "/auth/role/get" => {
+                roles.of_user(&user.name).into_iter().flatten().any(|it| fields.text(("role", 1)) == Ok(it))
+            }
+            _ => false,
+        });
+        Some(if is_own { answer } else { self.check_may_list_users(user).and(answer) })
+    }
+
+    /// The command for a request that changes users or roles. `None` if `path` is another path.
+    pub(super) fn change_of_users(
+        &self,
+        path: &str,
+        fields: Fields<'_>,
+        user: Option<&AuthenticatedUser>,
+    ) -> Result<Option<Batch>, Failure> {
+        let Some((name_field, change)) = parse_change(path, fields)? else { return Ok(None) };
+        if !self.cluster.store().version().has(Rule::EtcdRoles) {
+            let text = "this call needs cluster version 8; until then, use 'quorate cli acl setuser'";
+            return Err(Failure::new(UNIMPLEMENTED, text));
         }
-        Some(self.check_may_list_users(user).and(answer))
+        let mut batch = Batch::default();
+        batch.set_user(user.map(AuthenticatedUser::id));
+        change.add_to(fields.text((name_field, 1))?, &mut batch).map_err(|_| EtcdError::RequestTooLarge)?;
+        Ok(Some(batch))
     }
 
     /// Checks that the user has the permission for the command `ACL USERS`.
@@ -65,6 +80,37 @@ impl Handler<'_> {
             _ => Ok(()),
         }
     }
+}
+
+/// The field that names the user or the role, and the change. `None` if `path` is another path.
+fn parse_change(path: &str, fields: Fields<'_>) -> Result<Option<(&'static str, AuthChange)>, Failure> {
+    let password = |number_of_hash| match fields.text(("hashedPassword", number_of_hash))? {
+        "" => Ok(hash_password(fields.text(("password", 2))?.as_bytes())),
+        _ => Err(Failure::new(INVALID_ARGUMENT, "etcdserver: hashed passwords are not supported")),
+    };
+    Ok(Some(match path {
+        "/auth/enable" => ("name", AuthChange::Enable),
+        "/auth/disable" => ("name", AuthChange::Disable),
+        "/auth/user/add" => match fields.message(("options", 3))? {
+            Some(options) if options.flag(("no_password", 1))? => ("name", AuthChange::AddUser(None)),
+            _ => ("name", AuthChange::AddUser(Some(password(4)?))),
+        },
+        "/auth/user/delete" => ("name", AuthChange::DeleteUser),
+        "/auth/user/changepw" => ("name", AuthChange::ChangePassword(password(3)?)),
+        "/auth/user/grant" => ("user", AuthChange::GrantRole(fields.text(("role", 2))?.into())),
+        "/auth/user/revoke" => ("name", AuthChange::RevokeRole(fields.text(("role", 2))?.into())),
+        "/auth/role/add" => ("name", AuthChange::AddRole),
+        "/auth/role/delete" => ("role", AuthChange::DeleteRole),
+        "/auth/role/grant" => {
+            let missing = || Failure::new(INVALID_ARGUMENT, "etcdserver: permission not given");
+            let permission = fields.message(("perm", 2))?.ok_or_else(missing)?;
+            let kind = permission.choice(("permType", 1), &["READ", "WRITE", "READWRITE"])?;
+            let range = key_range(permission, 2, 3)?;
+            ("name", AuthChange::GrantPermission { range, is_readable: kind != 1, is_writable: kind != 0 })
+        }
+        "/auth/role/revoke" => ("role", AuthChange::RevokePermission(key_range(fields, 2, 3)?)),
+        _ => return Ok(None),
+    }))
 }
 
 /// A key pattern as a permission of etcd, which has a range of keys. If the pattern is not a prefix, the

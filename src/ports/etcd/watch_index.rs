@@ -134,7 +134,7 @@ impl State {
         if next < etcd.history().compacted() {
             // These watches end, because they may have missed a change.
             let ended = self.waiting.extract_if(.., |(_, start, _), end| {
-                etcd.history().may_have_lost(&KeyRange { start: start.clone(), end: end.clone() }, next)
+                etcd.may_have_lost(&KeyRange { start: start.clone(), end: end.clone() }, next)
             });
             let ended: Vec<WatchId> = ended.map(|((.., id), _)| id).collect();
             ended.into_iter().for_each(|id| self.wake(id, next));

@@ -2,7 +2,7 @@
 //!
 //! The changes come from the history in the store of this node, so a watch needs no queue: it remembers the
 //! next revision. If its client reads slowly, the watch waits and continues later. It ends only if the
-//! history does not contain the next revision any more. So slow clients cost nothing, and no client misses a
+//! history has lost one of the changes that it needs. So slow clients cost nothing, and no client misses a
 //! change. A watch that has sent everything waits in the [`WatchIndex`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,8 +40,8 @@ struct Watch {
     range: KeyRange,
     /// The first revision whose changes were not sent yet. It is not updated while the watch waits.
     next: u64,
-    /// A negative `start_revision`, until it was compared with the compacted revision.
-    negative_start: Option<i64>,
+    /// The `start_revision`, until it was compared with the last compaction.
+    start: Option<i64>,
     /// Whether the events of revision `next` are too large to be sent.
     is_overloaded: bool,
     wants_puts: bool,
@@ -287,7 +287,7 @@ impl Watch {
         Ok(Watch {
             range: watched_range(fields)?,
             next: if start > 0 { start.cast_unsigned() } else { revision + 1 },
-            negative_start: (start < 0).then_some(start),
+            start: (start != 0).then_some(start),
             is_overloaded: false,
             wants_puts: !filters.contains(&0),
             wants_deletes: !filters.contains(&1),
@@ -304,11 +304,12 @@ impl Watch {
 
     /// If the watch has to end because it would miss changes: the first revision that can be watched.
     fn compact_revision(&mut self, etcd: &EtcdKeys) -> Option<i64> {
-        let compacted = etcd.history().compacted();
         // Before the first compaction, the compacted revision of etcd is -1.
-        let first = if compacted == 0 { -1 } else { compacted.cast_signed() };
-        if self.next < compacted || self.negative_start.take().is_some_and(|start| start < first) {
-            Some(first)
+        let signed = |revision: u64| if revision == 0 { -1 } else { revision.cast_signed() };
+        let first = signed(etcd.history().compacted_on_request());
+        if self.start.take().is_some_and(|start| start < first) || etcd.may_have_lost(&self.range, self.next)
+        {
+            Some(signed(etcd.history().compacted()))
         } else {
             self.is_overloaded.then(|| self.next.cast_signed() + 1)
         }
@@ -419,7 +420,7 @@ pub(super) mod tests {
     /// Executes a request of the etcd API that changes the store.
     pub(crate) fn request(store: &mut Store, path: &str, body: &Value) {
         let request: EtcdRequest =
-            requests::request(path, fields(body), store.version()).expect("a path").expect("a valid request");
+            requests::request(path, fields(body), store).expect("a path").expect("a valid request");
         let mut batch = Batch::default();
         command(&request, false, &mut batch).expect("it is short");
         let entry = Update::encode(ClusterTime(0), None, &batch);

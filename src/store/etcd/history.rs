@@ -1,9 +1,10 @@
 //! The latest changes of all keys, for watches and for reads of the past.
 //!
-//! The history is limited. When it is full, the changes of the oldest revisions are deleted. That is the same
-//! as a compaction, which clients can also request. Changes of the last minutes have a higher limit than
-//! older ones: clients such as kube-apiserver request a compaction every five minutes, and need all changes
-//! since the last one. The [`Room`](crate::Room) of a log entry can lower both limits.
+//! The history is limited. When it is full, the changes of the oldest revisions are deleted. Unlike after a
+//! compaction that a client has requested, a watch can still begin there if its keys had no such change.
+//! Changes of the last minutes have a higher limit than older ones: clients such as kube-apiserver request a
+//! compaction every five minutes, and need all changes since the last one. The setting
+//! `etcd-history-bytes-max` replaces both limits, and the [`Room`](crate::Room) of an entry can lower them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,8 +13,9 @@ use quorate_base::limits::{ETCD_HISTORY_BYTES_MAX, ETCD_HISTORY_CHANGES_MAX, ETC
 
 use super::change::Change;
 use super::change_index::ChangeIndex;
+use super::lost_changes::LostChanges;
 use super::{KeyRange, RangeEnd};
-use crate::bytes::{Bytes, INLINE_BYTES_MAX};
+use crate::bytes::Bytes;
 use crate::types::ClusterTime;
 
 /// The latest changes, in the order of their revisions.
@@ -33,20 +35,13 @@ pub struct History {
     /// The oldest revision whose changes are known, and at which keys can still be read. 0 if no change was
     /// deleted yet.
     compacted: u64,
-    /// The revisions that were deleted last. They differ between nodes, and are not in snapshots.
-    deleted: VecDeque<DeletedRevision>,
+    /// The revision of the last compaction that a client has, or may have, requested.
+    requested: u64,
+    lost: LostChanges,
+    /// Whether `requested` and `lost` are equal on all nodes, and in snapshots: from the first change
+    /// with [`Rule::LostEtcdChanges`](crate::Rule::LostEtcdChanges) on.
+    are_losses_replicated: bool,
 }
-
-/// Which keys a deleted revision may have changed: the beginnings of the lowest and the highest one.
-#[derive(Clone, Debug)]
-struct DeletedRevision {
-    revision: u64,
-    lowest: Bytes,
-    highest: Bytes,
-}
-
-/// The maximum length of [`History::deleted`].
-const DELETED_REVISIONS_MAX: usize = 256;
 
 /// Changes are recent for this time, in milliseconds.
 const RECENT_MILLISECONDS: u64 = 15 * 60 * 1_000;
@@ -74,18 +69,25 @@ impl History {
         all.range(first..).map(|change| &**change).filter(|change| range.contains(&change.key))
     }
 
-    /// Whether a change of a key in a range may be missing from a revision on.
-    pub fn may_have_lost(&self, range: &KeyRange, revision: u64) -> bool {
-        let start = beginning(&range.start);
-        let overlaps = |deleted: &DeletedRevision| match &range.end {
-            _ if *start > *deleted.highest => false,
-            RangeEnd::Single => *start >= *deleted.lowest,
-            RangeEnd::Before(end) => *end > deleted.lowest,
-            RangeEnd::Unbounded => true,
-        };
-        let is_known = self.deleted.front().is_some_and(|first| first.revision <= revision);
-        let mut deleted = self.deleted.iter().rev().take_while(|it| it.revision >= revision);
-        revision < self.compacted && (!is_known || deleted.any(overlaps))
+    /// The revision of the last compaction that a client has, or may have, requested; 0 if there was none.
+    /// It is equal on all nodes, and at most [`History::compacted`].
+    pub fn compacted_on_request(&self) -> u64 {
+        if self.are_losses_replicated { self.requested } else { self.compacted }
+    }
+
+    /// What is known about the deleted changes.
+    pub(super) fn lost(&self) -> &LostChanges {
+        &self.lost
+    }
+
+    /// Whether snapshots contain [`History::lost`].
+    pub(super) fn are_losses_replicated(&self) -> bool {
+        self.are_losses_replicated
+    }
+
+    /// Sets what all nodes know about the deleted changes.
+    pub(super) fn replicate_losses(&mut self, requested: u64, lost: LostChanges) {
+        (self.requested, self.lost, self.are_losses_replicated) = (requested, lost, true);
     }
 
     /// The keys in a range that have changes, in order, each with its first change after a revision.
@@ -121,7 +123,7 @@ impl History {
     /// Deletes the oldest revisions while all changes have more than this size, in bytes.
     pub(super) fn trim(&mut self, bytes_max: usize) {
         while let Some(first) = self.changes.front().filter(|_| self.bytes > bytes_max) {
-            self.compact(first.revision + 1);
+            self.delete_before(first.revision + 1);
         }
     }
 
@@ -137,27 +139,18 @@ impl History {
     /// Deletes the changes before this revision. A watch that has not sent them yet is canceled. The changes
     /// at this revision stay, so that a watch that has sent everything before it can continue.
     pub(super) fn compact(&mut self, revision: u64) {
+        self.requested = self.requested.max(revision);
+        self.delete_before(revision);
+    }
+
+    fn delete_before(&mut self, revision: u64) {
         self.compacted = self.compacted.max(revision);
         while let Some(change) = self.changes.pop_front_if(|change| change.revision < revision) {
             self.index.remove_first(&change);
             self.bytes -= change.size();
             self.old_bytes -= change.old_bytes();
             self.digest = self.digest.wrapping_sub(change.digest());
-            self.note_deleted(change.revision, beginning(&change.key));
-        }
-    }
-
-    fn note_deleted(&mut self, revision: u64, key: &[u8]) {
-        match self.deleted.back_mut().filter(|last| last.revision == revision) {
-            Some(last) if *key < *last.lowest => last.lowest = key.into(),
-            Some(last) if *key > *last.highest => last.highest = key.into(),
-            Some(_) => {}
-            None => {
-                if self.deleted.len() == DELETED_REVISIONS_MAX {
-                    self.deleted.pop_front();
-                }
-                self.deleted.push_back(DeletedRevision { revision, lowest: key.into(), highest: key.into() });
-            }
+            self.lost.add(&change);
         }
     }
 
@@ -187,7 +180,7 @@ impl History {
             if is_small || is_recent && self.bytes <= ETCD_RECENT_HISTORY_BYTES_MAX {
                 break;
             }
-            self.compact(first.revision + 1);
+            self.delete_before(first.revision + 1);
         }
     }
 
@@ -209,19 +202,15 @@ impl History {
 
     /// Restores the value of [`History::compacted`] from a snapshot.
     pub(super) fn set_compacted(&mut self, revision: u64) {
-        self.compacted = revision;
+        (self.compacted, self.lost) = (revision, LostChanges::all_before(revision));
     }
 
     pub(super) fn digest(&self) -> u64 {
         // The last time changes with the others.
         let time = self.times.back().map_or(0, |(time, revision)| time.0.rotate_left(32) ^ revision);
-        self.digest.wrapping_add(self.compacted).wrapping_add(time)
+        let losses = self.are_losses_replicated.then(|| self.lost.digest() ^ self.requested.rotate_left(32));
+        self.digest.wrapping_add(self.compacted).wrapping_add(time).wrapping_add(losses.unwrap_or(0))
     }
-}
-
-/// The part of a key that needs no allocation.
-fn beginning(key: &[u8]) -> &[u8] {
-    &key[..key.len().min(INLINE_BYTES_MAX)]
 }
 
 #[cfg(test)]
@@ -237,31 +226,6 @@ mod tests {
         }
         history.enforce_limits();
         history.changes.len()
-    }
-
-    #[test]
-    fn no_deleted_change_of_a_range_is_overlooked() {
-        let mut prng = quorate_base::prng::Prng::new(1);
-        let mut key = || -> Bytes {
-            let [length, first, last] = [[1, 37, 38], [1, 2, 3], [1, 2, 3]].map(|all| prng.pick(&all));
-            [vec![first; usize::from(length)], vec![last]].concat().into()
-        };
-        let (mut history, mut all, mut spared) = (History::default(), Vec::new(), 0);
-        for revision in 1..400_u64 {
-            for key in [key(), key()] {
-                all.push((revision, key.clone()));
-                history.push(Change { revision, key, new: None, old: None });
-            }
-            history.trim(0);
-            for end in [RangeEnd::Single, RangeEnd::Before(key()), RangeEnd::Unbounded] {
-                let (range, from) = (KeyRange { start: key(), end }, revision - revision % 3);
-                let has_lost = all.iter().any(|(at, key)| *at >= from && range.contains(key));
-                assert!(history.may_have_lost(&range, from) || !has_lost, "{range:?} from {from}");
-                spared += usize::from(!history.may_have_lost(&range, from));
-            }
-        }
-        let other = KeyRange { start: vec![9].into(), end: RangeEnd::Single };
-        assert!(spared > 100 && history.may_have_lost(&other, 100) && !history.may_have_lost(&other, 200));
     }
 
     #[test]

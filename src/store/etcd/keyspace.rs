@@ -9,6 +9,7 @@ use super::{EtcdKeys, KeyVersion, LeaseId};
 use crate::entry::EntryRef;
 use crate::extension::{Extension, ExtensionSnapshot};
 use crate::restored::RESTORED_MIN;
+use crate::settings::Settings;
 use crate::table::Table;
 use crate::{Bytes, ClusterTime, ClusterVersion, Database, Key, Keyspace, Object, Rule, Store};
 
@@ -33,9 +34,15 @@ impl Extension for EtcdKeys {
     }
 
     /// All changes of a command are one revision.
-    fn end_command(&mut self, entries: &Table, clock: ClusterTime, version: ClusterVersion) {
+    fn end_command(
+        &mut self,
+        entries: &Table,
+        clock: ClusterTime,
+        version: ClusterVersion,
+        settings: &Settings,
+    ) {
         self.record(None, |key| string(entries.get(&Key::new(key))));
-        EtcdKeys::end_command(self, clock, version);
+        EtcdKeys::end_command(self, clock, version, settings.etcd_history_bytes_max());
     }
 
     fn next_expiry(&self) -> Option<ClusterTime> {
@@ -148,6 +155,23 @@ impl Keyspace {
 }
 
 impl Store {
+    /// Whether the id of a member in the etcd API is that of its node plus 1.
+    pub fn has_short_member_ids(&self) -> bool {
+        // A new cluster goes from the default version, which has no etcd API, to the latest one.
+        let is_earlier =
+            self.version() > ClusterVersion::default() && !self.version().has(Rule::LongEtcdMemberIds);
+        is_earlier || self.databases().settings().keeps_short_member_ids
+    }
+
+    /// Must be called before a log entry activates this version, so that no member changes its id.
+    pub fn keep_member_ids(&mut self, version: ClusterVersion) {
+        if version.has(Rule::LongEtcdMemberIds) && self.has_short_member_ids() {
+            let mut settings = *self.databases().settings();
+            settings.keeps_short_member_ids = true;
+            self.change_settings(settings);
+        }
+    }
+
     /// When the next lease of the etcd API ends.
     pub fn next_lease_end(&self) -> Option<ClusterTime> {
         self.databases().get(Database::ETCD).extension_expiry()

@@ -33,6 +33,7 @@ mod change_index;
 mod history;
 mod keyspace;
 mod leases;
+mod lost_changes;
 mod renewals;
 mod shared_values;
 mod snapshot;
@@ -45,6 +46,7 @@ pub use change::Change;
 use history::History;
 pub(crate) use keyspace::load;
 pub use leases::{Lease, LeaseId, Leases};
+use lost_changes::LostChanges;
 use quorate_base::work;
 pub use renewals::{LoggedRenewals, Renewals};
 use serde::{Deserialize, Serialize};
@@ -56,6 +58,9 @@ use super::object::OrderedMap;
 use super::types::ClusterTime;
 use super::version::ClusterVersion;
 use crate::Rule;
+
+/// Maximum number of keys whose revisions are read to find out whether a range has lost a change.
+const CHECKED_KEYS_MAX: usize = 1_024;
 
 /// The metadata of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -255,6 +260,25 @@ impl EtcdKeys {
         &self.history
     }
 
+    /// Whether the history may lack a change of a key in a range, from a revision on.
+    pub fn may_have_lost(&self, range: &KeyRange, revision: u64) -> bool {
+        let compacted = self.history.compacted();
+        if revision >= compacted {
+            return false;
+        }
+        let losses = self.history.lost().of(range);
+        if losses.change < revision {
+            return false;
+        }
+        // These may be the losses of similar keys. The keys at the start of the history show all lost puts.
+        let mut keys = self.range_at(range, compacted - 1).peekable();
+        let has_all_keys = range.end == RangeEnd::Single && keys.peek().is_some();
+        losses.deletion >= revision && !has_all_keys
+            || keys
+                .enumerate()
+                .any(|(at, (_, key, _))| key.mod_revision >= revision || at == CHECKED_KEYS_MAX)
+    }
+
     /// Deletes the changes before a revision. Then the keys can no longer be read as they were before it.
     pub fn compact(&mut self, revision: u64) {
         self.history.compact(revision);
@@ -359,15 +383,24 @@ impl EtcdKeys {
         }
     }
 
-    /// Ends a command: its changes, if there are any, are a new revision.
-    pub(super) fn end_command(&mut self, clock: ClusterTime, version: ClusterVersion) {
+    /// Ends a command: its changes, if there are any, are a new revision. `bytes_max` replaces the limits
+    /// of the history.
+    fn end_command(&mut self, clock: ClusterTime, version: ClusterVersion, bytes_max: Option<usize>) {
         if std::mem::take(&mut self.has_changes) {
             self.revision += 1;
             if version.has(Rule::EtcdRevisionTimes) {
                 self.history.note_time(clock, self.revision);
             }
+            if version.has(Rule::LostEtcdChanges) && !self.history.are_losses_replicated() {
+                let compacted = self.history.compacted();
+                self.history.replicate_losses(compacted, LostChanges::all_before(compacted));
+            }
+            // Only after a change: the setting may be new, and nodes need not agree on other calls.
+            match bytes_max {
+                Some(bytes_max) => self.history.trim(bytes_max),
+                None => self.history.enforce_limits(),
+            }
         }
-        self.history.enforce_limits();
     }
 
     /// A digest of all metadata. It is updated with every change, so this call is cheap.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::Change;
 use super::leases::{Lease, LeaseId};
+use super::lost_changes::Losses;
 use super::{EtcdKeys, KeyVersion};
 use crate::bytes::Bytes;
 use crate::object::OrderedMap;
@@ -17,7 +18,7 @@ use crate::table::Table;
 use crate::types::ClusterTime;
 
 /// The content of a block.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Part {
     /// The first block: the revision of the store, and the first revision whose changes are known.
     Revisions(u64, u64),
@@ -29,6 +30,8 @@ pub(crate) enum Part {
     Changes(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Change>),
     /// The times of some revisions; only since cluster version 5.
     Times(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<(ClusterTime, u64)>),
+    /// The last requested compaction, and the segments of the lost changes; only since cluster version 8.
+    Losses(u64, #[serde(deserialize_with = "quorate_base::bounded::list")] Vec<(Bytes, Losses)>),
 }
 
 /// The metadata at the time of a snapshot. Leases and changes are removed when they have been written.
@@ -38,6 +41,8 @@ pub(crate) struct EtcdSnapshot {
     revisions: Option<(u64, u64)>,
     leases: Vec<(LeaseId, Lease)>,
     times: Vec<(ClusterTime, u64)>,
+    /// [`Part::Losses`], until it was written.
+    losses: Option<Part>,
     /// All keys with their encoded metadata.
     keys: OrderedMap,
     /// The position of the next key.
@@ -61,6 +66,9 @@ impl EtcdSnapshot {
         }
         if !self.times.is_empty() {
             return Some(Part::Times(std::mem::take(&mut self.times)));
+        }
+        if self.losses.is_some() {
+            return self.losses.take();
         }
         let start = self.next;
         if start < self.keys.len() {
@@ -89,10 +97,12 @@ impl EtcdSnapshot {
 impl EtcdKeys {
     /// The present metadata, for a snapshot.
     pub(crate) fn snapshot(&self) -> EtcdSnapshot {
+        let losses = || Part::Losses(self.history.compacted_on_request(), self.history.lost().to_vec());
         EtcdSnapshot {
             revisions: Some((self.revision, self.history.compacted())),
             leases: self.leases.iter().collect(),
             times: self.history.times().iter().copied().collect(),
+            losses: self.history.are_losses_replicated().then(losses),
             keys: self.keys.clone(),
             next: 0,
             changes: self.history.changes().clone(),
@@ -120,6 +130,9 @@ impl EtcdKeys {
                     self.keys.insert(&key, &version.encode());
                     self.leased.extend(version.lease.map(|lease| (lease, key)));
                 }
+            }
+            Part::Losses(requested, lost) => {
+                self.history.replicate_losses(requested, lost.into_iter().collect())
             }
             Part::Times(times) => self.history.set_times(times),
             Part::Changes(changes) => {

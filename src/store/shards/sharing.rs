@@ -134,7 +134,8 @@ impl Store {
     pub(super) fn share_all(&mut self) {
         let settings = self.databases().settings().encode();
         let settings = settings.lines().filter_map(|line| line.split_once(' '));
-        let own = [Setting::DECLARATIONS, Setting::REPLACED, Setting::CONFIRMED_ITEMS];
+        let own =
+            [Setting::DECLARATIONS, Setting::REPLACED, Setting::CONFIRMED_ITEMS, Setting::SHORT_MEMBER_IDS];
         let settings = settings.filter(|(name, _)| !own.contains(name));
         let settings = settings.map(|(name, _)| ItemName::Setting(name.into()));
         let users = self.users().iter().map(|(name, _)| ItemName::User(name.into()));

@@ -10,7 +10,7 @@ use super::frame::{
 use super::hpack::{
     DecodeError, Decoder, {self},
 };
-use super::windows::{DEFAULT_WINDOW, LARGE_WINDOW, RequestWindows};
+use super::windows::{DEFAULT_WINDOW, RequestWindows};
 use crate::http::HEAD_BYTES_MAX;
 
 /// Identifies a stream of a connection: a request and its response.
@@ -183,6 +183,11 @@ impl Http2 {
         self.buffered
     }
 
+    /// From now on, lets the client send this many bytes of a request before any is consumed.
+    pub fn allow_requests(&mut self, bytes: usize) {
+        self.request_windows.allow(bytes);
+    }
+
     /// Handles the complete frames at the start of `input`. Returns their size.
     ///
     /// # Errors
@@ -296,7 +301,7 @@ impl Http2 {
         if stream.has_input_ended {
             return Err(Invalid(ErrorCode::StreamClosed, "there is data after the end of a request"));
         }
-        if stream.input.len() + content.len() > LARGE_WINDOW {
+        if stream.input.len() + content.len() > self.request_windows.large_bytes() {
             return Err(Invalid(ErrorCode::FlowControlError, "a request is larger than its window"));
         }
         stream.input.extend_from_slice(content);
@@ -623,6 +628,7 @@ fn to_u32(number: usize) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http2::windows::LARGE_WINDOW;
 
     const ONE: StreamId = StreamId(1);
 

@@ -21,8 +21,19 @@ spec:
     - name: isStuck
       expression: oldObject.status.?updatedReplicas.orValue(0) == 1
   validations:
+    {{- if .offline }}
+    # A removed node is not ready. Without this rule, the Job that removes them would race with the end of their pods.
+    - expression: >-
+        object.spec.replicas == 0 || 2 * object.spec.replicas > oldObject.spec.replicas ||
+        variables.ready <= object.spec.replicas || 'quorate/unchecked' in object.metadata.annotations
+      message: the remaining pods are no majority yet. Apply again when the Job has removed the other members
+    {{- end }}
     - expression: >-
         object.spec.template == oldObject.spec.template || variables.isStuck || oldObject.spec.replicas == 1 ||
+        {{- if not .offline }}
+        {{- /* checks.yaml has seen the pods before a hook removed members, which are no longer ready. */}}
+        object.spec.replicas < oldObject.spec.replicas ||
+        {{- end }}
         variables.ready != oldObject.spec.replicas / 2 + 1 || 'quorate/unchecked' in object.metadata.annotations
       message: a pod is not ready, so a restart would cost the majority. Wait for it, or set skipUpgradeChecks=true
     - expression: >-

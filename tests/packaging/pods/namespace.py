@@ -128,6 +128,13 @@ class Namespace:
         self.run(f"kubectl delete pvc --wait=false {' '.join('data-' + pod for pod in pods)}")
         self.run(f"kubectl delete pod --now {' '.join(pods)}")
 
+    def return_volume(self, pod: str, volume: str) -> None:
+        """Restarts a pod with a volume that it has lost."""
+        # Without the id of its old claim, the volume waits for the next claim of that name.
+        patch = json.dumps({"spec": {"claimRef": {"uid": None}}})
+        self.run(f"kubectl patch pv {volume} -p '{patch}'")
+        self.lose_volumes(pod)
+
     def describe(self) -> str:
         """What helps to understand a failure."""
         return self.attempt("kubectl get pods,pvc; for pod in $(kubectl get pods -o name); do "

@@ -19,7 +19,7 @@ from developer import build, last_release
 from .namespace import CHART, SMALL, Namespace
 from .node import ADDRESS, SECONDS_MAX, TOOLS, wait_for
 from .spread import spread
-from .ways import Rendered
+from .ways import NO_MAJORITY_YET, Rendered
 from .writer import Client, Writer
 
 TWO_SHARDS = "shards=2 clientsUseClusterMode=true"
@@ -115,6 +115,10 @@ def pod_down(namespace: Namespace) -> None:
         expect_majority_kept(writer)
 
 
+def cluster_version(client: Client) -> int:
+    return int(re.findall(rb"\ncluster_version:(\d+)", client.insist("INFO"))[0])
+
+
 def from_last_release(namespace: Namespace) -> None:
     namespace.run(f"mkdir old; git -C {build.REPOSITORY} archive {last_release.COMMIT} packaging | "
                   "tar -x -C old")
@@ -125,6 +129,7 @@ def from_last_release(namespace: Namespace) -> None:
     before = namespace.run(names), secrets(namespace)
     namespace.use_chart(CHART)
     with writing(namespace) as (writer, client):
+        version = cluster_version(client)
         if not isinstance(namespace, Rendered):
             expect_refusal(namespace, "fullnameOverride=other", "empty volumes")
             plan = namespace.helm("upgrade --dry-run=server", "image.repository=last-release")
@@ -133,6 +138,9 @@ def from_last_release(namespace: Namespace) -> None:
         await_voters(namespace, client, 3)
         expect("objects and secrets", (namespace.run(names), secrets(namespace)), before)
         expect_majority_kept(writer)
+        wait_for("the cluster version has increased", lambda: cluster_version(client) > version)
+        namespace.lose_volumes(namespace.pod(0))
+        await_voters(namespace, client, 3)
     reinstall(namespace, writer)
 
 
@@ -181,6 +189,19 @@ def scale(namespace: Namespace) -> None:
         for revision, count in ((2, 5), (1, 3)):
             namespace.roll_back(revision)
             await_voters(namespace, client, count)
+
+
+def one_node(namespace: Namespace) -> None:
+    """The second time, the added nodes have their old volumes."""
+    namespace.install("replicas=1")
+    with writing(namespace) as (writer, client):
+        for count in (3, 1, 3):
+            if count == 1 and isinstance(namespace, Rendered):
+                output = namespace.begin("replicas=1")[1]
+                expect_true(f"the pods wait for the Job: {output}", NO_MAJORITY_YET in output)
+            namespace.upgrade(f"replicas={count}")
+            await_voters(namespace, client, count)
+            writer.await_writes()
 
 
 def lost_volume(namespace: Namespace) -> None:
@@ -351,6 +372,7 @@ def lost_majority(namespace: Namespace) -> None:
         writer.stop()
         last = f"key:{writer.acknowledged[-1]}"
         client.insist("GET", last, host=f"{namespace.pod(2)}.{namespace.name}.svc")
+        old_volume = namespace.get(f"pvc data-{namespace.pod(0)}")["spec"]["volumeName"]
         namespace.lose_volumes(namespace.pod(0), namespace.pod(1))
         acknowledged = len(writer.acknowledged)
         writer.start()
@@ -362,6 +384,12 @@ def lost_majority(namespace: Namespace) -> None:
         expect_true(f"status shows the commit index: {status}",
                     re.search(r"^2 +\S+ +\w+ +\d+ +none +\d+", status, re.MULTILINE) is not None)
         namespace.follow_manual("The majority is lost")
+        await_voters(namespace, client, 3)
+        namespace.return_volume(namespace.pod(0), old_volume)
+        namespace.await_log(namespace.pod(0), "superseded")
+        writer.await_writes()
+        expect("ready nodes", set(namespace.ready_pods()), {namespace.pod(1), namespace.pod(2)})
+        namespace.lose_volumes(namespace.pod(0))
         await_voters(namespace, client, 3)
 
 
@@ -388,8 +416,7 @@ def tls(namespace: Namespace) -> None:
     namespace.install()
     with writing(namespace) as (before, _):
         expect_refusal(namespace, "tls.secret=tls", "without tls")
-    namespace.run("kubectl delete statefulset --cascade=foreground "
-                  f"-l app.kubernetes.io/instance={namespace.release}")
+    namespace.run(f"kubectl delete statefulset {namespace.prefix} --cascade=foreground")
     namespace.upgrade("tls.secret=tls")
     with writing(namespace, context) as (_, client):
         before.check(client)
@@ -422,6 +449,7 @@ SCENARIOS: dict[str, Callable[[Namespace], None]] = {
     "last-release": from_last_release,
     "custom": custom,
     "scale": scale,
+    "one-node": one_node,
     "lost-volume": lost_volume,
     "all-pods": all_pods,
     "secret": secret,

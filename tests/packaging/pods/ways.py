@@ -13,6 +13,7 @@ from .node import SECONDS_MAX, wait_for
 
 APPLICATION = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "shop"},
                "spec": {"ports": [{"port": 80}]}}
+NO_MAJORITY_YET = "the remaining pods are no majority yet"
 
 
 def write_parent(folder: str, chart: str, aliases: tuple[str, ...] = ()) -> str:
@@ -80,11 +81,17 @@ class Rendered(Namespace):
 
     def _change(self, values: str) -> None:
         is_done, output = self._apply(values)
+        if NO_MAJORITY_YET in output:
+            self._await_job()
+            is_done = wait_for("fewer replicas are accepted", lambda: self._apply(values)[0])
         expect_true(f"{values} is applied: {output}", is_done)
         self._await_change()
 
     def _await_change(self) -> None:
         self.run(f"kubectl rollout status statefulset --timeout {SECONDS_MAX}s")
+        self._await_job()
+
+    def _await_job(self) -> None:
         wait_for("the Job has ended", lambda: not self.get("jobs -l quorate/job=resize")["items"])
 
     def begin(self, values: str) -> tuple[bool, str]:

@@ -70,6 +70,13 @@ class Client:
 
         return wait_for(f"{words} succeeds", attempt)[0]
 
+    def read_all(self, keys: list[str]) -> list[Optional[bytes]]:
+        try:
+            return list(self.ask("MGET", *keys))
+        except (OSError, ReplyError):
+            # For example, the keys are in different shards.
+            return [self.insist("GET", key) for key in keys]
+
     def accepts(self, user: str, password: str) -> bool:
         """Whether a login is valid. Waits until the cluster has decided that."""
         def attempt() -> str:
@@ -133,6 +140,8 @@ class Writer:
 
     def check(self, reader: Client) -> None:
         """Reads all writes that were acknowledged so far."""
-        lost = [number for number in list(self.acknowledged)
-                if reader.insist("GET", f"key:{number}") != b"%d" % number]
+        numbers = list(self.acknowledged)
+        values = reader.read_all([f"key:{number}" for number in numbers])
+        lost = [number for number, value in zip(numbers, values) if value != b"%d" % number]
+        expect("number of values", len(values), len(numbers))
         expect("acknowledged writes that are lost", lost, [])

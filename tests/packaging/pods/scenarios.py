@@ -193,7 +193,7 @@ def scale(namespace: Namespace) -> None:
 
 def one_node(namespace: Namespace) -> None:
     """The second time, the added nodes have their old volumes."""
-    namespace.install("replicas=1")
+    namespace.install("replicas=1 admissionPolicy=true")
     with writing(namespace) as (writer, client):
         for count in (3, 1, 3):
             if count == 1 and isinstance(namespace, Rendered):

@@ -17,6 +17,7 @@ mod faults {
     mod random_commands;
     mod redis;
     mod relay;
+    mod s3_access;
     mod s3_mock;
     mod soak_loads;
 

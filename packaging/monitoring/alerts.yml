@@ -193,8 +193,19 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           action: "Replace the file. The node reads it again without a restart."
 
+      # An archive that has never worked ends in 1970, or is not reported at all.
+      - alert: QuorateArchiveMissing
+        expr: >
+          min by (job) (quorate_archive_age_seconds) >= 1e9
+          or (max by (job) (quorate_has_leader{archive="expected"}) == 1 unless on (job) quorate_archive_age_seconds)
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The archive of {{ $labels.job }} has never worked."
+          action: "Read the log of quorate backup --follow. If no archive is wanted, see docs/backups.md."
+
       - alert: QuorateArchiveOld
-        expr: min by (job) (quorate_archive_age_seconds) > 300
+        expr: min by (job) (quorate_archive_age_seconds) > 300 < 1e9
         for: 1m
         labels: { severity: critical }
         annotations:

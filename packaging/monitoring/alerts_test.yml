@@ -378,6 +378,29 @@ tests:
               summary: "The certificate of a expires in 1d 0h 0m 0s."
               action: "Replace the file. The node reads it again without a restart."
 
+  - name: QuorateArchiveMissing
+    interval: 1m
+    input_series:
+      - { series: 'quorate_archive_age_seconds{job="failed"}', values: "1800000000x60" }
+      - { series: 'quorate_has_leader{job="silent", archive="expected"}', values: "1x60" }
+      - { series: 'quorate_has_leader{job="working", archive="expected"}', values: "1x60" }
+      - { series: 'quorate_archive_age_seconds{job="working", archive="expected"}', values: "9x60" }
+      - { series: 'quorate_has_leader{job="cache"}', values: "1x60" }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: QuorateArchiveMissing
+        exp_alerts:
+          - exp_labels: { job: failed, severity: critical }
+            exp_annotations:
+              summary: "The archive of failed has never worked."
+              action: "Read the log of quorate backup --follow. If no archive is wanted, see docs/backups.md."
+          - exp_labels: { job: silent, severity: critical }
+            exp_annotations:
+              summary: "The archive of silent has never worked."
+              action: "Read the log of quorate backup --follow. If no archive is wanted, see docs/backups.md."
+      - eval_time: 1h
+        alertname: QuorateArchiveOld
+
   - name: QuorateArchiveOld
     interval: 15s
     input_series:

@@ -15,3 +15,5 @@ scrape_configs:
     #   password_file: /etc/prometheus/quorate-password
     static_configs:
       - targets: ["10.0.0.1:7379", "10.0.0.2:7379", "10.0.0.3:7379"]
+        # With this label, an alert fires if 'quorate backup --follow' has never reached the cluster:
+        # labels: { archive: expected }

@@ -17,10 +17,11 @@ use std::thread;
 use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
+use log::LevelFilter;
 use quorate_base::time::{Instant, Span};
 use quorate_client::{Access, AccessOptions, Client, Reply, default_addresses, parse_addresses};
 use quorate_console::arguments::{self, operand, option, required, switch, value};
-use quorate_console::{Failure, show_bytes, show_progress, stdout_is_terminal};
+use quorate_console::{Failure, show_bytes, show_progress, start_log, stdout_is_terminal};
 use quorate_net::Address;
 use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
@@ -46,7 +47,7 @@ several addresses, separated by commas; if a node fails, the next one is used. A
 shard.
 
 FILE can be s3://BUCKET/KEY. The variables for that are AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, \
-AWS_SESSION_TOKEN, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE.";
+AWS_SESSION_TOKEN, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE; docs/backups.md has those for roles.";
 
 const NOTES: &str = "\
 Exit codes: 0 success, 64 invalid arguments, 65 damaged data, 74 any other error";
@@ -106,11 +107,11 @@ const RETRY_TIME_MAX: Span = Span::milliseconds(10_000);
 /// Runs the command.
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let file: String = required(matches, "file");
-    let place = Place::parse_target(&file)?;
     termination::end_on_signals()?;
     if matches.get_flag("follow") {
-        return follow(&place, matches);
+        return follow(&file, matches);
     }
+    let place = Place::parse_target(&file)?;
     let address = node_address(matches).map_err(|message| Failure::usage_of("backup", message))?;
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("backup", "a backup cannot be shown on a terminal"));
@@ -147,16 +148,23 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
 }
 
 /// `quorate backup --follow`, which only ends with an error.
-fn follow(directory: &Place, matches: &ArgMatches) -> Result<ExitCode, Failure> {
+fn follow(directory: &str, matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    Place::check_target(directory)?;
     let usage = |message| Failure::usage_of("backup", message);
-    if directory.local().is_some_and(|path| path == STDOUT || path.is_file()) {
+    if directory == STDOUT || Path::new(directory).is_file() {
         return Err(usage(format!("--follow needs a directory, but {directory} is none")));
     }
     let text = matches.get_one::<String>("connect");
     let addresses = text.map_or_else(default_addresses, |text| parse_addresses(text)).map_err(usage)?;
     let access = AccessOptions::of(matches).read(&addresses)?;
     let keep = value(matches, "keep").unwrap_or(KEEP_DEFAULT);
-    Err(archive::follow(directory, keep, &addresses, access))
+    start_log("backup", LevelFilter::Info)?;
+    let failure = match Place::parse(directory) {
+        Ok(place) => archive::follow(&place, keep, &addresses, access.clone()),
+        Err(failure) => failure,
+    };
+    archive::report_failure(&addresses, &access);
+    Err(failure)
 }
 
 /// The name that stands for stdout.
@@ -292,6 +300,9 @@ impl Download {
 
     /// Writes the snapshot to an output with the name `file`, and verifies it on the way.
     pub(super) fn copy_to(self, output: &mut Output, file: &str) -> Result<(), Failure> {
+        if let (Output::S3(upload), Ok(bytes)) = (&mut *output, self.snapshot.bytes.try_into()) {
+            upload.plan_for(bytes);
+        }
         copy(Tee { input: self, output, file })
     }
 }

@@ -30,10 +30,13 @@ impl Place {
 
     /// Like [`Place::parse`], for something to create. Refuses other remote places.
     pub(crate) fn parse_target(text: &str) -> Result<Place, Failure> {
-        if !text.starts_with(s3::SCHEME) {
-            quorate_console::check_is_local(text)?;
-        }
+        Place::check_target(text)?;
         Place::parse(text)
+    }
+
+    /// Refuses other remote places than S3.
+    pub(crate) fn check_target(text: &str) -> Result<(), Failure> {
+        if text.starts_with(s3::SCHEME) { Ok(()) } else { quorate_console::check_is_local(text) }
     }
 
     /// The path, unless this is in a bucket.

@@ -7,16 +7,16 @@ use std::io;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use log::{LevelFilter, info, warn};
+use log::{info, warn};
 use quorate_base::identity::ClusterId;
 use quorate_base::time::{Instant, Span};
 use quorate_client::{Access, Client};
-use quorate_console::{Failure, start_log};
+use quorate_console::Failure;
 use quorate_net::Address;
 use quorate_runtime::Clock;
 use quorate_wire::resp::errors::ErrorKind;
 
-use super::health::Health;
+use super::health::{Health, report_failure};
 use super::origin::{Origin, Relation};
 use super::records::Problem;
 use super::source::{self, Entries};
@@ -102,7 +102,7 @@ struct Follower {
 
 /// Runs until the archive cannot be continued. `keep` is the retention time in milliseconds.
 pub(crate) fn follow(place: &Place, keep: u64, addresses: &[Address], access: Access) -> Failure {
-    let writer = match start_log("backup", LevelFilter::Info).and_then(|()| Writer::open(place, keep)) {
+    let writer = match Writer::open(place, keep) {
         Ok(writer) => writer,
         Err(failure) => return failure,
     };
@@ -278,6 +278,9 @@ impl Follower {
                 Ok(base) => NextBase::Copied(base),
                 Err(failure) => {
                     warn!("a base backup has failed, and will be repeated: {}", failure.message);
+                    if self.writer.archive.bases.is_empty() {
+                        report_failure(std::slice::from_ref(address), &self.access);
+                    }
                     let pause = self.base_retry;
                     self.base_retry = pause.times(2).min(BASE_RETRY_MAX);
                     NextBase::Idle(now.monotonic + pause)

@@ -12,11 +12,15 @@ use quorate_console::Failure;
 use quorate_net::Address;
 
 use super::check::Checker;
+use super::source;
 use super::writer::Writer;
-use crate::backup::{TIMEOUT, request};
+use crate::backup::{RETRY_INTERVAL, TIMEOUT, latest_index, request};
 
 /// How often the files are checked, and the age is reported. Each report is a log entry.
 const INTERVAL: Span = Span::milliseconds(10_000);
+
+/// How often a node is asked whether it has caught up, before a failure is reported to the next one.
+const CATCH_UP_CHECKS: u32 = 20;
 
 /// The result of a check: what it has seen, and the damage.
 type Checked = (Checker, Result<Option<String>, Failure>);
@@ -100,6 +104,25 @@ impl Health {
         }
         self.report_error = error;
         self.report_error.is_none()
+    }
+}
+
+/// Makes a cluster that has no archive yet warn of that. Otherwise the age of its archive shows the failure.
+pub(crate) fn report_failure(addresses: &[Address], access: &Access) {
+    let send = |address: &Address| {
+        let mut client = Client::connect(address, access, Some(TIMEOUT))?;
+        // A node that is behind may not know the archive yet.
+        let latest = latest_index(&mut client)?;
+        for _ in 0..CATCH_UP_CHECKS {
+            if source::state(&mut client)?.applied >= latest {
+                return request(&mut client, &["ARCHIVE", "FAILED"]);
+            }
+            thread::sleep(RETRY_INTERVAL);
+        }
+        Err(io::ErrorKind::TimedOut.into())
+    };
+    if !addresses.iter().any(|address| send(address).is_ok()) {
+        warn!("cannot report the failure to the cluster, so 'quorate status' may not show it");
     }
 }
 

@@ -36,6 +36,7 @@ use std::process::ExitCode;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use directory::Archive;
 pub(crate) use follow::follow;
+pub(crate) use health::report_failure;
 use point::Point;
 use quorate_console::arguments::{self, number, operand, required, value, values};
 use quorate_console::{Failure, show, show_progress};

@@ -24,6 +24,9 @@ const GROWTH_BYTES_MIN: u64 = 256 << 20;
 const BASES_PER_RETENTION: u64 = 4;
 const BASE_INTERVAL_MILLISECONDS_MAX: u64 = 24 * 3_600_000;
 
+/// The longest pause after a file could not be deleted. A bucket may forbid that on purpose.
+const DELETE_RETRY_MILLISECONDS: u64 = 3_600_000;
+
 /// A base backup that does not have its name yet.
 pub(super) struct CopiedBase {
     pub(super) index: u64,
@@ -46,6 +49,8 @@ pub(super) struct Writer {
     base_times: Vec<u64>,
     /// Whether the newest base backup, or a file after it, is damaged or missing.
     is_damaged: bool,
+    /// No file is deleted before this time, because that has failed.
+    delete_from: WallClock,
 }
 
 impl Writer {
@@ -65,6 +70,7 @@ impl Writer {
             is_synced: true,
             base_times: Vec::new(),
             is_damaged: false,
+            delete_from: WallClock(0),
         };
         writer.read_files()?;
         Ok(writer)
@@ -191,22 +197,28 @@ impl Writer {
     pub(super) fn delete_old_files(&mut self, now: WallClock) -> Result<(), Failure> {
         let is_old = |time: &u64| (1..=now.0.saturating_sub(self.keep)).contains(time);
         let kept = self.base_times.iter().rposition(is_old).filter(|_| self.lock.is_taken());
-        let Some(kept) = kept else { return Ok(()) };
-        let Archive { bases, logs, .. } = &mut self.archive;
-        let kept_index = bases[kept];
-        let kept_log = logs.partition_point(|first| *first <= kept_index + 1).saturating_sub(1);
-        let (bases, logs): (Vec<u64>, Vec<u64>) =
-            (bases.drain(..kept).collect(), logs.drain(..kept_log).collect());
-        self.base_times.drain(..kept);
-        if !bases.is_empty() || !logs.is_empty() {
+        let Some(kept) = kept.filter(|_| now >= self.delete_from) else { return Ok(()) };
+        let Archive { bases, logs, .. } = &self.archive;
+        let kept_log = logs.partition_point(|first| *first <= bases[kept] + 1).saturating_sub(1);
+        if kept + kept_log > 0 {
             self.lock.confirm()?;
         }
         // In this order, an interruption leaves no gap.
-        let paths = bases.iter().map(|index| self.archive.base_path(*index));
-        for path in paths.chain(logs.iter().map(|first| self.archive.log_path(*first))) {
-            path.remove().map_err(|error| Failure::io(format!("cannot delete {path}: {error}")))?;
+        let paths = bases[..kept].iter().map(|index| self.archive.base_path(*index));
+        let mut deleted = 0;
+        for path in paths.chain(logs[..kept_log].iter().map(|first| self.archive.log_path(*first))) {
+            if let Err(error) = path.remove() {
+                warn!("cannot delete {path}: {error}. The archive grows; trying again later");
+                self.delete_from = WallClock(now.0 + self.keep.min(DELETE_RETRY_MILLISECONDS));
+                break;
+            }
             info!("deleted {path}, which is older than the retention time");
+            deleted += 1;
         }
+        let deleted_bases = kept.min(deleted);
+        self.archive.bases.drain(..deleted_bases);
+        self.base_times.drain(..deleted_bases);
+        self.archive.logs.drain(..deleted - deleted_bases);
         Ok(())
     }
 }

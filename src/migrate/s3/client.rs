@@ -17,8 +17,10 @@ use rusty_s3::{Bucket, Credentials, Method};
 use ureq::http::{self, Response};
 use ureq::{Agent, Body};
 
+use super::credentials::CredentialCache;
 use super::reply::{self, Error};
-use super::settings::{self, Variables};
+use super::settings::{self, Route, Variables};
+use super::source::Source;
 
 /// How long a request is repeated. A server that has never replied gets less time: its address is probably
 /// wrong.
@@ -44,7 +46,7 @@ const REPLY_BYTES_MAX: u64 = 16 << 20;
 pub(super) struct Client {
     agent: Agent,
     pub(super) bucket: Bucket,
-    credentials: Credentials,
+    credentials: CredentialCache,
     has_replied: AtomicBool,
     /// The first read that has failed for another reason than a missing object. All later ones fail, too.
     failed_read: OnceLock<String>,
@@ -88,13 +90,28 @@ impl From<ureq::Error> for Error {
 
 impl Client {
     pub(super) fn new(bucket: &str, variables: Variables<'_>) -> Result<Client, Failure> {
-        let (credentials, bucket) = (settings::credentials(variables)?, settings::bucket(bucket, variables)?);
-        let agent = settings::agent(&bucket, variables)?;
+        let credentials = CredentialCache::new(Source::new(variables)?);
+        let bucket = settings::bucket(bucket, variables)?;
+        let agent = settings::agent(bucket.base_url().scheme() == "https", Route::ThroughProxy, variables)?;
         Ok(Client { agent, bucket, credentials, has_replied: false.into(), failed_read: OnceLock::new() })
     }
 
-    /// Sends a request once. Returns the response if it reports success.
+    /// Sends a request, and once more if it is refused and there are newer credentials. Returns the response
+    /// if it reports success.
     pub(super) fn attempt(&self, request: Request<'_>) -> Result<Response<Body>, Error> {
+        let credentials = self.credentials.get()?;
+        let mut response = self.send(request, &credentials)?;
+        // AWS has the status 400 for an expired token.
+        if matches!(response.status().as_u16(), 400 | 401 | 403) {
+            let renewed = self.credentials.renew()?;
+            if renewed != credentials {
+                response = self.send(request, &renewed)?;
+            }
+        }
+        if response.status().is_success() { Ok(response) } else { Err(self.refusal(response)) }
+    }
+
+    fn send(&self, request: Request<'_>, credentials: &Credentials) -> Result<Response<Body>, Error> {
         let Request { method, key, query, body, offset } = request;
         let has_body = matches!(method, Method::Put | Method::Post);
         // The server refuses an upload that was changed on its way.
@@ -106,9 +123,9 @@ impl Client {
             &Timestamp::now(),
             method,
             self.bucket.object_url(key),
-            self.credentials.key(),
-            self.credentials.secret(),
-            self.credentials.token(),
+            credentials.key(),
+            credentials.secret(),
+            credentials.token(),
             self.bucket.region(),
             SIGNATURE_SECONDS,
             query.into_iter(),
@@ -125,7 +142,7 @@ impl Client {
             false => self.agent.run(head.body(()).map_err(ureq::Error::from)?),
         }?;
         self.has_replied.store(true, Ordering::Relaxed);
-        if response.status().is_success() { Ok(response) } else { Err(self.refusal(response)) }
+        Ok(response)
     }
 
     /// The error in a response.
@@ -192,7 +209,7 @@ pub(super) fn header(response: &Response<Body>, name: &str) -> Option<String> {
     Some(response.headers().get(name)?.to_str().ok()?.to_owned())
 }
 
-fn text(response: Response<Body>) -> Result<String, ureq::Error> {
+pub(super) fn text(response: Response<Body>) -> Result<String, ureq::Error> {
     let bytes = response.into_body().into_with_config().limit(REPLY_BYTES_MAX).read_to_vec()?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -1,9 +1,12 @@
 //! What the replies of a server mean. This module has no I/O.
 
-use std::io;
+use std::{fmt, io};
 
+use jiff::Timestamp;
 use quorate_base::escape::is_printable;
+use quorate_base::time::WallClock;
 use roxmltree::Node;
+use rusty_s3::Credentials;
 use ureq::http::StatusCode;
 
 use super::xml::{self, child};
@@ -18,6 +21,59 @@ pub enum Error {
     Temporary(String),
     /// The request is not repeated.
     Lasting(io::Error),
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Error::Temporary(text) => text.fmt(formatter),
+            Error::Lasting(error) => error.fmt(formatter),
+        }
+    }
+}
+
+/// Credentials, and their end if it is known.
+#[derive(Clone)]
+pub(super) struct Grant {
+    pub(super) credentials: Credentials,
+    pub(super) expires_at: Option<WallClock>,
+}
+
+impl Grant {
+    pub(super) fn new(key: &str, secret: &str, token: Option<&str>) -> Grant {
+        let credentials = match token {
+            Some(token) => Credentials::new_with_token(key, secret, token),
+            None => Credentials::new(key, secret),
+        };
+        Grant { credentials, expires_at: None }
+    }
+
+    fn of_fields<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Option<Grant> {
+        let field = |name| field(name).map(str::trim).filter(|value| !value.is_empty());
+        let token = field("SessionToken").or_else(|| field("Token"));
+        let end = field("Expiration").and_then(|text| text.parse::<Timestamp>().ok());
+        let expires_at = end.and_then(|end| end.as_millisecond().try_into().ok()).map(WallClock);
+        Some(Grant { expires_at, ..Grant::new(field("AccessKeyId")?, field("SecretAccessKey")?, token) })
+    }
+}
+
+fn no_credentials() -> Error {
+    Error::Lasting(io::Error::other("the reply contains no credentials"))
+}
+
+/// Reads the reply of STS to a web identity.
+pub(super) fn assumed_role(text: &str) -> Result<Grant, Error> {
+    let grant = xml::parse(text, "AssumeRole", |root| {
+        let credentials = xml::descendant(root, "Credentials")?;
+        Grant::of_fields(|name| child(credentials, name))
+    });
+    grant.ok_or_else(no_credentials)
+}
+
+/// Reads the credentials of a container or of an instance.
+pub(super) fn metadata_grant(text: &str) -> Result<Grant, Error> {
+    let fields: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
+    Grant::of_fields(|name| fields[name].as_str()).ok_or_else(no_credentials)
 }
 
 /// What a list says about the content of a file.
@@ -80,7 +136,10 @@ pub fn refusal(status: StatusCode, region: Option<&str>, text: &str) -> Error {
     text.extend(region.map(|region| format!(" (set AWS_REGION={region})")));
     let text = printable(&text);
     match (status.as_u16(), code.as_str()) {
-        (408 | 429 | 500 | 502..=504, _) | (_, "RequestTimeout" | "BadDigest") => Error::Temporary(text),
+        (408 | 429 | 500 | 502..=504, _)
+        | (_, "RequestTimeout" | "BadDigest" | "Throttling" | "IDPCommunicationError") => {
+            Error::Temporary(text)
+        }
         (404, "NoSuchKey") => Error::Lasting(io::Error::new(io::ErrorKind::NotFound, text)),
         (401 | 403, _) => Error::Lasting(io::Error::new(io::ErrorKind::PermissionDenied, text)),
         _ => Error::Lasting(io::Error::other(text)),

@@ -1,18 +1,21 @@
-//! The variables of the AWS tools that select a server and the credentials for it.
-//!
-//! There are no other sources of credentials: no files, and no metadata service.
+//! The variables of the AWS tools that select a server.
 
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_console::Failure;
-use rusty_s3::{Bucket, Credentials, UrlStyle};
+use rusty_s3::{Bucket, UrlStyle};
+use ureq::http::Uri;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Proxy};
 
 /// Returns the value of a variable.
 pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// Whether the bucket is a part of the host name or of the path.
+const STYLE: &str = "AWS_S3_ADDRESSING_STYLE";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -24,55 +27,74 @@ const SYSTEM_BUNDLES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem"];
 
 /// The first of these variables that is set, with its name. Values from files often end with a newline.
-fn first<'a>(variables: Variables<'_>, names: &[&'a str]) -> Option<(&'a str, String)> {
+pub(super) fn first<'a>(variables: Variables<'_>, names: &[&'a str]) -> Option<(&'a str, String)> {
     names.iter().find_map(|name| {
         let value = variables(name)?.trim_start_matches('\u{feff}').trim().to_owned();
         (!value.is_empty()).then_some((*name, value))
     })
 }
 
-fn usage(message: String) -> Failure {
+pub(super) fn usage(message: String) -> Failure {
     Failure::usage_of("backup", message)
 }
 
-pub(super) fn credentials(variables: Variables<'_>) -> Result<Credentials, Failure> {
-    let required = |name| {
-        let missing = || usage(format!("{name} is not set. Credentials for S3 come only from variables"));
-        first(variables, &[name]).map(|(_, value)| value).ok_or_else(missing)
-    };
-    let (key, secret) = (required("AWS_ACCESS_KEY_ID")?, required("AWS_SECRET_ACCESS_KEY")?);
-    Ok(match first(variables, &["AWS_SESSION_TOKEN"]) {
-        Some((_, token)) => Credentials::new_with_token(key, secret, token),
-        None => Credentials::new(key, secret),
-    })
-}
-
-pub(super) fn bucket(name: &str, variables: Variables<'_>) -> Result<Bucket, Failure> {
+fn region(variables: Variables<'_>) -> Result<String, Failure> {
     let (variable, region) = first(variables, &["AWS_REGION", "AWS_DEFAULT_REGION"])
         .unwrap_or_else(|| ("AWS_REGION", "us-east-1".to_owned()));
     if !region.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
         return Err(usage(format!("{variable} is {region:?}, must be a name such as eu-central-1")));
     }
-    let (variable, endpoint, style) = match first(variables, &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]) {
-        Some((variable, endpoint)) => (variable, endpoint, UrlStyle::Path),
-        None => {
-            // The certificates of AWS do not cover a name with a dot.
-            let is_label = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
-            let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-            let style = if is_label { UrlStyle::VirtualHost } else { UrlStyle::Path };
-            (variable, format!("https://s3.{region}.{domain}"), style)
-        }
+    Ok(region)
+}
+
+/// The address of a service at AWS itself, with the variable that selects it.
+fn aws_endpoint(service: &str, region: &str) -> (&'static str, String) {
+    let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+    ("AWS_REGION", format!("https://{service}.{region}.{domain}"))
+}
+
+/// The address of the server for web identities, with the variable that selects it.
+pub(super) fn sts_endpoint(variables: Variables<'_>) -> Result<(&'static str, String), Failure> {
+    let of_aws = aws_endpoint("sts", &region(variables)?);
+    Ok(first(variables, &["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"]).unwrap_or(of_aws))
+}
+
+pub(super) fn bucket(name: &str, variables: Variables<'_>) -> Result<Bucket, Failure> {
+    let (region, named) =
+        (region(variables)?, first(variables, &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]));
+    // The certificates of AWS do not cover a name with a dot.
+    let is_label = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    let is_host = match first(variables, &[STYLE]).map(|(_, style)| style.to_lowercase()).as_deref() {
+        None | Some("auto") => named.is_none() && is_label,
+        Some("virtual") => true,
+        Some("path") => false,
+        Some(other) => return Err(usage(format!("{STYLE} is {other:?}, must be virtual, path or auto"))),
     };
+    let (variable, endpoint) = named.unwrap_or_else(|| aws_endpoint("s3", &region));
+    let is_address = |host: &str| host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    if is_host && endpoint.parse::<Uri>().is_ok_and(|uri| uri.host().is_some_and(is_address)) {
+        return Err(usage(format!(
+            "{STYLE} is virtual, so {variable} needs a name instead of an IP address"
+        )));
+    }
+    let style = if is_host { UrlStyle::VirtualHost } else { UrlStyle::Path };
     // The message omits the value, which may contain a password.
     let invalid = || usage(format!("{variable} must be https://HOST[:PORT] or http://HOST[:PORT]"));
     Bucket::new(endpoint.parse().map_err(|_| invalid())?, style, name.to_owned(), region)
         .map_err(|_| invalid())
 }
 
-/// The HTTP client for a bucket.
+/// Whether the variables for proxies apply to a server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    ThroughProxy,
+    /// For a metadata service: a proxy would ask that of its own machine.
+    Direct,
+}
+
+/// The HTTP client for a server.
 #[expect(deprecated, reason = "ring lacks post-quantum algorithms, but needs only a C compiler")]
-pub(super) fn agent(bucket: &Bucket, variables: Variables<'_>) -> Result<Agent, Failure> {
-    let has_tls = bucket.base_url().scheme() == "https";
+pub(super) fn agent(has_tls: bool, route: Route, variables: Variables<'_>) -> Result<Agent, Failure> {
     let proxies = if has_tls { ["HTTPS_PROXY", "https_proxy"] } else { ["HTTP_PROXY", "http_proxy"] };
     let has_proxy = first(variables, &proxies).or_else(|| first(variables, &["ALL_PROXY", "all_proxy"]));
     let tls = TlsConfig::builder()
@@ -80,7 +102,7 @@ pub(super) fn agent(bucket: &Bucket, variables: Variables<'_>) -> Result<Agent, 
         .root_certs(if has_tls { trusted(variables)? } else { RootCerts::WebPki });
     let config = Agent::config_builder()
         .tls_config(tls.build())
-        .proxy(has_proxy.and_then(|_| Proxy::try_from_env()))
+        .proxy(has_proxy.filter(|_| route == Route::ThroughProxy).and_then(|_| Proxy::try_from_env()))
         .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
         .http_status_as_error(false)
         // Data and signatures go only to the server that the user has named.

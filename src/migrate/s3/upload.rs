@@ -8,14 +8,25 @@ use super::client::Request;
 use super::object::Object;
 use super::{reply, xml};
 
-/// The size of the first parts, which is also the memory of an upload.
-const PART_BYTES: usize = 8 << 20;
+/// The size of the parts is a multiple of this.
+const PART_BYTES_MIN: usize = 8 << 20;
 
-/// S3 allows 10,000 parts. They grow by [`PART_BYTES`] after this many, so that 880 GB fit.
-const PARTS_PER_SIZE: usize = 500;
+/// The size of the parts if that of the object is not known. Then 335 GB fit.
+const PART_BYTES_DEFAULT: usize = 32 << 20;
+
+/// The limits of S3.
+const PARTS_MAX: usize = 10_000;
+const PART_BYTES_MAX: usize = 5 << 30;
+
+/// The size of the parts for an object of this size.
+fn part_bytes_for(object_bytes: usize) -> usize {
+    object_bytes.div_ceil(PARTS_MAX).next_multiple_of(PART_BYTES_MIN).clamp(PART_BYTES_MIN, PART_BYTES_MAX)
+}
 
 pub(crate) struct Upload {
     object: Object,
+    /// The size of all parts but the last, which R2 demands to be equal. It is also the memory of the upload.
+    part_bytes: usize,
     /// The bytes that were not sent yet.
     buffer: Vec<u8>,
     /// The server's id for the parts. `None` until the first one is full.
@@ -29,12 +40,18 @@ impl Upload {
         if object.is_prefix() {
             return Err(io::Error::other("this is a prefix; append the name of the object"));
         }
-        Ok(Upload { object, buffer: Vec::new(), id: None, tags: Vec::new() })
+        Ok(Upload { object, part_bytes: PART_BYTES_DEFAULT, buffer: Vec::new(), id: None, tags: Vec::new() })
+    }
+
+    /// Chooses the parts for an object of this size.
+    pub(crate) fn plan_for(&mut self, object_bytes: usize) {
+        assert!(self.buffer.is_empty() && self.tags.is_empty(), "nothing was written yet");
+        self.part_bytes = part_bytes_for(object_bytes);
     }
 
     pub(crate) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        let part_bytes = self.part_bytes;
         while !bytes.is_empty() {
-            let part_bytes = PART_BYTES * (1 + self.tags.len() / PARTS_PER_SIZE);
             let (now, later) = bytes.split_at(bytes.len().min(part_bytes - self.buffer.len()));
             self.buffer.reserve_exact(part_bytes - self.buffer.len());
             self.buffer.extend_from_slice(now);
@@ -47,6 +64,11 @@ impl Upload {
     }
 
     fn send_part(&mut self) -> io::Result<()> {
+        if self.tags.len() == PARTS_MAX {
+            return Err(io::Error::other(
+                "the object is too large; write to - and pipe that to another program",
+            ));
+        }
         let Object { client, key } = &self.object;
         let id = match &mut self.id {
             Some(id) => id,
@@ -89,5 +111,16 @@ impl Upload {
         let Object { client, key } = &self.object;
         // The command already reports why the upload has failed, and the server is probably down.
         let _ = client.attempt(Request { query: &[("uploadId", id)], ..Request::new(Method::Delete, key) });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_are_only_larger_if_there_would_be_too_many() {
+        let fitting = PARTS_MAX * PART_BYTES_MIN;
+        assert_eq!([0, fitting, fitting + 1, 1 << 40].map(|it| part_bytes_for(it) >> 20), [8, 8, 16, 112]);
     }
 }

@@ -637,7 +637,14 @@ impl Session {
         batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) {
-        let arguments: Vec<&[u8]> = request.iter().skip(2).collect();
+        let mut arguments: Vec<&[u8]> = request.iter().skip(2).collect();
+        if matches!(arguments[..], [word] if word.eq_ignore_ascii_case(b"failed")) {
+            if node.statistics.borrow().archive().is_some() {
+                return self.reply(output, |writer| writer.simple("OK"));
+            }
+            // An archive that has never worked ends in 1970.
+            arguments = vec![b"complete", b"9223372036854775807"];
+        }
         if !node.version.has(Rule::ArchiveReports) {
             self.reject(&CommandError::new("reports about the archive need cluster version 7"), output);
         } else if !(1..=2).contains(&arguments.len()) {

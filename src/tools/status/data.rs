@@ -17,6 +17,9 @@ const WARNING_PERCENT: u64 = 80;
 const ARCHIVE_WARNING_SECONDS: u64 = 300;
 const DAMAGE_WARNING_SECONDS: u64 = 24 * 3_600;
 
+/// An archive that has never worked ends in 1970, so it is older than this.
+const NEVER_ARCHIVED_SECONDS: u64 = 1_000_000_000;
+
 /// Whether a node does not use its data. Releases before 0.4.0 do not say.
 pub(super) fn is_unusable(report: &Report) -> bool {
     !["ok", "-"].contains(&report.text("data_condition"))
@@ -117,6 +120,11 @@ pub(super) fn memory_warning(report: &Report) -> Option<String> {
 pub(super) fn archive_lines(report: &Report) -> Vec<(&'static str, String)> {
     let ago = |seconds| humantime::format_duration(Duration::from_secs(seconds));
     let age = report.number("archive_age_seconds").map(|age| match age > ARCHIVE_WARNING_SECONDS {
+        _ if age > NEVER_ARCHIVED_SECONDS => {
+            let text = "WARNING: the archive has never worked. The log of 'quorate backup --follow' says \
+                        why; see 'Watch the archive' in docs/backups.md.";
+            (RED, text.to_owned())
+        }
         true => {
             (RED, format!("WARNING: the archive ends {} ago. Check 'quorate backup --follow'.", ago(age)))
         }

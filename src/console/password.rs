@@ -26,7 +26,7 @@ const PEER_SECRET_BYTES_MIN: usize = 16;
 /// Reads the password from `file`, if there is one, else from the environment variable.
 pub fn read(file: Option<&Path>) -> Result<Option<Vec<u8>>, Failure> {
     match (file, std::env::var_os(PASSWORD_VARIABLE)) {
-        (Some(path), _) => read_file(path).map(Some),
+        (Some(path), _) => read_secret(open(path)?, path).map(Some),
         (None, Some(password)) => {
             let source = format!("the variable {PASSWORD_VARIABLE}");
             single_line(password.into_vec(), &source).map(Some)
@@ -35,20 +35,34 @@ pub fn read(file: Option<&Path>) -> Result<Option<Vec<u8>>, Failure> {
     }
 }
 
-/// Reads the secret that all nodes of a cluster share. Empty if there is no file.
+/// Reads the secret that all nodes of a cluster share, or two lines while it changes. Empty without a file.
 pub fn read_peer_secret(path: &Path, is_new_cluster: bool) -> Result<Vec<u8>, Failure> {
     if path.as_os_str().is_empty() {
         return Ok(Vec::new());
     }
-    let secret = read_file(path)?;
-    if secret.len() < PEER_SECRET_BYTES_MIN {
-        return Err(Failure::usage(format!(
-            "the secret in {} must have at least {PEER_SECRET_BYTES_MIN} bytes",
-            path.display()
-        )));
+    let (bytes, source) = (read_bytes(open(path)?, path)?, path.display().to_string());
+    let lines = bytes.split(|byte| b"\r\n".contains(byte)).filter(|line| !line.trim_ascii().is_empty());
+    let secrets = match lines.collect::<Vec<_>>()[..] {
+        // A comment or a title must not become a secret that others can guess.
+        [first, second] if is_word(first) && is_word(second) => vec![first.to_vec(), second.to_vec()],
+        [_, _, ..] if !bytes.contains(&0) => {
+            return Err(Failure::usage(format!(
+                "{source} has more than one line; to change the secret, it can have two, each with a secret \
+                 in ASCII, without spaces and comments"
+            )));
+        }
+        _ => vec![single_line(bytes.clone(), &source)?],
+    };
+    if secrets.iter().any(|secret| secret.len() < PEER_SECRET_BYTES_MIN) {
+        let message = format!("the secret in {source} must have at least {PEER_SECRET_BYTES_MIN} bytes");
+        return Err(Failure::usage(message));
     }
-    check_ends(&secret, &path.display().to_string(), is_new_cluster)?;
-    Ok(secret)
+    check_ends(&secrets[0], &source, is_new_cluster)?;
+    Ok(secrets.join(&b'\n'))
+}
+
+fn is_word(line: &[u8]) -> bool {
+    line.iter().all(u8::is_ascii_graphic) && !line.starts_with(b"#")
 }
 
 /// Checks a secret in the settings of a node for characters that an editor may have added, and that would
@@ -75,15 +89,15 @@ pub fn check_ends(secret: &[u8], source: &str, is_new_cluster: bool) -> Result<(
     Ok(())
 }
 
-/// Reads a secret from a file of one line. Warns if other users of the machine can read the file.
-fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
+/// Opens a file with a secret. Warns if other users of the machine can read the file.
+fn open(path: &Path) -> Result<File, Failure> {
     let failure = |error| cannot_read(path, &error);
     let file = File::open(path).map_err(failure)?;
     if file.metadata().map_err(failure)?.permissions().mode() & 0o007 != 0 {
         let word = shell_path(path);
         warn!("{} is accessible to other users of this machine; run: chmod 600 {word}", path.display());
     }
-    read_secret(file, path)
+    Ok(file)
 }
 
 /// Reads a password from a file that was read before, and so does not repeat the warnings.
@@ -97,13 +111,17 @@ fn cannot_read(path: &Path, error: &std::io::Error) -> Failure {
 
 /// Reads a secret from an open file of one line. `path` is for errors.
 pub fn read_secret(file: impl Read, path: &Path) -> Result<Vec<u8>, Failure> {
+    single_line(read_bytes(file, path)?, &path.display().to_string())
+}
+
+fn read_bytes(file: impl Read, path: &Path) -> Result<Vec<u8>, Failure> {
     let mut secret = Vec::new();
     file.take(SECRET_BYTES_MAX + 1).read_to_end(&mut secret).map_err(|error| cannot_read(path, &error))?;
     if secret.len() as u64 > SECRET_BYTES_MAX {
         let message = format!("{} has more than {SECRET_BYTES_MAX} bytes", path.display());
         return Err(Failure::usage(message));
     }
-    single_line(secret, &path.display().to_string())
+    Ok(secret)
 }
 
 /// Removes the line end after a secret, and empty lines. Rejects an empty secret and one of several lines.

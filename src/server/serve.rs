@@ -126,7 +126,7 @@ fn serve_in(
     let is_locked = declared.has_password();
     warn_of_addresses(settings, &listeners, is_locked || !storage.store.users().needs_no_password());
     let Announced { roles, clients, for_sentinel, etcd_url, http_url } = Announced::new(settings, &listeners);
-    let options = Options { roles, for_sentinel, http_url, declared, ..Options::of(settings) };
+    let options = Options { roles, for_sentinel, http_url, declared, ..Options::of(settings, &secret) };
     let peers = PeerSettings {
         key: ClusterKey::new(identity.cluster, &secret),
         cluster_name: settings.cluster.as_str().into(),

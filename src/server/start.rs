@@ -13,7 +13,7 @@ use quorate_base::limits::{
 use quorate_base::time::Span;
 use quorate_net::Listener;
 use quorate_node::ListenerRole;
-use quorate_node::peers::{ClientAddresses, PeerSettings};
+use quorate_node::peers::{BETWEEN_SHARDS, ClientAddresses, ClusterKey, PeerSettings};
 use quorate_node::recovery::{Findings, Storage};
 use quorate_node::workers::{LogWorker, SnapshotWorker};
 use quorate_node::{Node, SnapshotSchedule};
@@ -119,7 +119,7 @@ pub(super) struct Options {
 
 impl Options {
     /// Those that the settings contain.
-    pub(super) fn of(settings: &Settings) -> Options {
+    pub(super) fn of(settings: &Settings, peer_secrets: &[u8]) -> Options {
         let Settings { io_threads, tcp_keepalive, unixsocketperm: socket_mode, .. } = *settings;
         let (redis_version, auto_membership) = (settings.redis_version.clone(), settings.auto_membership);
         let has_certificate_users = settings.tls_certificate_users;
@@ -133,10 +133,21 @@ impl Options {
             redis_version,
             auto_membership,
             has_certificate_users,
-            compared_settings: settings.compared_fields(),
+            compared_settings: settings.compared_fields() + &secrets_field(peer_secrets),
             ..Options::default()
         }
     }
+}
+
+/// The line of INFO that shows how far a change of the secret has got. Like `peer_secret_tag`, it has only
+/// 16 bits of a MAC for each secret.
+fn secrets_field(secrets: &[u8]) -> String {
+    let tag = |secret| {
+        let [high, low, ..] = ClusterKey::new(BETWEEN_SHARDS, secret).sign(&"tag of the secret").to_bytes();
+        format!("{high:02x}{low:02x}")
+    };
+    let tags: Vec<String> = secrets.split(|byte| *byte == b'\n').map(tag).collect();
+    format!("peer_secret_file_of_node:{}\r\n", tags.join("+"))
 }
 
 impl Default for Options {

@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixStream;
 
 use super::client::Reply;
+use super::member_health::await_status;
 use super::nodes::Nodes;
 
 fn write_secret(nodes: &Nodes, name: &str, secret: &str) {
@@ -34,6 +35,32 @@ fn a_node_with_another_secret_does_not_take_part() {
     nodes.start(3, &["--peer-secret-file", "ours"]);
     nodes.await_ready(3);
     assert_eq!(nodes.client(3).run(&["GET", "k"]), Reply::bulk("v"));
+}
+
+#[test]
+fn the_secret_changes_node_by_node() {
+    let (old, new) = ("the-old-secret-of-the-nodes", "the-new-secret-of-the-nodes");
+    let mut nodes =
+        Nodes::new("new-secret", 3).with_election_timeout(400).with(&["--peer-secret-file", "secret"]);
+    write_secret(&nodes, "secret", old);
+    nodes.start_all();
+    for lines in [format!("{old}\n{new}\n"), format!("{new}\r\n\r\n{old}"), new.to_owned()] {
+        write_secret(&nodes, "secret", &lines);
+        let (leader, followers) = nodes.roles();
+        for id in followers.into_iter().chain([leader]) {
+            nodes.signal(id, "TERM");
+            nodes.wait_for_exit(id);
+            nodes.restart(id);
+            assert_eq!(nodes.client(id).run(&["SET", "k", "v"]), Reply::ok());
+            let note = if lines == new { "" } else { "two secrets are valid" };
+            let status = await_status(&nodes, "unix:c1,unix:c2,unix:c3", 0, note);
+            assert_eq!(status["different_settings"]["peer-secret-file"].is_null(), id == leader);
+        }
+    }
+    nodes.kill(3);
+    write_secret(&nodes, "secret", old);
+    nodes.start(3, &[]);
+    nodes.await_log(3, "different secrets");
 }
 
 #[test]
@@ -73,9 +100,14 @@ fn a_redis_client_at_the_peer_port_gets_an_error() {
 fn a_secret_that_is_missing_or_too_short_is_an_error() {
     let mut nodes = Nodes::new("short-secret", 1);
     write_secret(&nodes, "short", "abc\n");
-    for (file, reason, expected) in
-        [("short", "must have at least 16 bytes", 64), ("none", "cannot read none", 74)]
-    {
+    write_secret(&nodes, "second", "0123456789abcdef\nabc\n");
+    write_secret(&nodes, "comment", "# the secret of the nodes\n0123456789abcdef\n");
+    for (file, reason, expected) in [
+        ("second", "must have at least 16 bytes", 64),
+        ("comment", "has more than one line", 64),
+        ("short", "must have at least 16 bytes", 64),
+        ("none", "cannot read none", 74),
+    ] {
         let (code, said) = nodes.start_refused(1, &["--bootstrap", "--peer-secret-file", file]);
         assert_eq!(code, Some(expected), "{said}");
         assert!(said.contains(reason), "{said}");

@@ -4,8 +4,12 @@
 //! that can only be computed with it (see [`handshake`](super::handshake)). Without a configured secret it is
 //! empty, so that there is only one kind of handshake.
 //!
+//! While the secret changes, a node has two: it signs with the first, and accepts both.
+//!
 //! Known limitation: only the handshake is protected. Someone who can change packets between two nodes can
 //! take over a connection afterwards. TLS prevents that.
+
+use std::sync::Arc;
 
 use quorate_base::codec;
 use quorate_base::identity::ClusterId;
@@ -15,12 +19,17 @@ use serde::{Deserialize, Serialize};
 /// The cluster in the frames between shards, which each have their own id.
 pub const BETWEEN_SHARDS: ClusterId = ClusterId(u64::from_be_bytes(*b"\0\0shards"));
 
+/// A shorter line is no secret of its own, but a part of random bytes.
+const LINE_BYTES_MIN: usize = 16;
+
 /// A cluster with its secret.
 #[derive(Clone, Debug)]
 pub struct ClusterKey {
     /// The cluster.
     pub cluster: ClusterId,
     key: hmac::Key,
+    /// The previous or the next secret.
+    second: Option<Arc<hmac::Key>>,
 }
 
 /// A message authentication code, which proves that its sender knows the secret of the cluster.
@@ -40,9 +49,15 @@ impl Mac {
 }
 
 impl ClusterKey {
-    /// The key for a cluster with this secret.
+    /// The key for a cluster with this secret, or with two secrets on two lines.
     pub fn new(cluster: ClusterId, secret: &[u8]) -> ClusterKey {
-        ClusterKey { cluster, key: hmac::Key::new(hmac::HMAC_SHA256, secret) }
+        let key = |bytes| hmac::Key::new(hmac::HMAC_SHA256, bytes);
+        match secret.split(|byte| *byte == b'\n').collect::<Vec<_>>()[..] {
+            [first, second] if first.len().min(second.len()) >= LINE_BYTES_MIN => {
+                ClusterKey { cluster, key: key(first), second: Some(Arc::new(key(second))) }
+            }
+            _ => ClusterKey { cluster, key: key(secret), second: None },
+        }
     }
 
     /// Computes the MAC for a statement. It is not valid in another cluster with the same secret.
@@ -51,9 +66,11 @@ impl ClusterKey {
         Mac(tag.as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
 
-    /// Whether the sender of this MAC knows the secret.
+    /// Whether the sender of this MAC knows one of the secrets.
     pub fn verify(&self, statement: &impl Serialize, mac: Mac) -> bool {
-        hmac::verify(&self.key, &codec::encode(&(self.cluster, statement)), &mac.0).is_ok()
+        let bytes = codec::encode(&(self.cluster, statement));
+        let fits = |key: &hmac::Key| hmac::verify(key, &bytes, &mac.0).is_ok();
+        fits(&self.key) || self.second.as_deref().is_some_and(fits)
     }
 }
 

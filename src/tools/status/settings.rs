@@ -9,10 +9,11 @@ use super::Row;
 use super::members::{newest_report, node_list, reports};
 
 /// INFO has each of these as a field like `election_timeout_of_node`. Earlier releases lack most of them.
-const COMPARED: [&str; 9] = [
+const COMPARED: [&str; 10] = [
     "cluster",
     "auto-membership",
     "peers",
+    "peer-secret-file",
     "election-timeout",
     "heartbeat",
     "leases",
@@ -50,12 +51,14 @@ fn values<'a>(rows: &'a [Row], name: &str) -> NodesByValue<'a> {
     values
 }
 
-/// A line for each setting that differs.
+/// A line for each setting that differs, and for an unfinished change of the secret.
 pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
     let line = |(name, values): (&str, NodesByValue<'_>)| {
         let values: Vec<String> =
             values.iter().map(|(value, nodes)| format!("{value} on {}", node_list(nodes))).collect();
         format!("WARNING: the setting {name} should be equal on all nodes, but is {}.", values.join("; "))
     };
-    differences(rows).into_iter().map(line).collect()
+    let has_two_secrets = reports(rows).any(|report| report.text("peer_secret_file_of_node").contains('+'));
+    let unfinished = "two secrets are valid: continue with 'Change the secret' in docs/security.md";
+    differences(rows).into_iter().map(line).chain(has_two_secrets.then(|| unfinished.to_owned())).collect()
 }

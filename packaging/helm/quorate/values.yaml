@@ -133,7 +133,8 @@ backup:
   # Such as s3://bucket/prefix. Shard N is archived in its folder shard-N. Empty: no backups.
   url: ""
   keep: 7days
-  # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_REGION or AWS_ENDPOINT_URL.
+  # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_REGION or AWS_ENDPOINT_URL. Its keys are also files in /s3,
+  # as for AWS_CA_BUNDLE=/s3/ca.crt. It can be empty if the serviceAccount has a role.
   secret: ""
   resources:
     requests: {cpu: 50m, memory: 64Mi}

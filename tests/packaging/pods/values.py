@@ -69,6 +69,10 @@ VALID = [
     ("service.port=7000 service.nodePort=30001", "7000, targetPort: redis, nodePort: 30001"),
     ("settings.maxmemory=1.5Gi settings.heartbeat=1s settings.election-timeout=3S", '"1.5GiB"'),
     ("settings.io-threads=0 settings.maxmemory-policy=Volatile-Random", "QUORATE_IO_THREADS"),
+    ("backup.url=s3://b/p serviceAccount.create=true", 'list, "s3://b/p/shard-0"'),
+    ("backup.url=s3://b/p backup.secret=s prometheus.podMonitor=true", "replacement: expected"),
+    ("restore.sources[0]=s3://b/p restore.secret=s", "mountPath: /s3"),
+    ("restore.sources[0]=s3://b/p env.AWS_ROLE_ARN=r", "--if-empty"),
     ("recover=quorate-2", 'claimName: "data-quorate-2"'),
 ]
 

@@ -12,6 +12,9 @@ spec:
     - name: users
       secret: {secretName: {{ quote . }}, defaultMode: 0440}
     {{- end }}
+    {{- with and (lt $number (len $values.restore.sources)) $values.restore.secret }}
+    - {name: s3-secret, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+    {{- end }}
   affinity: {{ include "quorate.shard.affinity" $shard }}
   {{- with $values.topologySpreadConstraints }}
   topologySpreadConstraints: {{ toJson . }}
@@ -39,9 +42,11 @@ spec:
         {{- with $values.restore.until }}
         - {{ include "quorate.literal" (printf "--until=%s" .) }}
         {{- end }}
+      {{- with $values.restore.secret }}
       envFrom:
-        - secretRef: {name: {{ quote $values.restore.secret }}}
-      {{- include "quorate.shard.node" $shard | nindent 6 }}
+        - secretRef: {name: {{ quote . }}}
+      {{- end }}
+      {{- include "quorate.shard.node" (list $root "restore" $number) | nindent 6 }}
   {{- end }}
   containers:
     - name: quorate
@@ -94,11 +99,14 @@ spec:
 {{- set ($values.affinity | default dict | deepCopy) "podAntiAffinity" $rules | toJson }}
 {{- end }}
 
-{{/* The mounts and the settings of a node, which "restore" needs, too. */}}
+{{/* The mounts and the settings of a node, or with (list $ "restore" NUMBER) of its restore. */}}
 {{- define "quorate.shard.node" -}}
 {{- $root := first . }}{{ $values := $root.Values -}}
 {{ include "quorate.lastingContainer" $root }}
   - {name: data, mountPath: /data}
+  {{- if and (has "restore" (rest .)) $values.restore.secret }}
+  - {name: s3-secret, mountPath: /s3, readOnly: true}
+  {{- end }}
   {{- if $values.usersSecret }}
   - {name: users, mountPath: /users, readOnly: true}
   {{- end }}

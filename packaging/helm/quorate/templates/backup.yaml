@@ -2,6 +2,7 @@
 {{- if .Values.backup.url }}
 {{- range $number := until (int .Values.shards) }}
 {{- $shard := list $ $number }}
+{{- $archive := include "quorate.literal" (printf "%s/shard-%d" (trimSuffix "/" $.Values.backup.url) $number) }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -11,6 +12,8 @@ spec:
   replicas: 1
   # An archive has one writer.
   strategy: {type: Recreate}
+  # An archiver that can only read an existing archive passes its probe, and then ends.
+  minReadySeconds: 5
   selector:
     matchLabels:
       {{- include "quorate.labels" $ | nindent 6 }}
@@ -21,21 +24,33 @@ spec:
       labels: {{ include "quorate.podLabels" (list $ (dict "app.kubernetes.io/component" "backup" "quorate/shard" (toString $number))) }}
     spec:
       {{- include "quorate.lastingPod" $ | nindent 6 }}
+        {{- with $.Values.backup.secret }}
+        - {name: s3-secret, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
       {{- include "quorate.nodeAffinity" $ | nindent 6 }}
       containers:
         - name: backup
           args:
             - backup
             - --follow
-            - {{ include "quorate.literal" (printf "%s/shard-%d" (trimSuffix "/" $.Values.backup.url) $number) }}
+            - {{ $archive }}
             - {{ printf "--keep=%s" $.Values.backup.keep | quote }}
             - --connect={{ include "quorate.shard.clients" $shard }}
           {{- include "quorate.lastingContainer" $ | nindent 10 }}
+          {{- with $.Values.backup.secret }}
+            - {name: s3-secret, mountPath: /s3, readOnly: true}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
           resources: {{ toJson $.Values.backup.resources }}
           env:
             {{- include "quorate.credentials" $ | nindent 12 }}
             {{- include "quorate.extraEnv" $ | nindent 12 }}
-          envFrom:
-            - secretRef: {name: {{ quote $.Values.backup.secret }}}
+          # The pod is ready when the bucket has an archive. A restart would not help, so the probe never gives up.
+          startupProbe:
+            exec: {command: [/quorate, archive, list, {{ $archive }}, --until=1]}
+            periodSeconds: 5
+            timeoutSeconds: 60
+            failureThreshold: 100000000
 {{- end }}
 {{- end }}

@@ -14,12 +14,13 @@
 {{- if and (gt (int .Values.shards) 1) (not .Values.clientsUseClusterMode) }}
   {{- fail "with more than one shard, clients without cluster mode fail with MOVED. When all use it, set clientsUseClusterMode=true" }}
 {{- end }}
-{{- if and .Values.backup.url (not .Values.backup.secret) }}
-  {{- fail "backup.url needs backup.secret, a Secret with the AWS_ variables" }}
+{{- $mayHaveRole := or (include "quorate.account" $) (contains "AWS_" (include "quorate.extraEnv" $)) }}
+{{- if and .Values.backup.url (not .Values.backup.secret) (not $mayHaveRole) }}
+  {{- fail "backup.url needs backup.secret, a Secret with the AWS_ variables, or a serviceAccount with a role" }}
 {{- end }}
 {{- with .Values.restore }}
-  {{- if and .sources (not .secret) }}
-    {{- fail "restore.sources needs restore.secret, a Secret with the AWS_ variables" }}
+  {{- if and .sources (not .secret) (not $mayHaveRole) }}
+    {{- fail "restore.sources needs restore.secret, a Secret with the AWS_ variables, or a serviceAccount with a role" }}
   {{- end }}
   {{- if and .until (not .sources) }}
     {{- fail "restore.until needs restore.sources" }}

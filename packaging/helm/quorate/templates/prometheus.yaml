@@ -41,6 +41,10 @@ spec:
           targetLabel: job
           replacement: quorate/{{ .Release.Namespace }}/{{ .name }}/$1
         - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+        {{- if .Values.backup.url }}
+        # For the alert QuorateArchiveMissing, in case the archiver never reaches the cluster.
+        - {action: replace, targetLabel: archive, replacement: expected}
+        {{- end }}
 {{- end }}
 {{- if $prometheus.rules }}
 ---

@@ -6,9 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use quorate_test_support::folder::Folder;
-use quorate_test_support::nodes::wait_until;
+use quorate_test_support::nodes::{program, wait_until};
 
-use crate::tool::{Process, command, finish, is_installed, run};
+use crate::tool::{Ended, Process, command, finish, is_installed, run};
 
 /// The first three parts of loopback addresses that no other test uses while the listener exists.
 fn reserve_network() -> (String, TcpListener) {
@@ -49,6 +49,21 @@ fn three_hosts_form_a_secured_cluster_and_a_fourth_joins_later() {
     client("--tls-cert cluster/clients/app.crt --tls-key cluster/clients/app.key").expect(0, "value");
     client("").expect(1, "NOAUTH");
     client("--tls-cert cluster/node1/node.crt --tls-key cluster/node1/node.key").expect(1, "NOAUTH");
+
+    fs::copy(folder.0.join("cluster/password"), folder.0.join("old")).unwrap();
+    let printed = setup("--new-password").text.replace('\'', "");
+    let commands: Vec<&str> = printed.lines().filter_map(|it| it.strip_prefix("  sudo quorate ")).collect();
+    for (command, with_old) in [(commands[0], "value"), (commands[1], "WRONGPASS")] {
+        admin(command).expect(0, "OK");
+        client("--password-file cluster/password").expect(0, "value");
+        assert!(client("--password-file old").text.contains(with_old));
+    }
+
+    setup("--move N.4=N.5").expect(0, &format!("Begin with {network}.5"));
+    nodes.pop();
+    nodes.push(start(&folder, 4));
+    let read = format!("cli --connect tls:{network}.5:26379 get key");
+    wait_until("node 4 serves at its new address", || admin(&read).text == "value\n");
 }
 
 #[test]
@@ -83,12 +98,57 @@ fn later_runs_keep_the_secrets_and_refuse_what_would_break_the_cluster() {
         [true, true, true, false, false]
     );
 
+    setup("c --move 10.0.0.2=a").expect(64, "not a host of this cluster");
+    setup("c --move 10.0.0.4=fd00::3").expect(64, "has a node already");
     setup("c --etcd").expect(64, "for a new cluster");
     setup("c/node1 a").expect(64, "is not empty");
     setup("other a").expect(0, "fewer than three hosts");
     fs::copy(folder.0.join("other/ca.key"), folder.0.join("c/ca.key")).unwrap();
     setup("c 10.0.0.5").expect(64, "are not those that this command has created");
     assert!(!read("hosts.toml").contains("10.0.0.5"));
+}
+
+/// Runs `install` for node 1, on a host that is the directory `etc`, and prints its calls of systemd.
+fn install(folder: &Folder, cluster: &str) -> Ended {
+    let path = folder.0.join(cluster).join("node1/install");
+    let script = fs::read_to_string(&path).unwrap().replace("--group quorate", "");
+    let script = script.replace("=/etc/quorate", "=../../etc").replace("/var/lib/quorate/", "../../etc/");
+    let host = r#"id() { echo 0; }; getent() { :; }; systemctl() { echo "$@"; }; quorate() { "$Q" "$@"; }"#;
+    let mut shell = Command::new("sh");
+    shell.env_clear().env("PATH", "/usr/bin:/bin").env("Q", program());
+    finish(shell.args(["-c", &format!("{host}\n{script}")]).arg(path))
+}
+
+#[test]
+fn install_takes_new_secrets_step_by_step_and_keeps_what_was_set_by_hand() {
+    let folder = Folder::new("setup-install");
+    let setup = |line: &str, part: &str| run(&folder.0, &[], &format!("setup {line}")).expect(0, part);
+    let read = |name: &str| fs::read_to_string(folder.0.join(name)).unwrap();
+    let write = |name: &str, text: &str| fs::write(folder.0.join(name), text).unwrap();
+    fs::create_dir(folder.0.join("etc")).unwrap();
+    write("etc/quorate.toml", "");
+    setup("c 127.0.0.1", "");
+    install(&folder, "c").expect(0, "installed node 1");
+    for step in [1, 2, 3, 1, 2, 3] {
+        let before = read("etc/secret");
+        setup("c --new-secret", &format!("Step {step} of 3"));
+        install(&folder, "c").expect(0, "restart quorate");
+        assert_eq!(read("etc/secret").lines().next() != before.lines().next(), step == 2);
+        assert_eq!(read("etc/secret").lines().count() == 1, step == 3);
+    }
+    (1..=2).for_each(|_| setup("c --new-secret", ""));
+    install(&folder, "c").expect(1, "does not fit");
+    write("etc/secret", "a secret that was set by hand\r\n");
+    install(&folder, "c").expect(1, "secret to the directory of 'quorate setup'");
+    write("c/secret", &read("etc/secret"));
+    (1..=2).for_each(|_| setup("c --new-password", ""));
+    install(&folder, "c").expect(0, " start quorate");
+    assert_eq!(read("etc/password"), read("c/password"));
+    write("etc/password", "by hand");
+    install(&folder, "c").expect(0, "and remains");
+    assert_eq!(read("etc/password"), "by hand");
+    setup("other 127.0.0.1", "");
+    install(&folder, "other").expect(1, "another cluster");
 }
 
 /// OpenSSL makes the same checks for Python 3.13, which `./run.py clients secured-hosts` uses.
@@ -99,6 +159,8 @@ fn the_certificates_of_setup_and_of_the_manual_pass_strict_checks() {
     }
     let folder = Folder::new("setup-strict");
     run(&folder.0, &[], "setup c db1 --client app").expect(0, "");
+    run(&folder.0, &[], "setup c --alias db").expect(0, "");
+    run(&folder.0, &[], "setup c db2").expect(0, "");
     let manual = include_str!("../../docs/security.md");
     let commands = manual.split("```").find_map(|block| block.strip_prefix("sh\nnew_key=")).unwrap();
     let script = format!(
@@ -106,6 +168,7 @@ fn the_certificates_of_setup_and_of_the_manual_pass_strict_checks() {
         openssl verify -x509_strict -CAfile ca.crt node1.crt client.crt
         openssl verify -x509_strict -CAfile c/ca.crt -purpose sslserver -verify_hostname db1 c/node1/node.crt
         openssl verify -x509_strict -CAfile c/ca.crt -purpose sslclient c/node1/node.crt c/clients/app.crt
+        openssl verify -CAfile c/ca.crt -verify_hostname db c/node1/node.crt c/node2/node.crt
         ! openssl verify -CAfile c/ca.crt -purpose sslserver c/admin.crt"
     );
     finish(Command::new("sh").args(["-ec", &script]).current_dir(&folder.0)).expect(0, "app.crt: OK");

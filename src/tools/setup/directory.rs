@@ -53,6 +53,10 @@ impl Directory {
         }
     }
 
+    pub(super) fn read_or_empty(&self, name: &str) -> Result<Vec<u8>, Failure> {
+        if self.has(name) { self.read(name) } else { Ok(Vec::new()) }
+    }
+
     /// Replaces a file in one step, so that an interruption leaves no part of it.
     pub(super) fn write(&self, name: &str, bytes: &[u8], mode: u32) -> Result<(), Failure> {
         let (path, unfinished) = (self.0.join(name), self.0.join(format!(".{name}.new")));

@@ -7,13 +7,25 @@ etc=/etc/quorate
 settings=$etc/quorate.toml
 fail() { echo "install: $1" >&2; exit 1; }
 setting() { sed -n "s/^$1 *= *//p" "$2" | tr -d '\r'; }
+lines() { tr '\r' '\n' < "$1" | grep -av '^[[:space:]]*$'; }
+# Whether a node with the first file of secrets accepts a node with the second one.
+accepts() {
+    [ -f "$1" ] && [ -f "$2" ] && { lines "$2" | head -n 1; lines "$1"; } |
+        awk 'NR == 1 { used = $0 "" } NR > 1 && $0 == used { found = 1 } END { exit !found }'
+}
 
 [ "$(id -u)" = 0 ] || fail "this needs root: use sudo"
 getent group quorate > /dev/null && [ -f $settings ] || fail "install the package quorate first"
 id=$(setting id quorate.toml)
 old_id=$(setting id $settings | sed 's/[^0-9].*//')
 if [ -e $etc/secret ] || [ -e /var/lib/quorate/identity ]; then
-    cmp -s secret $etc/secret || fail "this host has a node of another cluster; 'apt purge quorate' deletes it"
+    if ! { accepts secret $etc/secret && accepts $etc/secret secret; }; then
+        [ -f $etc/ca.crt ] && ! lines $etc/ca.crt | grep -qvxFf - ca.crt ||
+            fail "this host has a node of another cluster, with another CA and secret; nothing was changed"
+        fail "the secret of this host does not fit that in these files; nothing was changed.
+If the other hosts accept this node, copy $etc/secret to the directory of 'quorate setup', and run that again.
+If this host has missed a change of the secret, run: cp '$PWD/secret' $etc && systemctl restart quorate"
+    fi
 fi
 [ "${old_id:-$id}" = "$id" ] || fail "these files are for node $id, but this host has node $old_id"
 
@@ -27,11 +39,17 @@ fi
 quorate serve --config $settings.new --check-config --peer-secret-file secret --password-file password \
     --tls-ca ca.crt --tls-cert node.crt --tls-key node.key > /dev/null || fail "nothing was changed"
 
-install --mode 644 ca.crt node.crt admin.crt client.toml $etc
-install --mode 640 --group quorate secret node.key admin.key $etc
-[ -e $etc/password ] || install --mode 640 --group quorate password $etc
 # A running node loads new certificates by itself.
 action=start
+cmp -s secret $etc/secret || action=restart
+install --mode 644 ca.crt node.crt admin.crt client.toml $etc
+install --mode 640 --group quorate secret node.key admin.key $etc
+# A password that was set by hand remains.
+if [ ! -e $etc/password ] || sha256sum < $etc/password | cut -c -64 | grep -qxFf old-passwords; then
+    install --mode 640 --group quorate password $etc
+elif ! cmp -s password $etc/password; then
+    echo "install: $etc/password is not from these files, and remains" >&2
+fi
 if ! cmp -s $settings.new $settings; then
     install --mode 644 $settings.new $settings
     action=restart

@@ -1,9 +1,10 @@
 //! `quorate setup`: writes the secret, certificates and settings for the hosts of a cluster.
 //!
-//! A later run with the same directory keeps the authority, the secret, the password, and the hosts' ids.
+//! A later run with the same directory keeps the authority and the hosts' ids.
 
 mod directory;
 mod plan;
+mod secrets;
 mod settings;
 
 use std::process::ExitCode;
@@ -11,12 +12,11 @@ use std::process::ExitCode;
 use clap::{ArgAction, ArgMatches, Command};
 use directory::{Directory, PRIVATE, PUBLIC, SCRIPT};
 use plan::{PORT_MAX, Plan, parse_host};
-use quorate_base::{hexadecimal, text};
+use quorate_base::text;
 use quorate_console::arguments::{self, number, operand, option, required, switch, value, values};
 use quorate_console::{Failure, check_is_local, path, shell_path, show};
 use quorate_net::TlsFiles;
 use quorate_store::DEFAULT_USER;
-use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::authority::Authority;
 
@@ -68,12 +68,25 @@ pub fn command() -> Command {
             option("remove", "HOST", "remove this host from the settings of the others")
                 .value_parser(hosts)
                 .action(ArgAction::Append),
+            option("move", "OLD=NEW", "give a host another address or name; its node keeps its data")
+                .value_parser(parse_move)
+                .action(ArgAction::Append),
+            option("alias", "HOST", "add a name or address to all certificates, as that of a load balancer")
+                .value_parser(hosts)
+                .action(ArgAction::Append),
+            switch("new-password", "write another password, and print the commands that set it"),
+            switch("new-secret", "take the next of three steps to another secret of the nodes"),
             option("client", "USER", client).value_parser(parse_user).action(ArgAction::Append),
             switch("renew", "replace the certificates of the nodes, of the tools, and of each --client"),
             number("port", 1..=PORT_MAX, port),
             switch("etcd", "also listen for clients of the etcd API, at port 2379"),
         ])
         .after_help(NOTES)
+}
+
+fn parse_move(text: &str) -> Result<(String, String), String> {
+    let (old, new) = text.split_once('=').ok_or_else(|| format!("--move is {text:?}, must be OLD=NEW"))?;
+    Ok((parse_host(old)?, parse_host(new)?))
 }
 
 /// The name of a user that is also that of a file.
@@ -104,11 +117,25 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let plan = changed_plan(old.as_ref(), matches).map_err(usage)?;
     let top = Directory::create(top.0)?;
     if old.is_none() {
-        create_secrets(&top)?;
+        top.write_identity("ca", &Authority::new()?.1)?;
+        secrets::create(&top)?;
     }
     let issuer = Issuer { authority: read_authority(&top)?, renews: matches.get_flag("renew") };
     // Nothing is changed if one of these is lost: the hosts could not use a new one.
     top.read("secret").and(top.read("password"))?;
+    let mut notes = Vec::new();
+    if matches.get_flag("new-secret") {
+        notes.push(secrets::advance_secret(&top)?);
+    }
+    if matches.get_flag("new-password") {
+        notes.push(secrets::replace_password(&top)?);
+    }
+    // This precedes the plan, so that a run after an interruption issues these certificates, too.
+    for (id, _) in plan.nodes() {
+        if old.as_ref().is_some_and(|old| old.certified_hosts(id) != plan.certified_hosts(id)) {
+            top.remove(&format!("node{id}/node.crt"))?;
+        }
+    }
     top.write(PLAN, plan.to_toml().as_bytes(), PUBLIC)?;
     issuer.provide(&top, "admin", DEFAULT_USER, &[])?;
     top.write("client.toml", settings::for_tools(&plan, None).as_bytes(), PUBLIC)?;
@@ -123,7 +150,8 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     for user in &clients {
         issuer.provide(&Directory::create(top.0.join("clients"))?, user, user, &[])?;
     }
-    show(&summary(&top, old.as_ref(), &plan, &clients, issuer.renews))
+    let summary = summary(&top, old.as_ref(), &plan, &clients, issuer.renews || !notes.is_empty());
+    show(&notes.iter().fold(summary, |text, note| format!("{text}\n{note}\n")))
 }
 
 /// The plan of an earlier run; `None` for a new cluster.
@@ -153,19 +181,15 @@ fn changed_plan(old: Option<&Plan>, matches: &ArgMatches) -> Result<Plan, String
         return Err(text.to_owned());
     }
     let hosts = |name| values::<Vec<String>>(matches, name).concat();
+    if old.is_none() && (matches.get_flag("new-secret") || matches.get_flag("new-password")) {
+        return Err("--new-secret and --new-password need the directory of an earlier run".to_owned());
+    }
+    for (from, to) in values::<(String, String)>(matches, "move") {
+        plan.move_host(&from, &to)?;
+    }
+    plan.aliases.extend(hosts("alias"));
     plan.change(&hosts("hosts"), &hosts("remove"))?;
     Ok(plan)
-}
-
-/// Creates the authority, the secret and the password of a new cluster.
-fn create_secrets(top: &Directory) -> Result<(), Failure> {
-    top.write_identity("ca", &Authority::new()?.1)?;
-    for name in ["secret", "password"] {
-        let mut bytes = [0; 32];
-        SystemRandom::new().fill(&mut bytes).map_err(|_| Failure::io("the system has no random bytes"))?;
-        top.write(name, format!("{}\n", hexadecimal::encode(&bytes)).as_bytes(), PRIVATE)?;
-    }
-    Ok(())
 }
 
 fn read_authority(top: &Directory) -> Result<Authority, Failure> {
@@ -200,13 +224,13 @@ impl Issuer {
 /// Writes all files that a host needs.
 fn write_node(top: &Directory, issuer: &Issuer, plan: &Plan, id: usize, host: &str) -> Result<(), Failure> {
     let node = Directory::create(top.0.join(format!("node{id}")))?;
-    let mut hosts = vec![host];
-    hosts.extend(["localhost", "127.0.0.1"].into_iter().filter(|local| *local != host));
+    let hosts = Vec::from_iter(plan.certified_hosts(id));
     // No user has a name with spaces.
     issuer.provide(&node, "node", &format!("quorate node {id}"), &hosts)?;
     for (name, mode) in SHARED {
         node.write(name, &top.read(name)?, mode)?;
     }
+    node.write(secrets::OLD_PASSWORDS, &top.read_or_empty(secrets::OLD_PASSWORDS)?, PRIVATE)?;
     node.write("quorate.toml", settings::for_node(plan, id, host).as_bytes(), PUBLIC)?;
     node.write("client.toml", settings::for_tools(plan, Some(id)).as_bytes(), PUBLIC)?;
     node.write("install", include_bytes!("install.sh"), SCRIPT)
@@ -237,9 +261,7 @@ fn summary(top: &Directory, old: Option<&Plan>, plan: &Plan, clients: &[String],
         Some(old) if old != plan || is_renewed => {
             let order = "on one host after the other, when 'quorate status' shows no problem";
             lines.push(format!("\n{install},\n{order}."));
-            let removed = old.nodes().filter(|node| plan.nodes().all(|other| other != *node));
-            let stop = |(_, host)| format!("Then run 'systemctl disable --now quorate' on {host}.");
-            lines.extend(removed.map(stop));
+            lines.extend(old.nodes().filter_map(|(id, host)| step_for_former_host(plan, id, host)));
         }
         Some(_) => {}
     }
@@ -247,4 +269,19 @@ fn summary(top: &Directory, old: Option<&Plan>, plan: &Plan, clients: &[String],
         lines.push("With fewer than three hosts, the cluster stops when one fails.".to_owned());
     }
     lines.join("\n") + "\n"
+}
+
+/// What to do if a node is no longer at this host.
+fn step_for_former_host(plan: &Plan, id: usize, host: &str) -> Option<String> {
+    let Some((_, new)) = plan.nodes().find(|(other, _)| *other == id) else {
+        return Some(format!("Then run 'systemctl disable --now quorate' on {host}."));
+    };
+    let [from, to] = [host, new].map(|host| settings::endpoint(settings::listen_host(host), plan.port));
+    let listeners = match from == to {
+        true => String::new(),
+        false => {
+            format!(" In its /etc/quorate/quorate.toml, first change {from} to {to}, and so for all ports.")
+        }
+    };
+    (new != host).then(|| format!("Begin with {new}, whatever 'quorate status' shows.{listeners}"))
 }

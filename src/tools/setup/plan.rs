@@ -1,5 +1,6 @@
 //! The hosts and ports of a cluster, which `quorate setup` remembers between its runs.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use quorate_raft::VOTERS_MAX;
@@ -26,11 +27,13 @@ pub(super) struct Plan {
     pub(super) has_etcd: bool,
     /// The host of node 1, node 2 and so on. That of a removed node is empty, so that its id is not reused.
     hosts: Vec<String>,
+    /// Further names and addresses in the certificates of all nodes.
+    pub(super) aliases: BTreeSet<String>,
 }
 
 impl Plan {
     pub(super) fn new(port: Option<u16>, has_etcd: bool) -> Plan {
-        Plan { port: port.unwrap_or(PORT_DEFAULT), has_etcd, hosts: Vec::new() }
+        Plan { port: port.unwrap_or(PORT_DEFAULT), has_etcd, hosts: Vec::new(), aliases: BTreeSet::new() }
     }
 
     pub(super) fn http_port(&self) -> u16 {
@@ -49,6 +52,24 @@ impl Plan {
     /// The ids of the nodes that were removed.
     pub(super) fn removed_ids(&self) -> impl Iterator<Item = usize> {
         (1..).zip(&self.hosts).filter(|(_, host)| host.is_empty()).map(|(id, _)| id)
+    }
+
+    /// What the certificate of a node must be valid for.
+    pub(super) fn certified_hosts(&self, id: usize) -> BTreeSet<&str> {
+        let named = self.hosts.get(id - 1).into_iter().chain(&self.aliases);
+        named.map(String::as_str).chain(["localhost", "127.0.0.1"]).collect()
+    }
+
+    /// Gives a node another host. It keeps its id.
+    pub(super) fn move_host(&mut self, old: &str, new: &str) -> Result<(), String> {
+        let Some(position) = self.hosts.iter().position(|host| host == old) else {
+            return Err(format!("cannot move {old}, which is not a host of this cluster"));
+        };
+        if self.hosts.iter().any(|host| host == new) {
+            return Err(format!("cannot move {old} to {new}, which has a node already"));
+        }
+        new.clone_into(&mut self.hosts[position]);
+        Ok(())
     }
 
     /// Removes hosts, and adds those that the cluster lacks.
@@ -96,8 +117,9 @@ impl Plan {
     pub(super) fn to_toml(&self) -> String {
         format!(
             "# Written by 'quorate setup'. The place of a host is its id; a removed one is empty.\n\
-             hosts = {}\nport = {}\netcd = {}\n",
+             hosts = {}\naliases = {}\nport = {}\netcd = {}\n",
             json!(self.hosts),
+            json!(self.aliases),
             self.port,
             self.has_etcd
         )
@@ -115,7 +137,9 @@ impl Plan {
             None => Err("a host must be a text in quotes".to_owned()),
         };
         let hosts = get("hosts").and_then(DeValue::as_array).ok_or("hosts must be a list")?;
-        Ok(Plan { port, has_etcd, hosts: hosts.iter().map(host).collect::<Result<_, _>>()? })
+        let aliases = get("aliases").map(|it| it.as_array().ok_or("aliases must be a list")).transpose()?;
+        let aliases = aliases.into_iter().flatten().map(host).collect::<Result<_, _>>()?;
+        Ok(Plan { port, has_etcd, hosts: hosts.iter().map(host).collect::<Result<_, _>>()?, aliases })
     }
 }
 

@@ -16,7 +16,7 @@ fn list(texts: impl Iterator<Item = String>) -> String {
 
 /// Where a node listens. That is all addresses of its machine, because `host` may be that of a router, or a
 /// name that `/etc/hosts` gives a loopback address.
-fn listen_host(host: &str) -> &str {
+pub(super) fn listen_host(host: &str) -> &str {
     match host.parse::<IpAddr>() {
         Ok(address) if address.is_loopback() => host,
         Ok(IpAddr::V6(_)) => "::",

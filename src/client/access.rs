@@ -10,7 +10,7 @@ use clap::{Arg, ArgMatches, value_parser};
 use quorate_console::arguments::{option, value};
 use quorate_console::password::{self, PASSWORD_VARIABLE};
 use quorate_console::{Failure, USER_VARIABLE, path, to_utf8};
-use quorate_net::{Address, TlsConnector, TlsFiles};
+use quorate_net::{Address, TlsConnector, TlsFiles, read_expiries};
 
 use crate::config_file::ConfigFile;
 use crate::login::{Login, Password};
@@ -204,6 +204,19 @@ impl AccessOptions {
             }
         }
     }
+}
+
+/// The files of the client's certificate and of its CAs, with their expiry in seconds since 1970.
+pub fn certificate_expiries(
+    options: &AccessOptions,
+    addresses: &[Address],
+) -> Result<Vec<(PathBuf, u64)>, Failure> {
+    let TlsFiles { ca, certificate, .. } = options.with_defaults(&Vec::from_iter(addresses))?.tls;
+    // A named pipe can be read only once.
+    let read = |file: &PathBuf| if file.is_file() { read_expiries(file) } else { Vec::new() };
+    // An old CA may remain beside its successor.
+    let (own, of_ca) = (read(&certificate).first().copied(), read(&ca).into_iter().max());
+    Ok(Some(certificate).zip(own).into_iter().chain(Some(ca).zip(of_ca)).collect())
 }
 
 fn is_tls(address: &Address) -> bool {

@@ -10,7 +10,7 @@ mod login;
 mod shards;
 mod value;
 
-pub use access::{Access, AccessOptions};
+pub use access::{Access, AccessOptions, certificate_expiries};
 pub use config_file::config_file_path;
 pub use connection::{
     ADDRESS_DEFAULT, Client, InvalidReply, Reply, Socket, default_addresses, encode, is_same_address,

@@ -426,6 +426,7 @@ fn members(node: &NodeInfo) -> String {
     for (name, nodes) in [
         ("stalled_disks", &statistics.stalled_disks),
         ("missing_members", &statistics.members.missing),
+        ("unseen_nodes", &statistics.members.unseen),
         ("foreign_nodes", &statistics.members.foreign),
     ] {
         let ids: Vec<String> = nodes.iter().map(|id| id.0.to_string()).collect();

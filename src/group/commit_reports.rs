@@ -61,7 +61,7 @@ impl Group {
         let should_know = report.is_in_roster && self.replica.status().last >= report.commit;
         if should_know && !self.is_superseded() && Roster::of(self.replica.membership()).has_never_had(from) {
             self.succession.supersede(&format!("node {}", from.0));
-            self.file_checks.note_damage(Notice::ContinuedOlderCopy { member: from });
+            self.file_checks.notices.push(Notice::ContinuedOlderCopy { member: from });
         }
         self.replica.record_commit(now, report.commit);
         if self.replica.status().last.index < report.acknowledged && !self.lacks_entries() {

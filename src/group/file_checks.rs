@@ -36,7 +36,7 @@ pub struct FileChecks {
     next_attempt: Instant,
     checks: u64,
     damages: u64,
-    notices: Vec<Notice>,
+    pub(crate) notices: Vec<Notice>,
 }
 
 impl FileChecks {

@@ -20,4 +20,6 @@ pub use address::{
 pub use keepalive::Keepalive;
 pub use reserved_port::ReservedPort;
 pub use socket::Socket;
-pub use tls::{ClientCertificates, Tls, TlsAcceptor, TlsConnector, TlsFiles, TlsStream, read_certificates};
+pub use tls::{
+    ClientCertificates, Tls, TlsAcceptor, TlsConnector, TlsFiles, TlsStream, read_certificates, read_expiries,
+};

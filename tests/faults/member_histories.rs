@@ -188,5 +188,7 @@ fn a_copy_that_has_continued_alone_yields_to_the_later_members() {
     nodes.restart(1);
     (2..=3).for_each(|id| nodes.start(id, &[]));
     wait_until("the copy stops", || nodes.data(1).join("successor").exists());
+    await_status(&nodes, "unix:c1", 1, "is superseded");
+    assert_eq!(nodes.info(1, "file_damages"), "0");
     wait_until("the others serve", || nodes.client(2).run(&["GET", "k"]) == Reply::bulk("of three"));
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use quorate_test_support::client::Client;
 use quorate_test_support::nodes::{Nodes, is_root, program, wait_until};
@@ -97,6 +98,36 @@ fn a_wrong_peer_address_is_not_called_a_rejection() {
     fs::remove_dir_all(nodes.data(3)).unwrap();
     nodes.start(3, &["--bootstrap"]);
     await_status(&nodes, &[1, 2, 3], &["does not accept the node", "has come back with an empty disk"]);
+}
+
+#[test]
+fn certificates_that_expire_soon_are_named() {
+    let mut nodes = Nodes::new("status-expiry", 1);
+    let parameters = |name: &str, days: u32| {
+        let mut parameters = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        let now = rcgen::date_time_ymd(1970, 1, 1) + SystemTime::UNIX_EPOCH.elapsed().unwrap();
+        parameters.not_after = now + Duration::from_hours(24) * days - Duration::from_hours(1);
+        parameters.distinguished_name.push(rcgen::DnType::CommonName, name);
+        parameters
+    };
+    let mut of_ca = parameters("ca", 20);
+    of_ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let ca = rcgen::CertifiedIssuer::self_signed(of_ca, rcgen::KeyPair::generate().unwrap()).unwrap();
+    fs::write(nodes.folder.join("ca.crt"), ca.pem()).unwrap();
+    for (name, days) in [("node", 3), ("short", 1), ("long", 31)] {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = parameters(name, days).signed_by(&key, &ca).unwrap();
+        fs::write(nodes.folder.join(format!("{name}.crt")), certificate.pem()).unwrap();
+        fs::write(nodes.folder.join(format!("{name}.key")), key.serialize_pem()).unwrap();
+    }
+    start(&mut nodes, 1, &format!("--client tls:127.0.0.1:0 {FILES}"));
+    nodes.await_ready(1);
+    let address = tls_address(&nodes, 1, "for clients at");
+    let shown = run_as(&nodes, "short", &address, "status");
+    shown.expect(0, "node 1 expires within 3 days");
+    shown.expect(0, "ca.crt expires within 20 days");
+    shown.expect(0, "short.crt expires within a day");
+    assert!(!run_as(&nodes, "long", &address, "status").text.contains("long.crt"));
 }
 
 #[test]

@@ -49,6 +49,8 @@ pub struct FileHealth {
 pub struct MemberHealth {
     /// The nodes that are wanted as voters, and are no members at present.
     pub missing: Vec<NodeId>,
+    /// The nodes in the setting `peers` that have never been members, and have not asked to join.
+    pub unseen: Vec<NodeId>,
     /// The nodes that run with the data of another cluster.
     pub foreign: Vec<NodeId>,
     /// Whether a recovered or restored cluster has replaced that of this node.

@@ -3,6 +3,7 @@
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::MemberHealth;
 use quorate_net::{Address, Url};
+use quorate_store::Rule;
 
 use super::Target;
 use super::probe::{Probe, Purpose};
@@ -41,8 +42,12 @@ impl Group {
 
     /// What monitoring shows about nodes that are missing, or belong to another cluster.
     pub fn member_health(&self, peers: &Peers) -> MemberHealth {
+        let roster = peers.identities.roster();
+        // Before that version, a removed node leaves no seat.
+        let has_seats = self.replica.store().version().has(Rule::Rosters);
         MemberHealth {
-            missing: peers.identities.roster().missing().collect(),
+            missing: roster.missing().collect(),
+            unseen: peers.listed().filter(|id| has_seats && roster.has_never_had(*id)).collect(),
             foreign: self.succession.foreign().collect(),
             is_superseded: self.is_superseded(),
         }

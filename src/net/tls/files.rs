@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -293,6 +293,12 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// The last second that fits into a certificate, at the end of the year 9999.
 const LAST_SECOND: u64 = 253_402_300_799;
+
+/// When each certificate in a file expires, in seconds since 1970. Empty if the file cannot be read.
+pub fn read_expiries(file: &Path) -> Vec<u64> {
+    let (certificates, provider) = (read_certificates(file, "").unwrap_or_default(), provider());
+    certificates.iter().map(|certificate| expiry(certificate, &provider).unwrap_or(LAST_SECOND)).collect()
+}
 
 /// When a certificate expires, in seconds since 1970. To find it, the certificate is verified for a time in
 /// the far future: the error contains the expiry time. The verifier checks the time before the CA, so no CA

@@ -25,7 +25,7 @@ use std::io::{
 use std::sync::Arc;
 
 use client_hello::PendingHello;
-pub use files::{ClientCertificates, Tls, TlsFiles};
+pub use files::{ClientCertificates, Tls, TlsFiles, read_expiries};
 pub use pem_file::read_certificates;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};

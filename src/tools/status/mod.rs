@@ -11,7 +11,7 @@ use std::{iter, thread};
 use clap::{ArgAction, ArgMatches, Command};
 use discovery::Discovery;
 use query::{Problem, TIMEOUT, query};
-use quorate_client::{Access, AccessOptions, is_same_cluster, parse_database};
+use quorate_client::{Access, AccessOptions, certificate_expiries, is_same_cluster, parse_database};
 use quorate_console::arguments::{self, option, switch, value};
 use quorate_console::{EXIT_FAILED, Failure, show_bytes, stdout_has_colors, stdout_is_terminal};
 use quorate_net::Address;
@@ -21,6 +21,7 @@ use shards::ShardList;
 use crate::options::{addresses, connect};
 use crate::table::aligned;
 
+mod certificates;
 mod data;
 mod discovery;
 mod links;
@@ -39,7 +40,8 @@ keys, space for the log (ok or full), memory.
 
 Roles: leader and follower are voters. A learner has no vote, or not yet. A joining node still receives \
 the data for the first time. A candidate knows no leader. A removed node does not belong to the cluster \
-any more, and can be stopped. A superseded node belongs to a cluster that a recovery or restore has replaced.
+any more, and can be stopped. A superseded node belongs to a cluster that a recovery or restore has \
+replaced. A node is outside if its own log does not list it: ask a member whether it was removed.
 
 Exit codes for monitoring, according to the nodes in --connect:
   0   the cluster works and survives as many failures as its number of voters allows
@@ -98,6 +100,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     }
     let addresses = addresses(matches).map_err(|message| Failure::usage_of("status", message))?;
     let access = AccessOptions::of(matches).read(&addresses)?;
+    let files = certificate_expiries(&AccessOptions::of(matches), &addresses)?;
     let (is_watch, has_colors) = (matches.get_flag("watch"), stdout_has_colors());
     let clear = if is_watch && stdout_is_terminal() { CLEAR } else { "" };
     let finds_others = !matches.get_flag("no-discovery");
@@ -114,14 +117,22 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             rows = discovery.complete(rows.remove(0), &access);
         }
         let shards = if finds_others { ShardList::of(&rows, &access) } else { None };
+        let expiring = certificates::expiring(&rows, &files);
         let text = match matches.get_flag("json") {
             true => {
                 let mut json = to_json(&rows);
                 json["is_healthy"] = (exit_code == 0).into();
+                json["expiring_certificates"] = json!(expiring);
                 shards.iter().for_each(|shards| shards.add_to(&mut json));
                 format!("{json}\n")
             }
-            false => describe(&rows, has_colors) + &shards.map_or(String::new(), |shards| shards.text()),
+            false => {
+                let mut text = describe(&rows, has_colors);
+                for (owner, seconds) in &expiring {
+                    text += &colored(RED, &certificates::warning(owner, *seconds), has_colors);
+                }
+                text + &shards.map_or(String::new(), |shards| shards.text())
+            }
         };
         let is_open = show_bytes(format!("{clear}{text}").as_bytes())?;
         if !is_watch || !is_open {
@@ -194,6 +205,11 @@ impl Report {
         })
     }
 
+    /// Whether the configuration has members, but not this one.
+    fn lists_only_others(&self, node: &str) -> bool {
+        self.members().next().is_some() && self.members().all(|(id, ..)| id != node)
+    }
+
     /// The ids of the members that have a vote.
     fn voters(&self) -> Vec<&str> {
         let voters = self.members().filter(|(_, _, role)| !["learner", "staging"].contains(role));
@@ -240,14 +256,21 @@ fn best_report(rows: &[Row]) -> Option<&Report> {
 /// no other node tells it that the removal was committed. A new member is not in its own configuration at
 /// first either, but it follows a leader.
 fn is_removed(rows: &[Row], report: &Report) -> bool {
-    let lists_only_others = |configuration: &Report| {
-        let mut members = configuration.members().peekable();
-        members.peek().is_some() && members.all(|(id, ..)| id != report.text("node"))
-    };
+    let lists_only_others = |configuration: &Report| configuration.lists_only_others(report.text("node"));
     report.leader().is_none()
         && !wanted::is_superseded(report)
         && (report.text("state") == "removed"
             || (lists_only_others(report) && best_report(rows).is_some_and(lists_only_others)))
+}
+
+/// The role in the output. A node that its own log does not list is no candidate. But only the leader knows
+/// whether it was removed, or is being added.
+fn shown_role<'a>(rows: &[Row], report: &'a Report) -> &'a str {
+    match report.role() {
+        _ if is_removed(rows, report) => "removed",
+        "candidate" if report.lists_only_others(report.text("node")) => "outside",
+        role => role,
+    }
 }
 
 /// The latest change of the leader: the term, the seconds since then, and the cause. Uses the node that has
@@ -316,7 +339,7 @@ impl Health {
             return Health::default();
         };
         // Staging members and missing nodes are meant to vote.
-        let missing = wanted::missing(rows).len();
+        let missing = wanted::missing(rows).len() + wanted::unseen(rows).len();
         let voters = (report.members().filter(|(_, _, role)| *role != "learner").count() + missing) as u64;
         let lacks_nodes = missing > 0 || !wanted::foreign(rows).is_empty();
         let (tolerated, possible) = (report.number("tolerated_failures"), voters.saturating_sub(1) / 2);
@@ -379,7 +402,7 @@ fn to_json(rows: &[Row]) -> serde_json::Value {
         Ok(report) => json!({
             "address": address.to_string(),
             "node": report.number("node"),
-            "role": report.role(),
+            "role": shown_role(rows, report),
             "term": report.number("term"),
             "commit": report.number("commit"),
             "lag": lag(rows, report),
@@ -407,6 +430,7 @@ fn to_json(rows: &[Row]) -> serde_json::Value {
         "link_failures": links::to_json(rows),
         "members": members::newest_report(rows).map(|it| it.members().map(member).collect::<Vec<_>>()),
         "missing_members": wanted::missing(rows),
+        "unseen_nodes": wanted::unseen(rows),
         "foreign_nodes": wanted::foreign(rows),
         "different_settings": settings::differences(rows),
         "nodes": rows.iter().map(node).collect::<Vec<_>>(),
@@ -442,14 +466,16 @@ const YELLOW: &str = "\x1b[33m";
 const GREEN: &str = "\x1b[32m";
 const PLAIN: &str = "";
 
+/// A line with its end.
+fn colored(color: &str, line: &str, has_colors: bool) -> String {
+    if has_colors && !color.is_empty() { format!("{color}{line}\x1b[0m\n") } else { format!("{line}\n") }
+}
+
 /// The result for people: a table with a line for each node, and a summary of the cluster.
 fn describe(rows: &[Row], has_colors: bool) -> String {
     let leader = leader(rows);
     let mut text = String::new();
-    let mut add = |color: &str, line: &str| match has_colors && !color.is_empty() {
-        true => text.push_str(&format!("{color}{line}\x1b[0m\n")),
-        false => text.push_str(&format!("{line}\n")),
-    };
+    let mut add = |color: &str, line: &str| text.push_str(&colored(color, line, has_colors));
     let head = ["node", "address", "role", "term", "leader", "commit", "lag", "keys", "log", "memory"];
     let mut table = vec![head.map(str::to_owned).to_vec()];
     table.extend(rows.iter().map(|row| cells(rows, row)));
@@ -564,7 +590,7 @@ fn cells(rows: &[Row], row @ (address, report): &Row) -> Vec<String> {
     vec![
         id,
         address.to_string(),
-        report.role().to_owned(),
+        shown_role(rows, report).to_owned(),
         report.text("term").to_owned(),
         report.text("leader").to_owned(),
         report.text("commit").to_owned(),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::members::{newest_report, node_list, reports};
-use super::{Report, Row};
+use super::{Report, Row, best_report};
 use crate::member::describe_missing;
 
 fn ids(report: &Report, field: &str) -> Vec<u16> {
@@ -13,6 +13,15 @@ fn ids(report: &Report, field: &str) -> Vec<u16> {
 /// The nodes that are wanted as voters, and are no members.
 pub(super) fn missing(rows: &[Row]) -> Vec<u16> {
     newest_report(rows).map(|report| ids(report, "missing_members")).unwrap_or_default()
+}
+
+/// The nodes that `peers` lists, and that have never asked to join.
+pub(super) fn unseen(rows: &[Row]) -> Vec<u16> {
+    // Without `auto-membership`, `peers` only has addresses.
+    let report = best_report(rows).filter(|report| report.text("auto_membership_of_node") == "true");
+    let (mut unseen, foreign) = (report.map(|it| ids(it, "unseen_nodes")).unwrap_or_default(), foreign(rows));
+    unseen.retain(|id| !foreign.contains(id));
+    unseen
 }
 
 /// The nodes at whose addresses one of the queried nodes has found another cluster.
@@ -28,6 +37,11 @@ pub(super) fn is_superseded(report: &Report) -> bool {
 /// Names each of these nodes, with the remedy.
 pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
     let mut warnings: Vec<String> = missing(rows).into_iter().map(describe_missing).collect();
+    warnings.extend(unseen(rows).into_iter().map(|id| {
+        format!(
+            "WARNING: node {id} is in peers, but has not asked to join. Start it, or take it out of peers."
+        )
+    }));
     let mut finders: BTreeMap<Vec<u16>, Vec<&str>> = BTreeMap::new();
     for report in reports(rows) {
         finders.entry(ids(report, "foreign_nodes")).or_default().push(report.text("node"));

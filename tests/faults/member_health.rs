@@ -4,7 +4,7 @@ use quorate_storage::disk::Directory;
 use quorate_storage::node_files::NodeFiles;
 use serde_json::{Value, json};
 
-use super::auto_membership::{await_lists, await_voters, change_peers, cluster, keep};
+use super::auto_membership::{await_lists, await_voters, change_peers, cluster};
 use super::backup::{program, succeed};
 use super::client::Reply;
 use super::http;
@@ -61,19 +61,6 @@ fn a_listed_node_that_has_never_started_is_reported() {
     assert_eq!(await_status(&nodes, "unix:c1", 2, "node 2 is in peers")["unseen_nodes"], json!([2]));
     nodes.start(2, &[]);
     await_status(&nodes, "unix:c1", 0, "");
-}
-
-#[test]
-fn a_removed_node_is_no_candidate_after_a_restart() {
-    let mut nodes = cluster("removed-role");
-    await_lists(&nodes);
-    keep(&nodes, "1,2");
-    wait_until("it knows its removal", || nodes.info(3, "state") == "removed");
-    nodes.kill(3);
-    nodes.start(3, &[]);
-    let status = await_status(&nodes, "unix:c3,unix:c1", 0, "unix:c3 was removed");
-    assert_eq!(status["nodes"][0]["role"], "removed");
-    assert_ne!(await_status(&nodes, "unix:c3", 1, "")["nodes"][0]["role"], "candidate");
 }
 
 #[test]

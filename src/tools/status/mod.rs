@@ -754,6 +754,15 @@ mod tests {
     }
 
     #[test]
+    fn a_removed_node_is_no_candidate_after_a_restart() {
+        let mut removed = report(5, 2, "none", 90);
+        removed.fields.insert("state".to_owned(), "candidate".to_owned());
+        let rows = [(address("b"), Ok(removed)), (address("a"), Ok(report(1, 2, "1", 100)))];
+        assert_eq!(cells(&rows, &rows[0])[2], "removed");
+        assert_eq!(cells(&rows[..1], &rows[0])[2], "outside");
+    }
+
+    #[test]
     fn two_leaders_with_different_members_are_no_cluster() {
         let mut alone = report(1, 3, "1", 90);
         alone.fields.retain(|name, _| !["member2", "member3"].contains(&name.as_str()));

@@ -11,6 +11,9 @@ use quorate_wire::resp::number::parse_i64;
 use super::error::CommandError;
 use super::shortage::Shortage;
 
+/// The longest name of a user, in bytes.
+pub(crate) const USER_NAME_BYTES_MAX: usize = 256;
+
 /// Up to this number of words are stored without an allocation. Most requests have no more.
 const INLINE_WORDS: usize = 4;
 

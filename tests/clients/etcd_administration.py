@@ -67,8 +67,8 @@ def members(ctl: Etcdctl) -> dict[str, str]:
     found["the new leader"] = str(each_id(ctl)[0] == first)
     found["member remove"] = ctl.run("member", "remove", second)
     found["member list"] = str(len(ctl.raw("member", "list").splitlines()))
-    # The ids of quorate are short, and etcdctl adds spaces.
-    ids = re.compile(rf" +({leader}|{first}|{second})\b")
+    # etcdctl adds spaces before short ids, also before that of the cluster.
+    ids = re.compile(rf" +({leader}|{first}|{second}|ID)\b")
     return {words: ids.sub(" ID", output) for words, output in found.items()}
 
 

@@ -36,7 +36,7 @@ use ring::digest;
 pub use rules::UserRules;
 pub(super) use rules::to_logged_rules;
 
-use super::arguments::{Arguments, to_integer};
+use super::arguments::{Arguments, USER_NAME_BYTES_MAX, to_integer};
 use super::context::{Call, SavedFile, denials};
 use super::error::CommandError;
 use super::keyspace::geo;
@@ -44,10 +44,7 @@ use super::spec::{CATEGORY_NAMES, Command, Flags, Keys, Outcome, Run, commands};
 use super::subcommands::{container, help};
 use super::table::{COMMANDS as TABLE, find_any_arity, find_name};
 use crate::properties::Items;
-use crate::{settings, tips};
-
-/// The longest name of a user, in bytes.
-pub(crate) const NAME_BYTES_MAX: usize = 256;
+use crate::{parts, settings, tips};
 
 /// The largest number of bits of a generated password, as in Redis.
 const GENERATED_BITS_MAX: i64 = 4096;
@@ -197,6 +194,14 @@ fn reset_password(users: &mut Users, _: ClusterVersion, args: &Arguments<'_>) ->
     Ok(Value::Okay)
 }
 
+/// Remembers what a user has lost since it had these digests. The passwords stand for a deleted user.
+pub(crate) fn remember_user(store: &mut Store, name: &str, before @ [_, passwords, _]: [u64; 3]) {
+    match store.users().get(name).map(|user| UserRules::digests(name, user)) {
+        Some(after) => parts::remember(store, before.into_iter().filter(|digest| !after.contains(digest))),
+        None => parts::remember(store, [passwords]),
+    }
+}
+
 /// Stores a user, unless all users together would be too large.
 fn put(users: &mut Users, name: &str, user: User) -> Result<(), CommandError> {
     users.put(name, user).map_err(|_| CommandError::new("nothing was done: the users have too many rules"))
@@ -231,7 +236,7 @@ fn changed_user<'a>(
     let name = std::str::from_utf8(args[0]).map_err(|_| CommandError::new("Usernames must be UTF-8 text"))?;
     // A name that is too long gets this error, too, because earlier releases reply with it. If the request
     // has an id (ONCE), every node stores the reply, so all releases must return the same one.
-    if name.contains([' ', '\0']) || name.len() > NAME_BYTES_MAX {
+    if name.contains([' ', '\0']) || name.len() > USER_NAME_BYTES_MAX {
         return Err(CommandError::new("Usernames can't contain spaces or null characters"));
     }
     let mut user = rules::UserBuilder::new(users.get(name).cloned().unwrap_or_default());

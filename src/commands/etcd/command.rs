@@ -5,6 +5,7 @@ use quorate_store::etcd::{LoggedRenewals, Renewals};
 use quorate_store::{Database, Store, Value};
 
 use super::requests::EtcdRequest;
+use super::roles::AuthChange;
 use super::{encode, execute, permitted_request};
 use crate::batch::Batch;
 use crate::error::CommandError;
@@ -48,4 +49,17 @@ pub fn renewals_command(renewals: &LoggedRenewals) -> Batch {
     batch.select(Database::ETCD);
     batch.add(&[&b"_renewals"[..], &codec::encode(renewals)]);
     batch
+}
+
+impl AuthChange {
+    /// Appends the command for this change to a batch. Its own errors begin with `ERR etcdserver: `.
+    ///
+    /// # Errors
+    ///
+    /// If the request is too large.
+    pub fn add_to(&self, name: &str, batch: &mut Batch) -> Result<(), CommandError> {
+        batch.select(Database::ETCD);
+        let command = find_name(b"_etcd_auth").expect("it is in the table");
+        batch.push(command, &[name.as_bytes(), &codec::encode(self)])
+    }
 }

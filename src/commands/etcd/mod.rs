@@ -39,7 +39,7 @@ pub use check::{check, check_duration, check_for_store, check_for_version};
 pub use command::{command, execute_lease_request, renewals_command};
 pub use permissions::allows_watch;
 use quorate_base::codec;
-use quorate_store::{Database, Databases, EventClasses, Store, Value};
+use quorate_store::{Database, Databases, EventClasses, Store, Users, Value};
 use range::Room;
 pub use requests::{
     Comparison, DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operand, Operation,
@@ -48,6 +48,7 @@ pub use requests::{
 pub use roles::{AuthChange, Roles};
 pub use selection::{Selection, estimate_old_values, estimate_response};
 
+use super::acl::{UserRules, remember_user};
 use super::arguments::Arguments;
 use super::error::CommandError;
 use super::invocation::Invocation;
@@ -74,7 +75,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "_etcd_auth" 3 [WRITE INTERNAL VERSION_8 HAS_SECRETS] [] Keys::None,
         "server" "1.0.0" "O(N) with N users"
         "Changes a user or a role for a client of the etcd API."
-        => Run::WriteStore(roles::execute),
+        => Run::WriteStore(change_users),
         permissions: &["acl|setuser", "acl|deluser"];
 };
 
@@ -115,6 +116,22 @@ fn write(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
         space.enable_etcd();
         encode(&execute::write(space, &request, leases_max))
     }))
+}
+
+/// `_etcd_auth name change`: changes the users completely or not at all.
+fn change_users(store: &mut Store, args: &Arguments<'_>) -> Outcome {
+    let (Ok(name), Ok(change)) = (std::str::from_utf8(args[0]), codec::decode::<AuthChange>(args[1])) else {
+        return Err(CommandError::syntax());
+    };
+    let mut users = Users::clone(store.users());
+    change.apply(&mut users, name).map_err(|text| CommandError::new(&format!("etcdserver: {text}")))?;
+    let before = std::mem::replace(store.users_mut(), users);
+    for (name, user) in before.iter() {
+        if store.users().get(name) != Some(user) {
+            remember_user(store, name, UserRules::digests(name, user));
+        }
+    }
+    Ok(Value::Okay)
 }
 
 /// `_etcd_read request`: executes a request that only reads.

@@ -5,6 +5,7 @@ use quorate_store::etcd::{EtcdKeys, KeyRange, LeaseId, RangeEnd};
 use quorate_store::{Database, Rule, Store, User};
 
 use super::requests::{Accesses, EtcdRequest};
+use super::roles::after_prefix;
 use crate::acl::Access;
 use crate::acl::permissions::{Denial, Needs, allows_command, allows_key, any_permits, find_user};
 use crate::error::CommandError;
@@ -95,12 +96,6 @@ fn command_and_needs(name: &str) -> (&'static Command, Needs) {
 /// The prefix of a pattern whose only special character is a star at its end.
 fn prefix(pattern: &[u8]) -> Option<&[u8]> {
     pattern.strip_suffix(b"*").filter(|prefix| !prefix.iter().any(|byte| b"*?[\\".contains(byte)))
-}
-
-/// The first key after those with a prefix. `None` if there is no such key.
-pub(super) fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
-    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
-    Some([&prefix[..last], &[prefix[last] + 1]].concat())
 }
 
 /// Whether a pattern surely matches all keys in a range. Only a prefix with a star at the end is recognized.

@@ -12,24 +12,14 @@
 
 use std::collections::BTreeSet;
 
-use quorate_base::codec;
 use quorate_base::limits::PATTERN_BYTES_MAX;
 use quorate_store::etcd::{KeyRange, RangeEnd};
 use quorate_store::{
-    Bytes, CommandRule, DEFAULT_USER, Database, KeyPattern, PasswordHash, Permissions, Store, User, Users,
-    Value,
+    Bytes, CommandRule, DEFAULT_USER, Database, KeyPattern, PasswordHash, Permissions, User, Users,
 };
 use serde::{Deserialize, Serialize};
 
-use super::permissions::after_prefix;
-use crate::UserRules;
-use crate::acl::NAME_BYTES_MAX;
-use crate::arguments::Arguments;
-use crate::batch::Batch;
-use crate::error::CommandError;
-use crate::execute::user_changes::remember_user;
-use crate::spec::Outcome;
-use crate::table::find_name;
+use crate::arguments::USER_NAME_BYTES_MAX;
 
 const ROLE_PREFIX: &str = "role:";
 
@@ -62,19 +52,8 @@ pub enum AuthChange {
 }
 
 impl AuthChange {
-    /// Appends the command for this change to a batch. Its own errors begin with `ERR etcdserver: `.
-    ///
-    /// # Errors
-    ///
-    /// If the request is too large.
-    pub fn add_to(&self, name: &str, batch: &mut Batch) -> Result<(), CommandError> {
-        batch.select(Database::ETCD);
-        let command = find_name(b"_etcd_auth").expect("it is in the table");
-        batch.push(command, &[name.as_bytes(), &codec::encode(self)])
-    }
-
-    /// After an error, `users` may have a part of the change.
-    fn apply(self, users: &mut Users, name: &str) -> Result<(), Refusal> {
+    /// Makes the change. After an error, `users` may have a part of it.
+    pub(super) fn apply(self, users: &mut Users, name: &str) -> Result<(), Refusal> {
         let is_last_administrator = name == ROOT && !users.default_user().is_enabled;
         match self {
             AuthChange::Enable => enable(users),
@@ -187,22 +166,6 @@ impl<'a> Roles<'a> {
     }
 }
 
-/// `_etcd_auth name change`: changes the users completely or not at all.
-pub(super) fn execute(store: &mut Store, args: &Arguments<'_>) -> Outcome {
-    let (Ok(name), Ok(change)) = (std::str::from_utf8(args[0]), codec::decode::<AuthChange>(args[1])) else {
-        return Err(CommandError::syntax());
-    };
-    let mut users = Users::clone(store.users());
-    change.apply(&mut users, name).map_err(|text| CommandError::new(&format!("etcdserver: {text}")))?;
-    let before = std::mem::replace(store.users_mut(), users);
-    for (name, user) in before.iter() {
-        if store.users().get(name) != Some(user) {
-            remember_user(store, name, UserRules::digests(name, user));
-        }
-    }
-    Ok(Value::Okay)
-}
-
 /// Locks out clients without a user, if `root` can take over.
 fn enable(users: &mut Users) -> Result<(), Refusal> {
     if !users.needs_no_password() {
@@ -266,7 +229,7 @@ fn change_user(users: &mut Users, name: &str, change: impl FnOnce(&mut User)) ->
 }
 
 fn put(users: &mut Users, name: &str, user: User) -> Result<(), Refusal> {
-    if users.get(name).is_none() && (name.len() > NAME_BYTES_MAX || name.bytes().any(ends_word)) {
+    if users.get(name).is_none() && (name.len() > USER_NAME_BYTES_MAX || name.bytes().any(ends_word)) {
         return Err("the name is too long, or contains white space");
     }
     users.put(name, user).map_err(|_| "the users have too many permissions")
@@ -329,4 +292,10 @@ fn pattern(KeyRange { start, end }: &KeyRange) -> Result<Bytes, Refusal> {
         }
         _ => Err("a permission must be for one key or for a prefix"),
     }
+}
+
+/// The first key after those with a prefix. `None` if there is no such key.
+pub(super) fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
+    Some([&prefix[..last], &[prefix[last] + 1]].concat())
 }

@@ -38,7 +38,7 @@ mod scripts;
 mod temporary;
 mod transaction;
 mod unchanged;
-pub(crate) mod user_changes;
+mod user_changes;
 
 pub use blocked_clients::next_claim;
 pub use cached_scripts::with_logged_scripts;

@@ -9,7 +9,6 @@ use crate::UserRules;
 use crate::acl;
 use crate::arguments::Arguments;
 use crate::invocation::Invocation;
-use crate::parts;
 use crate::properties::Items;
 use crate::sharing::check_joined;
 use crate::spec::{Flags, Outcome};
@@ -44,7 +43,7 @@ pub(super) fn change_users(
     let before: Vec<_> = existing.into_iter().filter_map(digests).collect();
     let reply = change(store.users_mut(), version, args)?;
     for (name, digests) in before {
-        remember_user(store, name, digests);
+        acl::remember_user(store, name, digests);
     }
     if store.shard().is_none() || store.users().revision() == revision {
         return Ok(reply);
@@ -57,12 +56,4 @@ pub(super) fn change_users(
         store.share_receipt(receipt);
     }
     Ok(reply)
-}
-
-/// Remembers what a user has lost since it had these digests. The passwords stand for a deleted user.
-pub(crate) fn remember_user(store: &mut Store, name: &str, before @ [_, passwords, _]: [u64; 3]) {
-    match store.users().get(name).map(|user| UserRules::digests(name, user)) {
-        Some(after) => parts::remember(store, before.into_iter().filter(|digest| !after.contains(digest))),
-        None => parts::remember(store, [passwords]),
-    }
 }

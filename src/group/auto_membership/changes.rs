@@ -28,12 +28,13 @@ impl Changes<'_> {
         self.replica.store().version().has(Rule::Rosters)
     }
 
-    /// Names the known directories in the log, and records what the settings of a majority say. `own_list` is
-    /// the setting `peers` of this node if it has `auto-membership`.
+    /// Names the known directories and addresses in the log, and records what the settings of a majority say.
+    /// `own_list` is the setting `peers` of this node if it has `auto-membership`.
     pub(super) fn update_roster(&mut self, own: NodeId, own_list: Option<&[NodeId]>) {
         let membership = self.replica.membership();
         let mut roster = Roster::of(membership);
         roster.name_directories(|id| self.peers.identities.known(id));
+        roster.name_addresses(membership, |id| self.peers.announced_address(id), |id| self.peers.address(id));
         roster.follow_lists(membership, |id| if id == own { own_list } else { self.peers.list_of(id) });
         let was_always_alone = membership.members().len() == 1 && membership.note().is_empty();
         if !self.has_roster() || was_always_alone || roster.to_note() == membership.note() {

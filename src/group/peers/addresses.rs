@@ -9,14 +9,16 @@
 //! the others still contain its old address. But an address with TLS in the settings is never replaced by one
 //! without: the configuration keeps that with which a node was added.
 //!
-//! The last source is needed when a node that joined later becomes the leader. A founder that was
-//! disconnected while the node joined does not connect to it, and the configuration contains no addresses of
-//! founders.
+//! The configuration has the addresses of founders only in its [`Roster`], from cluster version 8 on. They
+//! count where the settings have none: copies of the directories with other addresses must not call the
+//! original cluster. Without a roster, a leader that has joined later finds a founder through the last source.
 
 use std::collections::BTreeMap;
 
 use quorate_net::{Address, Url};
 use quorate_raft::{Membership, NodeId};
+
+use crate::roster::Roster;
 
 /// The addresses of the other nodes.
 #[derive(Debug, Default)]
@@ -45,10 +47,16 @@ impl PeerAddresses {
 
     /// Replaces the addresses from the configuration of the cluster.
     pub(super) fn configure(&mut self, membership: &Membership) {
-        let members = membership.members().iter();
-        let addresses = members
-            .filter_map(|member| Some((member.id, Address::parse_only(&member.note, Url::Peer).ok()?)));
-        self.from_membership = addresses.collect();
+        let roster = Roster::of(membership);
+        let founders = roster.addresses().filter(|(id, _)| !self.from_settings.contains_key(id));
+        let texts = founders.chain(membership.members().iter().map(|member| (member.id, &*member.note)));
+        self.from_membership =
+            texts.filter_map(|(id, text)| Some((id, Address::parse_only(text, Url::Peer).ok()?))).collect();
+    }
+
+    /// The address from the last hello of a node, or else from a third node.
+    pub(super) fn announced(&self, id: NodeId) -> Option<&Address> {
+        self.from_nodes.get(&id)
     }
 
     /// Records the address that a node has sent in its hello. Returns whether it has changed.
@@ -111,6 +119,21 @@ mod tests {
         assert_eq!(addresses.next(node, &secure), Some(secure.clone()));
         addresses.record(node, "tls:new:2");
         assert_eq!(addresses.next(node, &secure), Some(address("tls:new:2")));
+    }
+
+    #[test]
+    fn the_roster_has_the_founders_that_the_settings_lack() {
+        let unix = |name: &str| Address::Unix(name.into());
+        let membership = Membership::of_voters(&[1, 2, 3].map(NodeId));
+        let mut roster = Roster::of(&membership);
+        roster.name_addresses(&membership, |_| None, |_| Some("unix:/first".into()));
+        let moved = |id| (id == NodeId(3)).then(|| "unix:/moved".into());
+        roster.name_addresses(&membership, moved, |_| Some("unix:/of-next-leader".into()));
+        let mut addresses = PeerAddresses::new(&[(NodeId(1), unix("/settings"))]);
+        addresses.configure(&membership.with_note(&roster.to_note()));
+        for (id, only) in [(1, "/settings"), (2, "/first"), (3, "/moved")] {
+            assert_eq!(Vec::from_iter(addresses.all(NodeId(id))), [&unix(only)]);
+        }
     }
 
     #[test]

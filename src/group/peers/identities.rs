@@ -398,9 +398,9 @@ impl PeerIdentities {
             return Err(Rejection::DiskReplaced(self.node));
         }
         // The sender has recorded another data directory for the id of this node. That is harmless if this
-        // node was added by a later entry: then the record is about an earlier member with the same id.
+        // node belongs to a later entry: then the record is about an earlier member with the same id.
         if let Some(known) = hello.known.filter(|known| known.incarnation != self.incarnation)
-            && self.added_by <= Some(known.added_by)
+            && self.added_by.unwrap_or(self.first_entry) <= known.added_by
         {
             return Err(match self.added_by {
                 Some(_) => Rejection::DiskReplaced(self.node),
@@ -409,6 +409,11 @@ impl PeerIdentities {
         }
         let added_by = self.added_by(hello.from);
         let is_valid = match self.known(hello.from) {
+            // Both nodes may have lost the entry that replaced this member, and need each other's files. A
+            // node with a damaged log counts no votes or acknowledgements.
+            Some(known) if self.keeps_records && hello.added_by.is_none() && known.added_by > Index(0) => {
+                true
+            }
             Some(known) => known.incarnation == hello.incarnation,
             // Only a learner can lack the entry that added it.
             None => hello.added_by >= added_by || !self.voters.contains(&hello.from),
@@ -744,6 +749,20 @@ mod tests {
         assert_eq!(check(old, active), too_old(1));
         assert_eq!(check(active, new), Ok(()), "a new node has no version yet");
         assert!(check(upgraded, new).unwrap_err().ends_with("to the release in between"));
+    }
+
+    #[test]
+    fn nodes_that_have_both_lost_a_replacement_accept_each_other_during_the_repair() {
+        let mut one = configured(1, &with_node_3_again());
+        one.accept(&hello_of_3(OLD_DISK, Some(&with_node_3_again()), 1)).unwrap();
+        let mut three = PeerIdentities::new(NodeId(3), NEW_DISK, false, BTreeMap::new());
+        three.set_first_entry(ADDED_AGAIN.next());
+        assert_eq!(three.check(&one.hello(NodeId(3), process(2), "unix:p1")), Ok(()));
+        let hello = three.hello(NodeId(1), process(1), "unix:p3");
+        one.keeps_records = true;
+        assert_eq!(one.accept(&hello), Ok(()));
+        one.keeps_records = false;
+        assert_eq!(one.check(&hello), Err(Rejection::DiskReplaced(NodeId(3))));
     }
 
     #[test]

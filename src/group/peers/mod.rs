@@ -192,6 +192,14 @@ impl Peers {
         address.map(|address| address.to_string())
     }
 
+    /// The address that this node, or one that is connected to it, has for itself.
+    pub(crate) fn announced_address(&self, id: NodeId) -> Option<String> {
+        if id == self.id {
+            return self.address(id);
+        }
+        self.addresses.announced(id).filter(|_| self.incoming.is_connected(id)).map(Address::to_string)
+    }
+
     /// The other nodes in the setting `peers`.
     pub fn listed(&self) -> impl Iterator<Item = NodeId> {
         self.addresses.listed().filter(|id| *id != self.id)

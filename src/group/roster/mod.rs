@@ -28,6 +28,9 @@ const FORMER_MAX: usize = 32;
 #[serde(default)]
 pub struct Roster {
     seats: BTreeMap<NodeId, Seat>,
+    /// The peer addresses of the first members. The others have theirs in the entry that has added them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    addresses: BTreeMap<NodeId, String>,
     /// `None` unless the cluster began with a recovery or a restore.
     #[serde(skip_serializing_if = "Option::is_none")]
     lineage: Option<Lineage>,
@@ -75,7 +78,7 @@ impl Seat {
 impl Roster {
     /// The roster of a new cluster that continues an earlier one.
     pub fn of_successor(lineage: Lineage, replaces: Vec<String>) -> Roster {
-        Roster { seats: BTreeMap::new(), lineage: Some(lineage), replaces }
+        Roster { lineage: Some(lineage), replaces, ..Roster::default() }
     }
 
     /// The roster of a membership. Before cluster version 8, it names no directories.
@@ -150,6 +153,26 @@ impl Roster {
     pub(crate) fn name_directories(&mut self, known: impl Fn(NodeId) -> Option<MemberIdentity>) {
         for (id, seat) in self.seats.iter_mut().filter(|(_, seat)| seat.directory.is_none()) {
             seat.directory = known(*id).filter(|it| Some(it.added_by) == seat.since).map(|it| it.incarnation);
+        }
+    }
+
+    /// The addresses of the members that were not added with one.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        self.addresses.iter().map(|(id, address)| (*id, address.as_str()))
+    }
+
+    /// Records these addresses. What a member has `announced` replaces its earlier one. What this node has
+    /// `found` otherwise does not, because each leader may have other settings.
+    pub(crate) fn name_addresses(
+        &mut self,
+        membership: &Membership,
+        announced: impl Fn(NodeId) -> Option<String>,
+        found: impl Fn(NodeId) -> Option<String>,
+    ) {
+        let mut earlier = std::mem::take(&mut self.addresses);
+        for Member { id, .. } in membership.members().iter().filter(|member| member.note.is_empty()) {
+            let address = announced(*id).or_else(|| earlier.remove(id)).or_else(|| found(*id));
+            self.addresses.extend(address.map(|address| (*id, address)));
         }
     }
 

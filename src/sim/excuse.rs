@@ -9,8 +9,8 @@ named! {
     HangingNode = "hanging-node",
     /// The run ends, because a majority of the members has lost its disks or does not start.
     MajorityLost = "majority-lost",
-    /// An administrator restarts a node with all members in its setting `peers`.
-    IncompletePeers = "incomplete-peers",
+    /// An administrator completes the setting `peers` of a damaged node, because there is no leader to call it.
+    AddressesLost = "addresses-lost",
     /// Empty nodes create another cluster while no member with data can reach them.
     AllPeersEmpty = "all-peers-empty",
     /// An administrator empties a directory of another cluster.
@@ -63,7 +63,7 @@ impl Excuse {
             Excuse::MajorityLost | Excuse::MajoritySpared => {
                 "Nodes without a majority reject all reads and writes with CLUSTERDOWN."
             }
-            Excuse::IncompletePeers => "A node may need all members in its peers to find them.",
+            Excuse::AddressesLost => "Without a leader, a damaged node may need them all in its peers.",
             Excuse::AllPeersEmpty => {
                 "If all nodes in peers are empty, and no member calls them, they create a new cluster."
             }
@@ -94,7 +94,7 @@ impl Excuse {
             Excuse::InexactTime => {
                 "The nodes share a cluster time, which advances with the leader's monotonic clock"
             }
-            Excuse::OlderVersion => "These protections are complete from cluster version 7 on.",
+            Excuse::OlderVersion => "These protections are complete from cluster version 8 on.",
             Excuse::ReleaseTooOld => "A node whose release does not support the cluster's version stays out.",
         }
     }

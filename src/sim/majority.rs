@@ -60,9 +60,7 @@ impl World {
     /// Moves nodes to the majority of the machines until it contains a majority of the members. The creation
     /// of a cluster needs all.
     pub(crate) fn add_needed_members(&self, majority: &mut Vec<usize>, outsiders: &mut Vec<usize>) {
-        // An older copy refuses to elect a log without the entries that it has lost.
-        let copies = self.lifecycle.directories.rolled_back.iter().copied();
-        let incomplete: Vec<usize> = copies.filter(|at| self.oracle.lacks_entries(*at)).collect();
+        let incomplete = self.incomplete_copies();
         while (!self.has_cluster() || self.lacks_majority(&[&outsiders[..], &incomplete].concat()))
             && let Some(at) = outsiders.pop_if(|at| !self.is_unrecoverable(*at))
         {
@@ -70,10 +68,32 @@ impl World {
         }
     }
 
+    /// The machines with an older copy that still lacks entries. It elects no log without them.
+    pub(crate) fn incomplete_copies(&self) -> Vec<usize> {
+        let copies = self.lifecycle.directories.rolled_back.iter().copied();
+        copies.filter(|at| self.oracle.lacks_entries(*at)).collect()
+    }
+
+    /// Whether a majority needs older copies, and no available node has the entries that they have lost.
+    fn has_lost_entries_by_rollback(&self) -> bool {
+        let nodes: Vec<usize> =
+            (0..self.machines.len()).filter(|at| self.is_available(*at) && self.has_directory(*at)).collect();
+        !self.lacks_majority(&[])
+            && self.lacks_majority(&self.incomplete_copies())
+            && !nodes
+                .iter()
+                .any(|at| self.leads(*at) || self.can_elect(&nodes, *at, self.oracle.last_stored(*at)))
+    }
+
     /// After the faults, waits until the files of these nodes are repaired and the members are complete.
     /// Returns `false` if the cluster cannot continue.
     pub(crate) fn await_members(&mut self, majority: &mut Vec<usize>) -> Result<bool, Violation> {
         self.stop_waiting_for_directories();
+        if !self.has_damaged_files() && self.has_lost_entries_by_rollback() {
+            self.coverage.excuse(Excuse::MajorityLost);
+            return Ok(false);
+        }
+        self.await_leader_with_any_lists()?;
         self.await_called_nodes()?;
         self.undo_changes_of_peers()?;
         self.check_lineage()?;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use quorate_group::Roster;
 use quorate_raft::NodeId;
 
 use crate::bug::Bug;
-use crate::excuse::Excuse;
 use crate::fault::Fault;
 use crate::oracle::{Checked, fail};
 use crate::settings::{ELECTION_TIMEOUT, Origin};
@@ -71,6 +71,37 @@ impl World {
         changed.get(&at).or(used.get(&at)).cloned()
     }
 
+    /// L1: a majority that has the roster elects a leader, whatever its nodes list.
+    pub(crate) fn await_leader_with_any_lists(&mut self) -> Checked {
+        if self.lifecycle.peers.changed.is_empty() || self.has_damaged_files() || self.has_broken_commands() {
+            return Ok(());
+        }
+        let mut others = self.incomplete_copies();
+        others.extend((0..self.machines.len()).filter(|at| !self.has_complete_roster(*at)));
+        let end = self.now + ELECTION_TIMEOUT.times(TIMEOUTS_TO_RETURN);
+        while self.has_cluster() && !self.lacks_majority(&others) {
+            if (0..self.machines.len()).any(|at| self.leads(at)) {
+                break;
+            }
+            if self.now >= end {
+                return fail("L1", format!("no leader with the lists {:?}", self.lifecycle.peers.changed));
+            }
+            let next = self.now + ELECTION_TIMEOUT;
+            while self.step(next)? {}
+        }
+        Ok(())
+    }
+
+    /// Whether a node runs, and its log names the directories of all members.
+    fn has_complete_roster(&self, at: usize) -> bool {
+        self.machines[at].process.as_ref().is_some_and(|process| {
+            let membership = process.replica().membership();
+            let roster = Roster::of(membership);
+            !membership.members().is_empty()
+                && membership.members().iter().all(|member| roster.identity(member.id).is_some())
+        })
+    }
+
     /// L15: a voter that the leader calls gets its place back, whatever it lists.
     pub(crate) fn await_called_nodes(&mut self) -> Checked {
         let is_possible = self.settings.has_auto_membership()
@@ -103,7 +134,6 @@ impl World {
     /// Ends [`Fault::ChangePeers`].
     pub(crate) fn undo_changes_of_peers(&mut self) -> Checked {
         for at in std::mem::take(&mut self.lifecycle.peers.changed).into_keys() {
-            self.coverage.excuse(Excuse::IncompletePeers);
             self.kill(at, None)?;
         }
         Ok(())
@@ -115,9 +145,6 @@ impl World {
         for at in 0..self.machines.len() - self.lifecycle.retired.len() {
             let wanted = self.wanted_peers(at);
             if let Some(used) = self.lifecycle.peers.used.get_mut(&at).filter(|used| **used != wanted) {
-                if used.len() < wanted.len() {
-                    self.coverage.excuse(Excuse::IncompletePeers);
-                }
                 *used = wanted;
                 self.kill(at, None)?;
             }

@@ -40,10 +40,10 @@ impl World {
             nodes.retain(|at| !self.machines[*at].is_lost);
             let running = self.running_among(nodes);
             has_leader = running.iter().any(|at| self.leads(*at)) || self.leader_of(&running).is_some();
-            // Even a leader may not find such a node: the log has no address of the first members.
-            let is_stuck = if has_leader { round == 2 && self.bug.is_none() } else { round == 0 };
-            if is_stuck && is_dynamic {
-                self.complete_peers(&running)?;
+            if is_dynamic && !has_leader && round <= 2 {
+                self.complete_peers(&running, Excuse::AddressesLost)?;
+            } else if is_dynamic && round == 2 && self.bug.is_none() && !self.has_roster() {
+                self.complete_peers(&running, Excuse::OlderVersion)?;
             }
             if round == 1 && !has_leader && self.upgrade_for_repair()? {
                 continue;
@@ -114,7 +114,7 @@ impl World {
             return Ok(Some(Excuse::MajorityLost));
         }
         if self.can_repair(&members)? {
-            return Ok(None);
+            return Ok((!self.has_roster() && self.has_stranger(&members)).then_some(Excuse::OlderVersion));
         }
         let images: Vec<_> =
             members.iter().map(|at| LogImage::of(&self.machines[*at].data.log_disk)).collect();
@@ -123,6 +123,14 @@ impl World {
         let last = self.oracle.restorable(&members, snapshot, has_copy)?;
         let has_copies = members.iter().any(|at| self.can_elect(&members, *at, last));
         Ok(Some(if has_copies { Excuse::ScatteredCopies } else { Excuse::NoGoodCopy }))
+    }
+
+    /// Whether one of these nodes has lost the entry that added it, and another has never met it.
+    fn has_stranger(&self, nodes: &[usize]) -> bool {
+        let running = || nodes.iter().filter_map(|at| Some(&self.machines[*at].process.as_ref()?.node));
+        running().filter(|node| node.peers.identities.own_added_by().is_none()).map(Node::id).any(|id| {
+            running().any(|other| other.id() != id && !other.peers.identities.recorded().contains_key(&id))
+        })
     }
 
     fn running_among(&self, nodes: &[usize]) -> Vec<usize> {
@@ -145,12 +153,12 @@ impl World {
     }
 
     /// Does what the manual says: restarts the nodes that lack entries with a complete setting `peers`.
-    fn complete_peers(&mut self, nodes: &[usize]) -> Checked {
+    fn complete_peers(&mut self, nodes: &[usize], excuse: Excuse) -> Checked {
         for at in nodes {
             let node = self.machines[*at].process.as_ref().map(|process| &process.node);
             let lists_all = |node: &Node| node.peers.listed().count() + 1 == self.machines.len();
             if node.is_some_and(|node| node.group.replica.lost_end().is_some() && !lists_all(node)) {
-                self.coverage.excuse(Excuse::IncompletePeers);
+                self.coverage.excuse(excuse);
                 self.kill(*at, None)?;
             }
         }
@@ -188,7 +196,7 @@ impl World {
         Ok(false)
     }
 
-    fn can_elect(&self, nodes: &[usize], candidate: usize, last: Position) -> bool {
+    pub(crate) fn can_elect(&self, nodes: &[usize], candidate: usize, last: Position) -> bool {
         let replica = |at: usize| self.machines[at].process.as_ref().map(Process::replica);
         let claimed = |at| replica(at).and_then(Replica::lost_end).unwrap_or_default();
         self.oracle.can_elect(nodes, (candidate, last), claimed)

@@ -217,6 +217,12 @@ impl World {
                 SimDisk::restart(disk);
             }
         }
+        // The followers of a leader that executes a long command wait for it (R30).
+        for at in outsiders {
+            if self.machines[at].busy.is_some() && !self.waits_for_file(at) {
+                self.enqueue(Span(0), Event::Resume(at, self.machines[at].process_number));
+            }
+        }
         for at in &majority {
             let process_number = self.machines[*at].process_number;
             self.enqueue(Span(0), Event::Resume(*at, process_number));

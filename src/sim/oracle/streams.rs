@@ -205,9 +205,13 @@ pub(super) fn take(
         let reply = read(invocation, value).filter(|reply| *reply != Value::Nil)?;
         return Some(Effect { changes: Vec::new(), reply });
     }
+    let has_stream = stream_of(&value(key(invocation, &invocation.arguments()))).is_some();
     let effect = execute_on_one(invocation, value, u64::MAX).filter(|effect| effect.reply != Value::Nil)?;
     if has_own_error && matches!(effect.reply, Value::Error(_)) {
-        return Some(error("NOGROUP the consumer group this client was blocked on no longer exists"));
+        return Some(error(match has_stream {
+            true => "NOGROUP the consumer group this client was blocked on no longer exists",
+            false => "UNBLOCKED the stream key no longer exists",
+        }));
     }
     Some(effect)
 }

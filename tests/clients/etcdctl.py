@@ -299,6 +299,9 @@ def run(results: Results, endpoints: list[Endpoint]) -> None:
     began = time.monotonic()
     outcomes: dict[str, dict[str, str]] = {}
     with Etcd() as server:
+        # The nodes have this user, whose rules appear as a role.
+        for words in ("user add app --no-password", "role add app"):
+            Etcdctl(server.address, "unused/").raw(*words.split())
         for endpoint in endpoints:
             address = f"{HOST}:{endpoint.port}"
             ctl, etcd = (Etcdctl(one, endpoint.key) for one in (address, server.address))

@@ -8,7 +8,7 @@ use quorate_client::{Client, Reply, Value, encode, read_reply};
 use quorate_console::{Failure, show, show_bytes};
 use quorate_wire::resp::words_of;
 
-use super::{Repl, further_replies, input, reply_text};
+use super::{Repl, further_replies, input};
 
 /// `--pipe` reads the replies after this number of bytes. If it sent more than the connection can buffer,
 /// the client and the server could wait for each other.
@@ -16,8 +16,19 @@ const BATCH_BYTES: usize = 64 << 10;
 
 /// Prints each key on a line. `options` are those of SCAN. Returns `false` after an error reply.
 pub(super) fn scan(repl: &mut Repl, options: &[Vec<u8>], interval: Duration) -> Result<bool, Failure> {
+    scan_with(repl, options, interval, |repl, keys| {
+        show_bytes(&keys.iter().flat_map(|key| repl.format.text(key)).collect::<Vec<u8>>())
+    })
+}
+
+/// Passes the keys of each reply to `take`, until that returns `false`. Returns `false` after an error reply.
+pub(super) fn scan_with(
+    repl: &mut Repl,
+    options: &[Vec<u8>],
+    interval: Duration,
+    mut take: impl FnMut(&mut Repl, &[Value]) -> Result<bool, Failure>,
+) -> Result<bool, Failure> {
     let incomplete = |reason: &str| format!("the list of keys is incomplete: {reason}");
-    let to_text = if repl.is_formatted { reply_text::formatted } else { reply_text::raw };
     let lost = |failure: Failure| Failure::io(incomplete(&failure.message));
     repl.client()?;
     repl.follows_moved = is_shard(&repl.request(&[b"HELLO".to_vec()]).map_err(lost)?);
@@ -33,7 +44,7 @@ pub(super) fn scan(repl: &mut Repl, options: &[Vec<u8>], interval: Duration) -> 
         let [Value::Plain(Reply::Bulk(cursor)), Value::Aggregate(_, keys)] = elements else {
             return Err(Failure::io(incomplete("the reply to SCAN is not valid")));
         };
-        if !show_bytes(&keys.iter().flat_map(to_text).collect::<Vec<u8>>())? || cursor == b"0" {
+        if !take(repl, keys)? || cursor == b"0" {
             return Ok(true);
         }
         request[1].clone_from(cursor);

@@ -9,6 +9,7 @@ mod rdb;
 mod redirection;
 mod reply_mode;
 mod reply_text;
+mod reports;
 mod syntax;
 mod url;
 
@@ -27,6 +28,7 @@ use quorate_console::{EXIT_FAILED, Failure, arguments, show, show_bytes, stdout_
 use quorate_net::Address;
 use quorate_wire::resp::words_of;
 use reply_mode::ReplyMode;
+use reply_text::Format;
 
 /// Which program the messages and the exit codes are those of.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,7 +79,7 @@ pub fn run_as_redis_cli(name: &str, words: &[OsString]) -> ExitCode {
 }
 
 fn run_in_manner(options: ReplOptions, manner: Manner) -> Result<ExitCode, Failure> {
-    let is_formatted = options.is_formatted.unwrap_or_else(stdout_is_terminal);
+    let format = options.format.unwrap_or(if stdout_is_terminal() { Format::Typed } else { Format::Raw });
     let mut access = options.access.read(&options.addresses)?;
     if manner != Manner::Quorate {
         // Health checks often have the certificate of the server itself in --cacert.
@@ -95,16 +97,20 @@ fn run_in_manner(options: ReplOptions, manner: Manner) -> Result<ExitCode, Failu
         is_watching: false,
         transaction,
         reply_mode,
-        is_formatted,
+        format,
         has_failed,
         manner,
     };
+    let period = if interval.is_zero() { Duration::from_secs(1) } else { interval };
     match mode {
         Mode::Command { mut words, reads_stdin, count } => {
             words.extend(reads_stdin.then(input::read_all).transpose()?);
             repl.repeat(&words, count, interval)?;
         }
         Mode::Scan(options) => repl.has_failed = !bulk::scan(&mut repl, &options, interval)?,
+        Mode::BigKeys(options) => repl.has_failed = !reports::big_keys(&mut repl, &options, interval)?,
+        Mode::Statistics => reports::statistics(&mut repl, period)?,
+        Mode::Latency => reports::latency(&mut repl, period)?,
         Mode::Pipe => repl.has_failed = !bulk::pipe(repl.client()?)?,
         Mode::Rdb(file) => rdb::download(repl.take_client()?, &file)?,
         Mode::Lines => {
@@ -136,7 +142,7 @@ struct Repl {
     /// transaction.
     transaction: Option<Vec<Option<String>>>,
     reply_mode: ReplyMode,
-    is_formatted: bool,
+    format: Format,
     /// Whether there was an error reply.
     has_failed: bool,
     manner: Manner,
@@ -249,9 +255,8 @@ impl Repl {
         if is_error && was_off {
             self.reply_mode = ReplyMode::Off;
         }
-        let is_formatted = self.is_formatted && (!reply_text::is_report(command) || is_error);
-        let to_text = if is_formatted { reply_text::formatted } else { reply_text::raw };
-        let mut is_open = show_bytes(&to_text(&reply))?;
+        let format = if reply_text::is_report(command) && !is_error { Format::Raw } else { self.format };
+        let mut is_open = show_bytes(&format.text(&reply))?;
         let further_replies =
             if is_error || self.transaction.is_some() { 0 } else { further_replies(command) };
         for _ in 0..further_replies {
@@ -260,7 +265,7 @@ impl Repl {
                 self.client = None;
                 Failure::io(format!("lost the connection to {}: {error}", self.addresses[0]))
             })?;
-            is_open = show_bytes(&to_text(&reply))?;
+            is_open = show_bytes(&format.text(&reply))?;
         }
         Ok(is_open)
     }
@@ -286,7 +291,7 @@ impl Repl {
     /// Sends a command and returns its first reply. Messages of `CLIENT TRACKING` can arrive before it. As in
     /// redis-cli, the raw format omits them.
     fn request(&mut self, command: &[Vec<u8>]) -> Result<Value, Failure> {
-        let is_formatted = self.is_formatted;
+        let is_formatted = self.format == Format::Typed;
         let client = self.client()?;
         let mut reply = client.send(&encode(command)).and_then(|()| client.receive());
         while let Some(message) = reply.as_ref().ok().filter(|reply| reply.is_invalidation()) {
@@ -450,7 +455,7 @@ mod tests {
             is_watching: false,
             transaction: None,
             reply_mode: ReplyMode::On,
-            is_formatted: false,
+            format: Format::Raw,
             has_failed: false,
             manner: Manner::Quorate,
         };

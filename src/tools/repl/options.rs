@@ -12,6 +12,7 @@ use quorate_console::arguments::{self, operand, option, parse_number, switch, va
 use quorate_console::password::PASSWORD_VARIABLE;
 use quorate_net::Address;
 
+use super::reply_text::Format;
 use super::url::RedisUrl;
 use crate::options::{addresses, connect, seconds};
 
@@ -36,6 +37,12 @@ In commands from stdin and at the prompt, \"double quotes\" may contain \\n, \\r
 Exit codes: 0 success, 1 an error reply or an invalid command, 64 invalid arguments, 74 connection failed \
 or lost";
 
+const FORMATS: [(&str, Format); 4] =
+    [("raw", Format::Raw), ("no-raw", Format::Typed), ("csv", Format::Csv), ("json", Format::Json)];
+
+/// The options that take the place of a command.
+const MODES: [&str; 6] = ["scan", "bigkeys", "stat", "latency", "pipe", "rdb"];
+
 /// The command line.
 pub fn command() -> Command {
     let words = operand("command", "COMMAND", "a command and its arguments, which can begin with a dash");
@@ -50,6 +57,8 @@ pub fn command() -> Command {
             words.value_parser(value_parser!(OsString)).num_args(1..).trailing_var_arg(true),
             switch("raw", raw).overrides_with("no-raw"),
             switch("no-raw", no_raw),
+            switch("csv", "print each reply as a row of values").overrides_with_all(["raw", "no-raw"]),
+            switch("json", "print replies as JSON; implies -3").overrides_with_all(["raw", "no-raw", "csv"]),
             letter('2', switch("resp2", "use RESP2 (default)")).overrides_with("resp3"),
             letter('3', switch("resp3", "use RESP3")),
             letter('x', switch("stdin", "read the last argument from stdin")),
@@ -58,17 +67,20 @@ pub fn command() -> Command {
             seconds("interval", 0.0, "time between repetitions, or between the requests of --scan")
                 .short('i'),
             switch("scan", "list the keys of all shards"),
+            switch("bigkeys", "like --scan, but print the largest key and the totals of each type"),
+            switch("stat", "print the numbers of keys, clients and requests every second, or as -i says"),
+            switch("latency", "measure PING in ms; without a terminal for a second, or as -i says"),
             option("pattern", "PATTERN", "with --scan: only keys that match")
                 .value_parser(value_parser!(OsString)),
             option("count", "N", "with --scan: keys per request (default: 1000)"),
             switch("pipe", pipe),
             option("rdb", "FILE", "write all keys and functions to an RDB file; -: to stdout"),
             option("eval", "FILE", "run a Lua script; COMMAND is its keys, a comma, and its arguments")
-                .conflicts_with_all(["scan", "pipe", "rdb"]),
+                .conflicts_with_all(MODES),
             letter('c', switch("cluster", "follow MOVED to other shards, except after MULTI or WATCH")),
             letter('e', switch("errors", "has no effect: an error reply always causes exit code 1")),
         ])
-        .group(ArgGroup::new("mode").args(["command", "scan", "pipe", "rdb"]))
+        .group(ArgGroup::new("mode").arg("command").args(MODES))
         .args(connection_arguments().map(|argument| argument.help_heading("Connection")))
         .args(AccessOptions::arguments())
         .mut_arg("tls-ca", |ca| ca.visible_alias("cacert"))
@@ -137,6 +149,10 @@ pub(super) enum Mode {
     },
     /// Lists keys. The words are the options of SCAN.
     Scan(Vec<Vec<u8>>),
+    /// Finds the largest keys, with these options of SCAN.
+    BigKeys(Vec<Vec<u8>>),
+    Statistics,
+    Latency,
     Pipe,
     /// Writes an RDB file with this name.
     Rdb(String),
@@ -151,8 +167,8 @@ pub(super) struct ReplOptions {
     pub(super) is_resp3: bool,
     /// Whether a command is sent again to the node that the reply `MOVED` names.
     pub(super) follows_moved: bool,
-    /// Whether to print types and quotes. `None`: only if stdout is a terminal.
-    pub(super) is_formatted: Option<bool>,
+    /// `None`: with types and quotes only if stdout is a terminal.
+    pub(super) format: Option<Format>,
     pub(super) warns_of_password: bool,
     /// The time between repeated requests.
     pub(super) interval: Duration,
@@ -178,12 +194,9 @@ impl ReplOptions {
             access: AccessOptions::of(matches)
                 .with_login(user, password.or_else(|| redis_cli_password(matches))),
             database: value(matches, "database").or(database),
-            is_resp3: matches.get_flag("resp3"),
+            is_resp3: matches.get_flag("resp3") || matches.get_flag("json") && !matches.get_flag("resp2"),
             follows_moved: matches.get_flag("cluster"),
-            is_formatted: matches
-                .get_flag("no-raw")
-                .then_some(true)
-                .or(matches.get_flag("raw").then_some(false)),
+            format: FORMATS.into_iter().find(|(name, _)| matches.get_flag(name)).map(|(_, format)| format),
             interval: value(matches, "interval").unwrap_or_default(),
             mode: mode(matches)?,
         })
@@ -229,16 +242,22 @@ fn mode(matches: &ArgMatches) -> Result<Mode, String> {
         words = evaluation(script, words);
     }
     let is_set = |name| matches.contains_id(name);
-    if !matches.get_flag("scan") && (is_set("pattern") || is_set("count")) {
+    let scans = matches.get_flag("scan") || matches.get_flag("bigkeys");
+    if !scans && (is_set("pattern") || is_set("count")) {
         return Err("--pattern and --count need --scan".to_owned());
     }
     if words.is_empty() && (is_set("repeat") || matches.get_flag("stdin")) {
         return Err("-r and -x need a command".to_owned());
     }
-    Ok(if matches.get_flag("scan") {
+    Ok(if scans {
         let count = value(matches, "count").map_or(b"1000".to_vec(), String::into_bytes);
         let pattern = bytes(matches, "pattern").map(|pattern| [b"MATCH".to_vec(), pattern]);
-        Mode::Scan([b"COUNT".to_vec(), count].into_iter().chain(pattern.into_iter().flatten()).collect())
+        let options = [b"COUNT".to_vec(), count].into_iter().chain(pattern.into_iter().flatten()).collect();
+        if matches.get_flag("scan") { Mode::Scan(options) } else { Mode::BigKeys(options) }
+    } else if matches.get_flag("stat") {
+        Mode::Statistics
+    } else if matches.get_flag("latency") {
+        Mode::Latency
     } else if matches.get_flag("pipe") {
         Mode::Pipe
     } else if let Some(file) = value(matches, "rdb") {
@@ -272,7 +291,7 @@ mod tests {
     #[test]
     fn options_end_where_the_command_begins() {
         let options = parse("--connect unix:/a --no-raw --raw decrby --no-raw -5 --").unwrap();
-        assert_eq!(options.is_formatted, Some(false));
+        assert_eq!(options.format, Some(Format::Raw));
         let words = ["decrby", "--no-raw", "-5", "--"].map(Vec::from).into();
         assert_eq!(options.mode, Mode::Command { words, reads_stdin: false, count: 1 });
     }

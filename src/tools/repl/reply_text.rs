@@ -1,10 +1,77 @@
-//! Replies as text, in the two formats of redis-cli.
+//! Replies as text, in the formats of redis-cli.
 //!
 //! The formatted text, for a terminal, has types and quotes, such as `(integer) 1` and `"text"`. The raw
 //! text, for a pipe, has one line for each element of an array, and an empty line after an error.
 
 use quorate_client::{Aggregate, Reply, Value};
 use quorate_wire::resp::quote;
+
+/// How replies are printed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Format {
+    /// With types and quotes.
+    Typed,
+    Raw,
+    Csv,
+    Json,
+}
+
+impl Format {
+    /// The reply, and a line end.
+    pub(super) fn text(self, reply: &Value) -> Vec<u8> {
+        match self {
+            Format::Typed => formatted(reply),
+            Format::Raw => raw(reply),
+            Format::Csv => [&csv(reply)[..], b"\n"].concat(),
+            Format::Json => [&json(reply)[..], b"\n"].concat(),
+        }
+    }
+}
+
+/// All elements in one row, also those of nested collections.
+fn csv(reply: &Value) -> Vec<u8> {
+    let mut text = if reply.error().is_some() { b"ERROR,".to_vec() } else { Vec::new() };
+    match reply {
+        Value::Aggregate(_, elements) => return elements.iter().map(csv).collect::<Vec<_>>().join(&b','),
+        Value::Plain(Reply::Status(bytes) | Reply::Bulk(bytes) | Reply::Error(bytes))
+        | Value::Verbatim(bytes) => quote(bytes, &mut text),
+        Value::Plain(Reply::Nil) => text.extend(b"NULL"),
+        Value::Boolean(truth) => text.extend(truth.to_string().bytes()),
+        _ => write_raw(reply, &mut text),
+    }
+    text
+}
+
+/// As in redis-cli, errors, infinite numbers and bytes that are not UTF-8 make the text invalid JSON.
+fn json(reply: &Value) -> Vec<u8> {
+    match reply {
+        Value::Aggregate(kind, elements) => {
+            let entry = |entry: &[Value]| match (json(&entry[0]), entry.get(1)) {
+                (element, None) => element,
+                (key, Some(value)) if key.starts_with(b"\"") => [key, json(value)].join(&b':'),
+                (key, Some(value)) => [json_string(&key), json(value)].join(&b':'),
+            };
+            let [open, close] = if *kind == Aggregate::Map { [b"{", b"}"] } else { [b"[", b"]"] };
+            [&open[..], &entries(*kind, elements).map(entry).collect::<Vec<_>>().join(&b','), close].concat()
+        }
+        Value::Plain(Reply::Status(bytes) | Reply::Bulk(bytes)) | Value::Verbatim(bytes) => {
+            json_string(bytes)
+        }
+        Value::Plain(Reply::Error(error)) => [&b"error:"[..], &json_string(error)].concat(),
+        Value::Plain(Reply::Nil) => b"null".to_vec(),
+        _ => csv(reply),
+    }
+}
+
+fn json_string(bytes: &[u8]) -> Vec<u8> {
+    let mut text = vec![b'"'];
+    for chunk in bytes.utf8_chunks() {
+        let quoted = serde_json::Value::from(chunk.valid()).to_string();
+        text.extend(quoted.as_bytes()[1..quoted.len() - 1].iter().chain(chunk.invalid()));
+    }
+    text.push(b'"');
+    text
+}
 
 /// The reply with types and quotes, and a line end.
 pub(super) fn formatted(reply: &Value) -> Vec<u8> {

@@ -14,9 +14,10 @@ use std::process::{Command, ExitCode, Stdio};
 use std::{env, process};
 
 use log::{debug, info, warn};
-use quorate_console::{EXIT_FAILED, Failure, show, start_log, to_utf8};
+use quorate_console::{EXIT_FAILED, Failure, show, start_log_in, to_utf8};
 use quorate_migrate::import_config::{Origin, RedisServer};
 use quorate_server::data_directory::SUBDIRECTORY;
+use quorate_server::redis_files::Replacement;
 use quorate_server::settings::{self, Settings};
 use quorate_server::{ConfigurationFiles, Declared, Draft, Edits};
 
@@ -49,11 +50,12 @@ the last argument is -, and then the options. For example:
 
   redis-server /etc/redis/redis.conf --port 6380 --requirepass secret
 
-The first start imports the files of Redis in the directory 'dir'. The settings of 'quorate serve' can
+A start imports the files of Redis in the directory 'dir', and a stop writes them. With the variable
+REDIS_SAVE_ONLY=yes, the node stops as soon as it has its data. The settings of 'quorate serve' can
 be variables such as QUORATE_PEERS. See docs/migration.md.
 
-Exit codes: 0 stopped by a signal or SHUTDOWN, 1 data of Redis would be lost, 64 a directive is not
-supported, 65 an invalid directive or damaged data, 70 internal error, 74 input/output error
+Exit codes: 0 stopped by a signal or SHUTDOWN, 1 data would be lost or does not fit, 64 a directive is
+not supported, 65 an invalid directive or damaged data, 70 internal error, 74 input/output error
 ";
 
 pub(crate) fn run(name: &str, arguments: &[OsString]) -> Result<ExitCode, Failure> {
@@ -76,6 +78,11 @@ pub(crate) fn run(name: &str, arguments: &[OsString]) -> Result<ExitCode, Failur
     // Later errors may only appear in the log file.
     read_settings(&server)?;
     execute_again(name, &server)
+}
+
+/// Whether the node only writes the files of Redis, which a killed one has not done.
+fn saves_only() -> bool {
+    env::var_os("REDIS_SAVE_ONLY").is_some_and(|value| value == "yes")
 }
 
 fn read_settings(server: &RedisServer) -> Result<Settings, Failure> {
@@ -109,7 +116,7 @@ fn execute_again(name: &str, server: &RedisServer) -> Result<ExitCode, Failure> 
     command.arg0(name).env(DIRECTIVES_VARIABLE, OsStr::from_bytes(&server.text));
     command.env(ARGUMENTS_VARIABLE, OsStr::from_bytes(server.arguments.as_deref().unwrap_or_default()));
     // A service manager that waits for a notification needs the process in the foreground.
-    let is_daemon = server.process.is_daemon && env::var_os("NOTIFY_SOCKET").is_none();
+    let is_daemon = server.process.is_daemon && env::var_os("NOTIFY_SOCKET").is_none() && !saves_only();
     if let Some(path) = &server.process.log_file {
         let file = OpenOptions::new().create(true).append(true).open(path);
         command
@@ -134,7 +141,7 @@ fn execute_again(name: &str, server: &RedisServer) -> Result<ExitCode, Failure> 
 
 fn serve(name: &str, mut server: RedisServer, files: Files) -> Result<ExitCode, Failure> {
     let settings = read_settings(&server)?;
-    start_log(&settings.id.to_string(), server.process.log_level)?;
+    start_log_in(server.process.log_file.clone(), &settings.id.to_string(), server.process.log_level)?;
     // Health checks such as `pgrep redis-server` look for this name.
     if let Err(error) = fs::write("/proc/self/comm", name) {
         debug!("cannot set the name of the process: {error}");
@@ -147,9 +154,18 @@ fn serve(name: &str, mut server: RedisServer, files: Files) -> Result<ExitCode, 
     {
         warn!("{variable} has no effect, as in the official image of Redis; a password needs --requirepass");
     }
-    redis_volume::prepare(&server.files, &settings)?;
+    let volume = redis_volume::prepare(&server.files, &settings)?;
+    let replacement = Replacement {
+        is_valkey: volume.is_from_valkey().unwrap_or(name.starts_with("valkey")),
+        volume,
+        is_alone: settings.is_alone(),
+        saves_only: saves_only(),
+        save_points: std::mem::take(&mut server.save_points),
+        renamed: std::mem::take(&mut server.renamed),
+    };
     let pid_file = server.process.pid_file.take().filter(|path| write_pid_file(path));
-    let served = quorate_server::serve_declared(&settings, files.declared(server), Box::new(files));
+    let served =
+        quorate_server::serve_declared(&settings, files.declared(server), Box::new(files), replacement);
     if let Some(Err(error)) = pid_file.map(fs::remove_file) {
         warn!("cannot remove the pidfile: {error}");
     }

@@ -1,26 +1,28 @@
 //! The directory in which Redis has stored its data, when a node takes its place.
 //!
-//! The first start imports the files that Redis would load. Then it moves all files of Redis into a
-//! directory of their own. A node does not update them, so a backup job that copies `dump.rdb` must fail,
-//! instead of copying old data for ever.
+//! The first start imports the files that Redis would load, and moves all files of Redis into a directory of
+//! their own. If a later start finds files that the node has not written, it moves the node's data aside, and
+//! continues like a first start. It refuses if the author of these files cannot have known all writes.
 //!
 //! The imported files are moved last. As long as they are in their place, an interrupted import begins again,
 //! also if Redis has changed them meanwhile.
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use log::warn;
-use quorate_console::{EXIT_FAILED, Failure};
+use log::{info, warn};
+use quorate_console::{EXIT_FAILED, Failure, lock_failure};
 use quorate_migrate::import;
 use quorate_migrate::import_config::DataFiles;
 use quorate_raft::NodeId;
 use quorate_runtime::Clock;
 use quorate_server::data_directory::new_cluster::FirstState;
 use quorate_server::data_directory::{Filling, SNAPSHOT_DIRECTORY, has_node};
+use quorate_server::redis_files::{Author, Header, Stop, Volume, check_fit, prepare_allocator};
 use quorate_server::settings::Settings;
+use quorate_storage::disk::Directory;
 use quorate_store::{ClusterTime, Store};
 
 /// The directory into which the files of Redis are moved.
@@ -28,6 +30,9 @@ const KEPT: &str = "before-quorate";
 
 /// The file in the data directory that describes an RDB file which could not be moved.
 const UNMOVED: &str = "imported";
+
+/// Keys that have expired are removed before the size of the data is checked, this many at a time.
+const EXPIRED_KEYS_PER_STEP: usize = 1_000;
 
 /// Data that Redis has written.
 struct DataSet {
@@ -38,13 +43,27 @@ struct DataSet {
     is_append_only: bool,
 }
 
-/// Creates the node at its first start, unless it joins a cluster. Fails if data of Redis would be ignored.
-pub(crate) fn prepare(files: &DataFiles, settings: &Settings) -> Result<(), Failure> {
-    let (directory, data) = (&files.directory, Path::new(&settings.data));
-    fs::read_dir(directory).map_err(|error| cannot("open the directory", directory, &error))?;
-    if has_node(data)? {
-        return find(files)?.iter().try_for_each(|set| check_beside_node(&set.whole, data));
+/// Creates the node, unless it exists or joins a cluster. Fails if data of Redis would be ignored.
+pub(crate) fn prepare(files: &DataFiles, settings: &Settings) -> Result<Volume, Failure> {
+    let volume = Volume {
+        directory: files.directory.clone(),
+        dump: files.dump.clone(),
+        append_only_file: files.append_only_file.clone(),
+        manifest: files.manifest.clone(),
+        is_append_only: files.is_append_only,
+        data: Path::new(&settings.data).components().collect(),
+    };
+    fs::read_dir(&files.directory).map_err(|error| cannot("open the directory", &files.directory, &error))?;
+    volume.put_guard_back().map_err(|error| cannot("remove", &files.manifest, &error))?;
+    match has_node(&volume.data)? {
+        true => prepare_later_start(files, &volume, settings)?,
+        false => prepare_first_start(files, &volume, settings)?,
     }
+    Ok(volume)
+}
+
+fn prepare_first_start(files: &DataFiles, volume: &Volume, settings: &Settings) -> Result<(), Failure> {
+    let directory = &files.directory;
     if has_node(directory)? && directory.join(SNAPSHOT_DIRECTORY).exists() {
         let directory = directory.display();
         return Err(refusal(&format!(
@@ -54,9 +73,9 @@ pub(crate) fn prepare(files: &DataFiles, settings: &Settings) -> Result<(), Fail
     if settings.is_alone() {
         // If Redis is still running, its port is in use, and its files must stay.
         quorate_server::check_start(settings)?;
-        return create_node(files, data, NodeId(settings.id));
+        return create_node(files, volume, settings);
     }
-    let Some(set) = find(files)?.pop() else { return Ok(()) };
+    let Some(set) = find(volume)?.pop() else { return Ok(()) };
     Err(refusal(&format!(
         "{} would not be loaded, because a node with peers gets its data from the others. To create a \
          cluster with this data, start the node once without peers. To join one, move the data away",
@@ -73,7 +92,7 @@ fn cannot(action: &str, path: &Path, error: &io::Error) -> Failure {
 }
 
 /// The data sets that exist. The last one is the first choice of Redis.
-fn find(files: &DataFiles) -> Result<Vec<DataSet>, Failure> {
+fn find(files: &Volume) -> Result<Vec<DataSet>, Failure> {
     let folder = files.manifest.parent().expect("it is in a directory");
     let candidates = [
         (&files.dump, &*files.dump, false),
@@ -86,16 +105,18 @@ fn find(files: &DataFiles) -> Result<Vec<DataSet>, Failure> {
             found.push(DataSet { start: start.clone(), whole: whole.to_owned(), is_append_only });
         }
     }
+    found.retain(|set| set.start != files.append_only_file || !files.has_guard());
     found.sort_by_key(|set| set.is_append_only == files.is_append_only);
     Ok(found)
 }
 
-fn create_node(files: &DataFiles, data: &Path, id: NodeId) -> Result<(), Failure> {
-    let import = Filling::import(data)?;
-    let found = find(files)?;
+fn create_node(files: &DataFiles, volume: &Volume, settings: &Settings) -> Result<(), Failure> {
+    let (import, id) = (Filling::import(&volume.data)?, NodeId(settings.id));
+    let found = find(volume)?;
     match found.last() {
-        Some(set) if set.is_append_only == files.is_append_only => {
-            import.create_node(id, FirstState::imported(load(set, files)?))?;
+        Some(set) if set.is_append_only == files.is_append_only || !set.is_append_only && is_export(set) => {
+            import.create_node(id, FirstState::imported(load(set, files, settings)?))?;
+            return finish(import, &found, is_from_valkey(set), volume);
         }
         _ if import.has_created_node()? => {}
         // Redis creates append-only files at its start, so it has never run with this configuration.
@@ -108,13 +129,99 @@ fn create_node(files: &DataFiles, data: &Path, id: NodeId) -> Result<(), Failure
         }
         _ => import.create_node(id, FirstState::imported(Store::latest()))?,
     }
-    move_away(&found, files, data)?;
+    found.last().into_iter().for_each(warn_of_unused);
+    finish(import, &found, None, volume)
+}
+
+/// Ends an import, which has loaded at most the last data set.
+fn finish(
+    import: Filling,
+    sets: &[DataSet],
+    is_valkey: Option<bool>,
+    volume: &Volume,
+) -> Result<(), Failure> {
+    let recorded = is_valkey.map_or(Ok(()), |is_valkey| volume.set_from_valkey(is_valkey));
+    recorded.map_err(|error| cannot("write to", &volume.data, &error))?;
+    sets.iter().rev().skip(1).for_each(warn_of_unused);
+    move_away(sets, volume)?;
     import.finish()
 }
 
-fn load(set: &DataSet, files: &DataFiles) -> Result<Store, Failure> {
+fn warn_of_unused(set: &DataSet) {
+    warn!("{} is not loaded, because Redis would not load it either", set.whole.display());
+}
+
+/// Replaces the node if Redis or a person has put files beside it.
+fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) -> Result<(), Failure> {
+    let (data, mut own, mut foreign, mut is_certain) = (&volume.data, Vec::new(), Vec::new(), true);
+    for set in find(volume)? {
+        let (path, description) = (&set.start, describe(&set.whole)?);
+        let is_imported = fs::read_to_string(data.join(UNMOVED)).is_ok_and(|record| record == description);
+        if is_imported || !set.is_append_only && volume.has_earlier_export() {
+            let (path, data) = (path.display(), data.display());
+            warn!("{path} is not loaded. To load it instead of the data in {data}, move that directory away");
+            continue;
+        }
+        let author = volume.author(path).map_err(|error| cannot("read", path, &error))?;
+        is_certain &= author != Some(Author::Unknown);
+        if author == Some(Author::Node) { own.push(set) } else { foreign.push(set) }
+    }
+    let Some(set) = foreign.last() else {
+        for DataSet { whole, .. } in own.iter().filter(|_| volume.last_stop() != Some(Stop::Saved)) {
+            let (path, data) = (whole.display(), data.display());
+            warn!("{path} is an earlier save, and is not loaded. To go back to it, move {data} away");
+        }
+        return Ok(());
+    };
+    if let Some(obstacle) = obstacle(set, volume, settings, is_certain) {
+        let names: Vec<String> = foreign.iter().map(|set| set.whole.display().to_string()).collect();
+        return Err(refusal(&format!(
+            "{name} has appeared since the first start of this node, and is not loaded: {obstacle}. Nothing \
+             was changed.\n  To keep the data of the node, move {} away. 'quorate import' can add the keys \
+             later.\n  To load {name} instead, move {} away{}",
+            names.join(" and "),
+            data.display(),
+            if settings.is_alone() { "" } else { ", and begin a new cluster without peers" },
+            name = set.whole.display(),
+        )));
+    }
+    // Neither Redis nor the node may be running.
+    quorate_server::check_start(settings)?;
+    let _lock = Directory::open(data).map_err(|error| lock_failure(&error))?;
+    let (store, is_valkey) = (load(set, files, settings)?, is_from_valkey(set).or(volume.is_from_valkey()));
+    // These are copies of the node's data. After a crash, a first start must not prefer one of them.
+    for DataSet { whole, .. } in &own {
+        let removed = fs::remove_file(whole).and_then(|()| sync(&files.directory));
+        removed.map_err(|error| cannot("remove", whole, &error))?;
+    }
+    let previous = unused_path(&data.with_added_extension("previous"));
+    fs::rename(data, &previous).map_err(|error| cannot("move", data, &error))?;
+    warn!("{} replaces the data of this node, which is kept in {}", set.whole.display(), previous.display());
+    let import = Filling::import(data)?;
+    import.create_node(NodeId(settings.id), FirstState::imported(store))?;
+    finish(import, &foreign, is_valkey, volume)
+}
+
+/// Why a data set must not replace the node. `is_certain`: it is known not to be the node's own file.
+fn obstacle(set: &DataSet, volume: &Volume, settings: &Settings, is_certain: bool) -> Option<&'static str> {
+    // A backup from before the stop is no work of a Redis that has started with outdated files.
+    let is_older = |stop| Header::read(&set.start).and_then(|it| it.written_at).is_some_and(|at| at < stop);
+    match volume.last_stop() {
+        _ if !settings.is_alone() => Some("a node with peers has the data of its cluster"),
+        _ if set.is_append_only && !volume.is_append_only => Some("it needs --appendonly yes"),
+        Some(Stop::Saved) => None,
+        Some(Stop::Unsaved(at)) if is_certain && !set.is_append_only && (is_export(set) || is_older(at)) => {
+            None
+        }
+        _ => Some("the node has stopped without saving, so its last writes would be lost"),
+    }
+}
+
+fn load(set: &DataSet, files: &DataFiles, settings: &Settings) -> Result<Store, Failure> {
     let now = ClusterTime(Clock::start().present().wall.0);
-    let (store, report) = import::load_at_start(&set.start, set.is_append_only, now)?;
+    prepare_allocator(settings);
+    info!("loading {}; it stays unchanged if the memory is not enough", set.whole.display());
+    let (mut store, report) = import::load_at_start(&set.start, set.is_append_only, now)?;
     if report.is_truncated && !files.loads_truncated {
         return Err(refusal(&format!("{} is incomplete, and aof-load-truncated is no", set.whole.display())));
     }
@@ -125,28 +232,43 @@ fn load(set: &DataSet, files: &DataFiles) -> Result<Store, Failure> {
         let losses = report.split_once('\n').unwrap_or_default().1;
         return Err(refusal(&format!("{} {text}.\n{losses}", set.whole.display())));
     }
+    while store.databases_mut().remove_expired(EXPIRED_KEYS_PER_STEP) > 0 {}
+    check_fit(&store, settings, !has_node(Path::new(&settings.data))?).map_err(|cause| {
+        let name = set.whole.display();
+        refusal(&format!("{name} is not imported, because writes would fail: {cause}. No file was moved"))
+    })?;
     warn!("imported {}; {report}", set.whole.display());
     Ok(store)
 }
 
+/// This path, with a number if it exists.
+fn unused_path(path: &Path) -> PathBuf {
+    let numbered = (2..u32::MAX).map(|number| {
+        let mut name = path.as_os_str().to_owned();
+        name.push(format!("-{number}"));
+        PathBuf::from(name)
+    });
+    let mut paths = std::iter::once(path.to_owned()).chain(numbered);
+    paths.find(|path| !path.exists()).expect("a directory has fewer files")
+}
+
+fn sync(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
 /// Moves the data sets into a new directory, in their order.
-fn move_away(sets: &[DataSet], files: &DataFiles, data: &Path) -> Result<(), Failure> {
-    let Some(last) = sets.last() else { return Ok(()) };
-    let names =
-        std::iter::once(KEPT.to_owned()).chain((2..u32::MAX).map(|number| format!("{KEPT}-{number}")));
-    let mut unused = names.map(|name| files.directory.join(name)).filter(|path| !path.exists());
-    let kept = unused.next().expect("a directory has fewer files");
+fn move_away(sets: &[DataSet], files: &Volume) -> Result<(), Failure> {
+    if sets.is_empty() {
+        return Ok(());
+    }
+    let kept = unused_path(&files.directory.join(KEPT));
     fs::create_dir(&kept).map_err(|error| cannot("create", &kept, &error))?;
-    let sync = |path: &Path| File::open(path)?.sync_all();
     for set in sets {
         let path = &set.whole;
-        if set.start != last.start || set.is_append_only != files.is_append_only {
-            warn!("{} is not loaded, because Redis would not load it either", path.display());
-        }
         let moved = match fs::rename(path, kept.join(path.file_name().expect("it has a name"))) {
             // A file that is mounted by itself cannot be replaced, so Redis has never saved to it.
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy && !set.is_append_only => {
-                let record = data.join(UNMOVED);
+                let record = files.data.join(UNMOVED);
                 fs::write(&record, describe(path)?).and_then(|()| sync(&record))
             }
             moved => moved.inspect(|()| warn!("moved {} to {}", path.display(), kept.display())),
@@ -154,7 +276,6 @@ fn move_away(sets: &[DataSet], files: &DataFiles, data: &Path) -> Result<(), Fai
         let synced = moved.and_then(|()| sync(&kept)).and_then(|()| sync(&files.directory));
         synced.map_err(|error| cannot("move", path, &error))?;
     }
-    warn!("SAVE and BGSAVE write no RDB file; for a backup, use 'redis-cli --rdb FILE' or 'quorate backup'");
     Ok(())
 }
 
@@ -164,26 +285,13 @@ fn describe(path: &Path) -> Result<String, Failure> {
     Ok(format!("{} {} {}\n", metadata.len(), metadata.mtime(), metadata.mtime_nsec()))
 }
 
-/// Fails if Redis has written this file or directory, and the node does not have its data.
-fn check_beside_node(path: &Path, data: &Path) -> Result<(), Failure> {
-    let description = describe(path)?;
-    let is_imported = fs::read_to_string(data.join(UNMOVED)).is_ok_and(|record| record == description);
-    let (name, data) = (path.display(), data.display());
-    let remedy = format!("To load it instead of the data in {data}, move that directory away");
-    if is_imported || is_export(path) {
-        warn!("{name} is not loaded, and SAVE does not update it. {remedy}");
-        return Ok(());
-    }
-    Err(refusal(&format!(
-        "{name} has appeared since the first start of this node, and would not be loaded. {remedy}. To keep \
-         the data of the node, move {name} away"
-    )))
+/// Whether quorate has written this RDB file.
+fn is_export(set: &DataSet) -> bool {
+    Header::read(&set.start).is_some_and(|header| header.is_valkey.is_none())
 }
 
-/// Whether quorate has written this RDB file. Redis and Valkey begin theirs with their version.
-fn is_export(path: &Path) -> bool {
-    let mut start = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(32).read_to_end(&mut start));
-    let has_version = start.windows(4).any(|part| part == b"-ver");
-    read.is_ok() && (start.starts_with(b"REDIS") || start.starts_with(b"VALKEY")) && !has_version
+/// Whether Valkey or Redis has written a data set; `None` if its files do not say that.
+fn is_from_valkey(set: &DataSet) -> Option<bool> {
+    let parts = fs::read_dir(&set.whole).into_iter().flatten().flatten().map(|file| file.path());
+    parts.chain([set.start.clone()]).find_map(|path| Header::read(&path)?.is_valkey)
 }

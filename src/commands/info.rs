@@ -192,16 +192,25 @@ fn human(bytes: u64) -> String {
 }
 
 /// The fields about RDB files describe snapshots, and those about the append-only file describe the log.
+/// Only as `redis-server`, a node has an RDB file.
 fn persistence(node: &NodeInfo) -> String {
+    let (changes, is_saving, saved_at, has_failed) = match node.modes.stand_in.get() {
+        Some(it) => (it.changes.get(), it.is_saving(), it.saved_at.get(), it.error.borrow().is_some()),
+        None => (
+            node.status.applied.0.saturating_sub(node.status.snapshot.0),
+            node.persistence.is_taking_snapshot,
+            node.persistence.last_save,
+            node.persistence.has_failed_to_save,
+        ),
+    };
     format!(
-        "loading:0\r\nrdb_changes_since_last_save:{}\r\nrdb_bgsave_in_progress:{}\r\n\
+        "loading:0\r\nrdb_changes_since_last_save:{changes}\r\nrdb_bgsave_in_progress:{}\r\n\
          rdb_last_save_time:{}\r\nrdb_last_bgsave_status:{}\r\naof_enabled:1\r\n\
          aof_rewrite_in_progress:0\r\naof_last_write_status:{}\r\naof_current_size:{}\r\nlog_is_full:{}\r\n\
          snapshot_size:{}\r\n",
-        node.status.applied.0.saturating_sub(node.status.snapshot.0),
-        u8::from(node.persistence.is_taking_snapshot),
-        node.persistence.last_save.0 / 1_000,
-        if node.persistence.has_failed_to_save { "err" } else { "ok" },
+        u8::from(is_saving),
+        saved_at.0 / 1_000,
+        if has_failed { "err" } else { "ok" },
         if node.persistence.is_disk_full { "err" } else { "ok" },
         node.persistence.log_bytes,
         u8::from(node.persistence.is_disk_full),

@@ -104,10 +104,10 @@ pub use context::{
     AuthenticatedUser, Call, ClientState, ClientTotals, ClientsInfo, ClockInfo, CommandCounts, Condition,
     DenialLog, DenialSource, FileHealth, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link,
     ListenerRole, Member, MemberHealth, Modes, NodeHealth, NodeInfo, NodeProcess, OutputLimit, OutputLimits,
-    Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SaveFiles, SavedFile, Scope,
-    SentinelAddresses, ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking,
-    SlowCommand, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions, SyncOptions, Tracking,
-    id_in_cluster, node_and_connection, redirect_of, share_pool,
+    Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SaveFiles, SavePoint,
+    SavedFile, Scope, SentinelAddresses, ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions,
+    SharedTracking, SlowCommand, StandIn, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions,
+    SyncOptions, Tracking, id_in_cluster, node_and_connection, redirect_of, share_pool,
 };
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;

@@ -64,16 +64,16 @@ pub(super) const COMMANDS: &[Command] = commands! {
         tips: &[tips::VARYING_OUTPUT];
     "lastsave" 1 [LOADING STALE FAST] [ADMIN DANGEROUS] Keys::None,
         "server" "1.0.0" "O(1)"
-        "Returns the time of the last snapshot of this node."
+        "Returns the time of the last snapshot of this node; as redis-server, of the RDB file."
         => Run::Local(last_save),
         tips: &[tips::VARYING_OUTPUT];
     "save" 1 [ADMIN NOSCRIPT NO_MULTI AFTER_WRITES] [] Keys::None,
         "server" "1.0.0" "O(1)"
-        "Returns OK, because every confirmed write is on the disk. Also takes a snapshot, like BGSAVE."
+        "Like BGSAVE. As redis-server, replies when the RDB file is written."
         => Run::Local(|call| take_snapshot(call, "OK"));
     "bgsave" -1 [ADMIN NOSCRIPT AFTER_WRITES] [] Keys::None,
         "server" "1.0.0" "O(1)"
-        "Takes a snapshot of this node in the background."
+        "Takes a snapshot of this node in the background. As redis-server, also writes the RDB file."
         syntax "[SCHEDULE]"
         => Run::Local(|call| take_snapshot(call, "Background saving started"));
     "bgrewriteaof" 1 [ADMIN NOSCRIPT AFTER_WRITES] [] Keys::None,
@@ -121,7 +121,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         => Run::CountReplicas;
     "shutdown" -1 [ADMIN NOSCRIPT LOADING STALE NO_MULTI ALLOW_BUSY] [] Keys::None,
         "server" "1.0.0" "O(1)"
-        "Stops this node as SIGTERM does. The options have no effect: every confirmed write is on the disk."
+        "Stops this node as SIGTERM does. As redis-server, writes the RDB file, except with NOSAVE."
         syntax "[NOSAVE | SAVE] [NOW] [FORCE]"
         => Run::Special(Special::Shutdown);
     "replconf" -1 [ADMIN NOSCRIPT LOADING STALE ALLOW_BUSY VERSION_6] [] Keys::None,
@@ -208,7 +208,8 @@ fn time(call: &mut Call<'_, '_>) {
 }
 
 fn last_save(call: &mut Call<'_, '_>) {
-    call.reply.integer(i64::try_from(call.node.persistence.last_save.0 / 1_000).unwrap_or(i64::MAX));
+    let time = call.node.modes.stand_in.get().map_or(call.node.persistence.last_save, |it| it.saved_at.get());
+    call.reply.integer(i64::try_from(time.0 / 1_000).unwrap_or(i64::MAX));
 }
 
 fn lolwut(call: &mut Call<'_, '_>) {
@@ -223,6 +224,9 @@ fn take_snapshot(call: &mut Call<'_, '_>, reply: &str) {
         return call.reply.error("ERR syntax error");
     }
     call.node.modes.wants_snapshot.set(true);
+    if let Some(stand_in) = call.node.modes.stand_in.get().filter(|_| call.is_option(0, "bgsave")) {
+        stand_in.request_save();
+    }
     call.reply.simple(reply);
 }
 

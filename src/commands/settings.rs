@@ -17,7 +17,7 @@ use quorate_base::units::{ShortSuffix, parse_size};
 use quorate_wire::resp::number::{matches_ignoring_case, parse_i64};
 
 use super::cluster_settings::{self, check_duplicates, failure};
-use super::context::{Call, NodeInfo, OutputLimits, SavedFile};
+use super::context::{Call, NodeInfo, OutputLimits, SavePoint, SavedFile};
 use super::error::CommandError;
 
 /// A setting that only tunes how Redis works inside.
@@ -246,7 +246,6 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
     let constant = [
         ("appendonly", "yes"),
         ("appendfsync", "always"),
-        ("save", ""),
         ("databases", if node.shard.is_some() { "1" } else { "16" }),
         ("cluster-enabled", if node.shard.is_some() { "yes" } else { "no" }),
         ("io-threads", "1"),
@@ -259,6 +258,10 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
         ("slave-read-only", "no"),
     ];
     let mut settings: Vec<_> = constant.map(|(name, value)| (name, value.to_owned())).to_vec();
+    match node.modes.stand_in.get() {
+        Some(stand_in) => settings.extend(stand_in.settings()),
+        None => settings.push(("save", String::new())),
+    }
     settings.push(("maxmemory", node.keyspace.memory_limit.bytes.to_string()));
     settings.push(("maxmemory-policy", node.keyspace.memory_limit.policy.name().to_owned()));
     settings.push(("maxclients", node.clients.connected_max.to_string()));
@@ -303,7 +306,12 @@ fn all(node: &NodeInfo) -> Vec<(&'static str, String)> {
 pub fn saved_settings(node: &NodeInfo) -> Vec<(String, String)> {
     let others =
         [OUTPUT_LIMITS, "maxmemory", "maxmemory-policy", "notify-keyspace-events", "stream-node-max-entries"];
-    let is_saved = |name| others.contains(&name) || TUNABLES.iter().any(|it| it.name == name);
+    let has_save_points = node.modes.stand_in.get().is_some();
+    let is_saved = |name| {
+        others.contains(&name)
+            || name == "save" && has_save_points
+            || TUNABLES.iter().any(|it| it.name == name)
+    };
     all(node)
         .into_iter()
         .filter(|(name, _)| is_saved(*name))
@@ -354,6 +362,7 @@ pub(super) fn get(call: &mut Call<'_, '_>) {
 pub(super) enum Change {
     Tunable(&'static Tunable, i64),
     OutputLimits(OutputLimits),
+    SavePoints(Vec<SavePoint>),
     Internal(&'static str, i64),
     /// The setting already has this value, and cannot have another one.
     None,
@@ -371,6 +380,10 @@ impl Change {
         if is_named(OUTPUT_LIMITS) {
             let limits = node.modes.output_limits.get().with(&String::from_utf8_lossy(value));
             return limits.map(Change::OutputLimits).map_err(|reason| failure(name, reason));
+        }
+        if is_named("save") && node.modes.stand_in.get().is_some() {
+            let points = SavePoint::parse_all(&String::from_utf8_lossy(value));
+            return points.map(Change::SavePoints).ok_or_else(|| failure(name, "Invalid save parameters"));
         }
         let is_internal = |it: &&Internal| is_named(it.name) || it.old_name.is_some_and(is_named);
         if let Some(internal) = INTERNALS.iter().find(is_internal) {
@@ -398,6 +411,9 @@ impl Change {
             Change::Tunable(tunable, value) => (tunable.set)(node, value),
             Change::Internal(name, value) => drop(node.modes.internals.borrow_mut().insert(name, value)),
             Change::OutputLimits(limits) => node.modes.output_limits.set(limits),
+            Change::SavePoints(points) => {
+                drop(node.modes.stand_in.get().map(|it| it.save_points.replace(points)))
+            }
             Change::None => {}
         }
     }

@@ -1,8 +1,11 @@
 //! What the program writes: results to stdout, log lines and the progress to stderr.
 
+use std::fs::OpenOptions;
 use std::io::{IsTerminal, Write};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
+use env_logger::Target;
 use log::{LevelFilter, Log, Metadata, Record};
 use quorate_base::escape::printable;
 
@@ -16,12 +19,18 @@ const LOG_LEVELS: [LevelFilter; 5] =
 /// Sends log lines to stderr. Each line contains the name of the replica, so that the logs of several
 /// replicas can be merged. `QUORATE_LOG` overrides the default level.
 pub fn start_log(replica: &str, default_level: LevelFilter) -> Result<(), Failure> {
+    start_log_in(None, replica, default_level)
+}
+
+/// Like [`start_log`]. If there is a `file`, the lines are appended to that.
+pub fn start_log_in(file: Option<PathBuf>, replica: &str, default_level: LevelFilter) -> Result<(), Failure> {
     let level = match std::env::var_os("QUORATE_LOG") {
         Some(level) if !level.is_empty() => parse_log_level(&to_utf8(level)?)?,
         _ => default_level,
     };
     let replica = replica.to_owned();
     let logger = env_logger::Builder::new()
+        .target(file.map_or(Target::Stderr, |path| Target::Pipe(Box::new(LogFile(path)))))
         .filter_level(level)
         // Their messages repeat errors that we report, and can contain signed addresses.
         .filter_module("rustls", LevelFilter::Off)
@@ -41,6 +50,22 @@ pub fn start_log(replica: &str, default_level: LevelFilter) -> Result<(), Failur
     log::set_max_level(logger.filter());
     log::set_boxed_logger(Box::new(Logger(logger)))
         .map_err(|error| Failure::io(format!("cannot start the log: {error}")))
+}
+
+/// Is opened for each line, because logrotate renames the file of Redis without sending a signal.
+struct LogFile(PathBuf);
+
+impl Write for LogFile {
+    fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
+        match OpenOptions::new().create(true).append(true).open(&self.0) {
+            Ok(mut file) => file.write(line),
+            Err(_) => std::io::stderr().write(line),
+        }
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Marks each log line as a call that can hang: stderr may be a full pipe, or a file on a frozen disk.

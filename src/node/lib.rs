@@ -222,6 +222,11 @@ impl Node {
         self.group.request(now, Requester::Nobody, ClientBatch::new(batch), &mut self.peers);
     }
 
+    /// Takes a snapshot, unless the last one is up to date.
+    pub fn request_snapshot(&mut self, now: Now) {
+        self.parts().1.request_snapshot(now);
+    }
+
     /// Handles the result of a job.
     pub fn job_done(&mut self, result: JobResult) {
         if let Some((client, values)) = self.group.job_done(result) {

@@ -29,8 +29,8 @@ const LISTPACK_BYTES: usize = 1 << 20;
 
 /// What must be known about a value before its first part is written.
 #[derive(Default)]
-struct Outline {
-    value_type: u8,
+pub(super) struct Outline {
+    pub(super) value_type: u8,
     /// The number of elements; in a stream, that of the listpacks.
     count: u64,
     entries: u64,
@@ -42,6 +42,80 @@ struct Outline {
 }
 
 impl Outline {
+    /// The outline of a value in the dialect of Redis or Valkey.
+    pub(super) fn of(dialect: Dialect, visit: &impl Fn(&mut dyn FnMut(&Part<'_>))) -> Outline {
+        let mut outline = Outline::default();
+        visit(&mut |part| outline.add(part));
+        if dialect == Dialect::Valkey && outline.lowest_expiry.take().is_some() {
+            outline.value_type = VALKEY_EXPIRING_HASH;
+        }
+        outline
+    }
+
+    /// The lowest version of the format that has the type of the value.
+    pub(super) fn version(&self) -> u16 {
+        match self.value_type {
+            EXPIRING_HASH => 12,
+            STREAM_WITH_PRODUCERS => VERSION_WITH_PRODUCERS,
+            VALKEY_EXPIRING_HASH => 80,
+            _ => 10,
+        }
+    }
+
+    /// Appends the value without its type. After each part, `drain` may take the output so far.
+    pub(super) fn write(
+        &self,
+        visit: impl Fn(&mut dyn FnMut(&Part<'_>)),
+        output: &mut Vec<u8>,
+        mut drain: impl FnMut(&mut Vec<u8>),
+    ) {
+        if let Some(lowest) = self.lowest_expiry {
+            output.extend(lowest.to_le_bytes());
+        }
+        if self.value_type != 0 {
+            write_length(self.count, output);
+        }
+        let (mut listpack, mut first) = (Listpack::default(), StreamId::default());
+        visit(&mut |part| {
+            match part {
+                Part::String(bytes) | Part::Element(bytes) | Part::Member(bytes) => {
+                    write_string(bytes, output)
+                }
+                Part::ScoredMember(member, score) => {
+                    write_string(member, output);
+                    output.extend(score.to_le_bytes());
+                }
+                Part::Field(field, value, expires_at) => {
+                    if let Some(lowest) = self.lowest_expiry {
+                        write_length(expires_at.map_or(0, |time| time - lowest + 1), output);
+                    }
+                    write_string(field, output);
+                    write_string(value, output);
+                    if self.value_type == VALKEY_EXPIRING_HASH {
+                        output.extend(expires_at.map_or(-1, u64::cast_signed).to_le_bytes());
+                    }
+                }
+                Part::Entry(entry) => {
+                    if listpack.is_full() {
+                        std::mem::take(&mut listpack).finish(output);
+                    }
+                    if first == StreamId::default() {
+                        first = entry.id;
+                    }
+                    listpack.add(entry);
+                }
+                Part::Stream(info) => {
+                    std::mem::take(&mut listpack).finish(output);
+                    write_info(info, self.entries, first, output);
+                    write_length(self.groups, output);
+                }
+                Part::Group(group) => write_group(group, self.value_type, output),
+                Part::Producers(producers) => write_producers(producers, output),
+            }
+            drain(output);
+        });
+    }
+
     /// Counts a part, and derives the RDB type of the value from it. This is the first pass of `write_value`.
     fn add(&mut self, part: &Part<'_>) {
         self.value_type = match part {
@@ -74,67 +148,10 @@ impl Outline {
 ///
 /// Returns the lowest version of the format that has this type.
 pub fn write_value(visit: impl Fn(&mut dyn FnMut(&Part<'_>)), output: &mut Vec<u8>) -> u16 {
-    write_value_for(Dialect::Redis, visit, output)
-}
-
-/// Like [`write_value`], in the dialect of Redis or Valkey.
-pub(super) fn write_value_for(
-    dialect: Dialect,
-    visit: impl Fn(&mut dyn FnMut(&Part<'_>)),
-    output: &mut Vec<u8>,
-) -> u16 {
-    let mut outline = Outline::default();
-    visit(&mut |part| outline.add(part));
-    if dialect == Dialect::Valkey && outline.lowest_expiry.take().is_some() {
-        outline.value_type = VALKEY_EXPIRING_HASH;
-    }
+    let outline = Outline::of(Dialect::Redis, &visit);
     output.push(outline.value_type);
-    if let Some(lowest) = outline.lowest_expiry {
-        output.extend(lowest.to_le_bytes());
-    }
-    if outline.value_type != 0 {
-        write_length(outline.count, output);
-    }
-    let (mut listpack, mut first) = (Listpack::default(), StreamId::default());
-    visit(&mut |part| match part {
-        Part::String(bytes) | Part::Element(bytes) | Part::Member(bytes) => write_string(bytes, output),
-        Part::ScoredMember(member, score) => {
-            write_string(member, output);
-            output.extend(score.to_le_bytes());
-        }
-        Part::Field(field, value, expires_at) => {
-            if let Some(lowest) = outline.lowest_expiry {
-                write_length(expires_at.map_or(0, |time| time - lowest + 1), output);
-            }
-            write_string(field, output);
-            write_string(value, output);
-            if outline.value_type == VALKEY_EXPIRING_HASH {
-                output.extend(expires_at.map_or(-1, u64::cast_signed).to_le_bytes());
-            }
-        }
-        Part::Entry(entry) => {
-            if listpack.is_full() {
-                std::mem::take(&mut listpack).finish(output);
-            }
-            if first == StreamId::default() {
-                first = entry.id;
-            }
-            listpack.add(entry);
-        }
-        Part::Stream(info) => {
-            std::mem::take(&mut listpack).finish(output);
-            write_info(info, outline.entries, first, output);
-            write_length(outline.groups, output);
-        }
-        Part::Group(group) => write_group(group, outline.value_type, output),
-        Part::Producers(producers) => write_producers(producers, output),
-    });
-    match outline.value_type {
-        EXPIRING_HASH => 12,
-        STREAM_WITH_PRODUCERS => VERSION_WITH_PRODUCERS,
-        VALKEY_EXPIRING_HASH => 80,
-        _ => 10,
-    }
+    outline.write(visit, output, |_| {});
+    outline.version()
 }
 
 /// Writes what follows the listpacks of a stream. `entries` is the number of its entries, and `first` is the

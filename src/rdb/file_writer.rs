@@ -1,9 +1,9 @@
 //! Writes RDB files that Redis or Valkey reads.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::cell::Cell;
 
 use super::OPCODE_FUNCTION;
-use super::encoder::{VERSION_WITH_PRODUCERS, write_value_for};
+use super::encoder::{Outline, VERSION_WITH_PRODUCERS};
 use super::encoding::{Checksum, write_length, write_string};
 use super::value::{Dialect, Part};
 
@@ -12,14 +12,13 @@ const FIRST_OF_VALKEY: u16 = 80;
 
 /// The content of a file that was not stored yet.
 pub struct FileWriter {
-    version: u16,
+    pub(super) version: u16,
     dialect: Dialect,
     /// The database of the last key.
     database: Option<u8>,
-    pending: Vec<u8>,
-    checksum: Checksum,
-    /// Atomic, because the writer of release 0.3.0 was `Sync`.
-    has_omitted_producers: AtomicBool,
+    pub(super) pending: Vec<u8>,
+    pub(super) checksum: Checksum,
+    has_omitted_producers: bool,
 }
 
 impl FileWriter {
@@ -41,14 +40,14 @@ impl FileWriter {
             database: None,
             pending: header.into_bytes(),
             checksum: Checksum::default(),
-            has_omitted_producers: AtomicBool::new(false),
+            has_omitted_producers: false,
         }
     }
 
     /// Whether [`FileWriter::key`] has left out the messages of producers since the last call of this
     /// function.
     pub fn take_omitted_producers(&mut self) -> bool {
-        self.has_omitted_producers.swap(false, Ordering::Relaxed)
+        std::mem::take(&mut self.has_omitted_producers)
     }
 
     /// Adds a library of functions.
@@ -68,19 +67,28 @@ impl FileWriter {
         visit: impl Fn(&mut dyn FnMut(&Part<'_>)),
     ) -> bool {
         let has_producers = self.dialect == Dialect::Redis && self.version >= VERSION_WITH_PRODUCERS;
+        let has_omitted = Cell::new(false);
         let visit = |give: &mut dyn FnMut(&Part<'_>)| {
             visit(&mut |part| {
                 if has_producers || !matches!(part, Part::Producers(_)) {
                     give(part);
                 } else {
-                    self.has_omitted_producers.store(true, Ordering::Relaxed);
+                    has_omitted.set(true);
                 }
             });
         };
-        let mut value = Vec::new();
-        if write_value_for(self.dialect, visit, &mut value) > self.version {
+        let outline = Outline::of(self.dialect, &visit);
+        self.has_omitted_producers |= has_omitted.get();
+        if outline.version() > self.version {
             return false;
         }
+        self.begin_key(database, name, expires_at, outline.value_type);
+        outline.write(visit, &mut self.pending, |_| {});
+        true
+    }
+
+    /// Adds all that precedes the value of a key.
+    pub(super) fn begin_key(&mut self, database: u8, name: &[u8], expires_at: Option<u64>, value_type: u8) {
         if self.database != Some(database) {
             self.pending.push(254);
             write_length(database.into(), &mut self.pending);
@@ -91,10 +99,8 @@ impl FileWriter {
             self.pending.extend(time.to_le_bytes());
         }
         // The name comes between the type and the value.
-        self.pending.push(value[0]);
+        self.pending.push(value_type);
         write_string(name, &mut self.pending);
-        self.pending.extend(&value[1..]);
-        true
     }
 
     /// The size of the content that was not stored yet, in bytes.

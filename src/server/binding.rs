@@ -13,13 +13,24 @@ use quorate_net::{Address, Listener};
 ///
 /// Says which address cannot be used, and why.
 pub fn listen(addresses: &[Address]) -> io::Result<Vec<Listener>> {
-    listen_with_mode(addresses, None)
+    listen_with_mode(addresses, None, false)
 }
 
-/// Like [`listen`]. If there is a `mode`, Unix sockets get these permissions.
-pub(super) fn listen_with_mode(addresses: &[Address], mode: Option<u32>) -> io::Result<Vec<Listener>> {
+/// Like [`listen`]. If there is a `mode`, Unix sockets get these permissions. With `is_ipv6_only`,
+/// `[::]` accepts no IPv4.
+pub(super) fn listen_with_mode(
+    addresses: &[Address],
+    mode: Option<u32>,
+    is_ipv6_only: bool,
+) -> io::Result<Vec<Listener>> {
+    let mut beside = addresses.to_vec();
+    if is_ipv6_only {
+        // A listener leaves IPv4 to another address with its port.
+        let ports = addresses.iter().flat_map(Address::sockets).map(|socket| socket.port());
+        beside.extend(ports.filter_map(|port| format!("tcp:0.0.0.0:{port}").parse::<Address>().ok()));
+    }
     // Each address gets one listener first, so the other IP addresses of a name never displace one.
-    let first = addresses.iter().map(|address| listen_at_first(address, addresses, mode));
+    let first = addresses.iter().map(|address| listen_at_first(address, &beside, mode));
     let mut listeners = Vec::new();
     for (first, others) in first.collect::<io::Result<Vec<_>>>()? {
         listeners.push(first);

@@ -37,6 +37,7 @@ use super::io_threads::IoThreads;
 use super::job_threads::JobThreads;
 use super::listeners::{Caller, Listeners};
 use super::log_handle::LogHandle;
+use super::redis_files::{RdbSaver, Replacement};
 use super::report::Report;
 use super::service_manager::ServiceState;
 use super::shutdown_wait::ShutdownWait;
@@ -121,6 +122,8 @@ pub(super) struct LoopState {
     /// follows at once, because replies and messages may depend on the result.
     has_log_reports: bool,
     declarations: Declarations,
+    /// Set if the node runs as `redis-server`.
+    saver: Option<RdbSaver>,
     shutdown_wait: ShutdownWait,
     /// The setting `http-tls-only`.
     http_tls_only: bool,
@@ -174,6 +177,7 @@ impl LoopState {
             shutdown_wait: ShutdownWait::new(shutdown_wait),
             http_tls_only,
             declarations,
+            saver: None,
             connections: IdMap::default(),
             handshakes: Handshakes::default(),
             reads: Vec::new(),
@@ -196,10 +200,13 @@ impl EventLoop {
     /// # Errors
     ///
     /// An error of the event loop or of the log.
-    pub(super) fn run(mut self) -> io::Result<()> {
+    pub(super) fn run(mut self, replacement: Option<Replacement>) -> io::Result<()> {
+        let saver = replacement.map(|it| RdbSaver::start(it, &self.node, self.clock.present()));
+        self.state.saver = saver.transpose()?;
         let outcome = self.serve();
         self.node.group.end_process();
-        outcome
+        outcome?;
+        self.state.saver.take().map_or(Ok(()), |saver| saver.stop(self.clock.present(), &mut self.node))
     }
 
     fn serve(&mut self) -> io::Result<()> {
@@ -247,6 +254,9 @@ impl EventLoop {
         self.io.flush(now.monotonic, self.state.spin.is_busy());
         self.note_readiness();
         self.state.declarations.after_turn(&mut self.node)?;
+        if let Some(saver) = &mut self.state.saver {
+            saver.after_turn(self.clock.present(), &mut self.node);
+        }
         let databases = self.node.group.store().databases();
         self.pages.adapt(now.monotonic, databases.memory(), databases.clock());
         self.pages.record_spare_memory(self.node.group.pool().spare());
@@ -290,6 +300,7 @@ impl EventLoop {
             self.state.shutdown_wait.deadline,
             self.state.declarations.deadline(now),
             self.state.handshakes.deadline(now),
+            self.state.saver.as_ref().map(RdbSaver::deadline),
             self.pages.deadline(),
             self.io.deadline(now),
         ]

@@ -40,6 +40,7 @@ mod listeners;
 mod log_handle;
 mod log_thread;
 mod process_info;
+pub mod redis_files;
 mod repeated;
 mod report;
 mod serve;

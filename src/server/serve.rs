@@ -27,7 +27,10 @@ use crate::allocator::Pages;
 use crate::announced::{Announced, own_peer_address};
 use crate::data_directory::{Opened, open_storage, reserve_space, snapshot_bytes};
 use crate::declared::{ConfigurationFiles, Declared, Sources, WatchedFile, read_first_password};
+use crate::redis_files::Replacement;
 use crate::{Certificates, Listeners, Setup, data_directory};
+
+type RedisConfiguration = (Declared, Box<dyn ConfigurationFiles>);
 
 /// Reads the files that the settings name, in the same way as the start of the node.
 pub fn check_files(settings: &Settings) -> Result<(), Failure> {
@@ -67,8 +70,10 @@ pub fn serve_declared(
     settings: &Settings,
     declared: Declared,
     files: Box<dyn ConfigurationFiles>,
+    replacement: Replacement,
 ) -> Result<(), Failure> {
-    serve_in(Host::Process, settings, Some((declared, files)), start_pages(settings)?, crate::catch_signals())
+    let redis = Some(((declared, files), replacement));
+    serve_in(Host::Process, settings, redis, start_pages(settings)?, crate::catch_signals())
 }
 
 /// Checks that a node could read the files in its settings, and listen at its addresses.
@@ -98,12 +103,12 @@ pub(super) fn serve_embedded(settings: &Settings, node: Arc<EmbeddedNode>) -> Re
 fn serve_in(
     host: Host,
     settings: &Settings,
-    redis: Option<(Declared, Box<dyn ConfigurationFiles>)>,
+    redis: Option<(RedisConfiguration, Replacement)>,
     pages: Pages,
     signals: io::Result<Signals>,
 ) -> Result<(), Failure> {
     let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
-    let owns_process = matches!(host, Host::Process);
+    let (owns_process, (redis, replacement)) = (matches!(host, Host::Process), redis.unzip());
     let mut signals = signals.map_err(|error| Failure::io(format!("cannot handle signals: {error}")))?;
     settings.warn_of_missing_secret();
     let secret = read_peer_secret(settings)?;
@@ -126,7 +131,8 @@ fn serve_in(
     let is_locked = declared.has_password();
     warn_of_addresses(settings, &listeners, is_locked || !storage.store.users().needs_no_password());
     let Announced { roles, clients, for_sentinel, etcd_url, http_url } = Announced::new(settings, &listeners);
-    let options = Options { roles, for_sentinel, http_url, declared, ..Options::of(settings, &secret) };
+    let options =
+        Options { roles, for_sentinel, http_url, declared, replacement, ..Options::of(settings, &secret) };
     let peers = PeerSettings {
         key: ClusterKey::new(identity.cluster, &secret),
         cluster_name: settings.cluster.as_str().into(),
@@ -289,7 +295,9 @@ pub(super) fn listen_with_permissions(
     addresses: &[Address],
 ) -> Result<Vec<Listener>, Failure> {
     let mode = Some(settings.unixsocketperm).filter(|mode| *mode > 0);
-    crate::binding::listen_with_mode(addresses, mode).map_err(|error| Failure::io(error.to_string()))
+    let is_ipv6_only = settings.binds_like_redis && addresses == settings.client;
+    crate::binding::listen_with_mode(addresses, mode, is_ipv6_only)
+        .map_err(|error| Failure::io(error.to_string()))
 }
 
 /// The members in the newest stored configuration, committed or not.

@@ -43,6 +43,7 @@ use super::listeners::{Listeners, clients_max};
 use super::log_handle::LogHandle;
 use super::log_thread::LogThread;
 use super::process_info;
+use super::redis_files::{Replacement, forget_stop};
 use super::report::Report;
 use super::settings::Settings;
 use super::settings::threads::default_threads;
@@ -111,6 +112,8 @@ pub(super) struct Options {
     /// Where browsers find the dashboard of this node.
     pub(super) http_url: Option<String>,
     pub(super) declared: Sources,
+    /// Set if the node runs as `redis-server`.
+    pub(super) replacement: Option<Replacement>,
     pub(super) shutdown_wait: Span,
     pub(super) http_tls_only: bool,
     /// See [`Settings::compared_fields`].
@@ -163,6 +166,7 @@ impl Default for Options {
             has_certificate_users: false,
             http_url: None,
             declared: Sources::default(),
+            replacement: None,
             shutdown_wait: Span(0),
             http_tls_only: false,
             compared_settings: String::new(),
@@ -214,7 +218,7 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
     let Setup { config, peers, mut files, storage, listeners, signals, on_ready, pages, .. } = setup;
     let (clock, seed) = (Clock::start(), arbitrary_seed());
     let schedule = snapshot_schedule(setup.snapshot_bytes, &setup.data, &storage);
-    process_info::set_data_directory(setup.data);
+    take_directory(setup.data, &options)?;
     let Storage { recovered, store, writer, snapshots, findings, .. } = storage;
     let (log_bytes, damage) = (writer.stored_bytes(), writer.damage());
     let (clients_max, sockets_max) = limit_clients(&listeners, &peers, options.io_threads, setup.clients_max);
@@ -279,7 +283,16 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
         on_ready,
         state,
     }
-    .run()
+    .run(options.replacement)
+}
+
+/// Makes this the data directory of the node on this thread.
+fn take_directory(data: PathBuf, options: &Options) -> io::Result<()> {
+    if options.replacement.is_none() {
+        forget_stop(&data)?;
+    }
+    process_info::set_data_directory(data);
+    Ok(())
 }
 
 /// Starts the thread that declares passwords and users. Returns the state of the event loop, whose end

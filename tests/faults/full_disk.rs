@@ -16,10 +16,10 @@ use super::nodes::{Nodes, is_root, wait_until};
 use super::subscriber_counts::{in_script, next_payload, subscriber};
 
 /// A mounted file system, which is unmounted when it is dropped.
-struct Mount(PathBuf);
+pub(crate) struct Mount(PathBuf);
 
 impl Mount {
-    fn new(folder: &Path, mebibytes: usize) -> Option<Mount> {
+    pub(crate) fn new(folder: &Path, mebibytes: usize) -> Option<Mount> {
         fs::create_dir_all(folder).expect("a folder that this test created");
         let mut command = Command::new("mount");
         let size = format!("size={mebibytes}m");

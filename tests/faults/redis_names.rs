@@ -1,5 +1,7 @@
 //! The program under the names `redis-server` and `redis-cli`, in a directory with files of Redis.
 
+mod dumps;
+mod habits;
 mod users;
 
 use std::fs::{self, File};
@@ -87,8 +89,10 @@ impl Volume {
     fn connect(&self, server: &mut Server) -> Client {
         wait_until("it listens", || {
             assert_eq!(server.0.try_wait().expect("it was started"), None, "{}", self.log());
-            // The first start listens for a moment before the import, to check its addresses.
-            self.path("quorate/identity").exists() && Client::connect(&self.path("s")).is_ok()
+            // A start listens for a moment before an import, to check its addresses.
+            let is_checking =
+                ["quorate/rdb-saved", "quorate/rdb-unsaved"].iter().any(|it| self.path(it).exists());
+            !is_checking && self.path("quorate/identity").exists() && Client::connect(&self.path("s")).is_ok()
         });
         Client::connect(&self.path("s")).expect("it listens")
     }
@@ -165,17 +169,15 @@ fn the_files_that_redis_would_load_are_imported_once_and_kept() {
         assert_eq!(run(&mut client, "GETSET source node"), Reply::bulk(source));
         assert_eq!(run(&mut client, "SAVE"), Reply::ok());
         let dump = if source == "other" { "a" } else { "dump.rdb" };
-        assert!(!volume.path(dump).exists() && volume.path("before-quorate").join(dump).exists());
+        assert!(volume.path(dump).exists() && volume.path("before-quorate").join(dump).exists());
         assert_eq!(
             fs::read(volume.path("before-quorate/appendonlydir/1.aof")).expect("it is kept"),
             append_only
         );
-        assert_eq!(volume.cli(&format!("--rdb {dump}")).0, 0);
         drop(server);
 
         let (server, mut client) = volume.start(options);
         assert_eq!(run(&mut client, "GET source"), Reply::bulk("node"));
-        assert!(volume.log().contains("is not loaded"), "{}", volume.log());
         drop(server);
         volume.write(dump, rdb(0, "Redis has run again"));
         volume.check_refusal(options, 1, "has appeared since the first start");

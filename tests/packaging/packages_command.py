@@ -10,7 +10,8 @@ from clients.install import NotAvailable, system_package
 from clients.results import Results
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
 
-from . import build_command, debian, fixtures, image, program, redis_image, secured_hosts
+from . import (build_command, debian, fixtures, image, program, redis_image, redis_swaps,
+               secured_hosts)
 
 DESCRIPTION = """\
 Builds all packages and checks them: the static program, the Debian package on three bare systems
@@ -28,6 +29,7 @@ CHECKS: Dict[str, Callable[[str], None]] = {
     "secured-hosts": secured_hosts.check_secured_hosts,
     "image": image.check_image,
     "redis-image": redis_image.check_services,
+    "redis-swaps": redis_swaps.check_swaps,
     "kubernetes": lambda folder: image.check_manifests(),
 }
 

@@ -154,7 +154,13 @@ def check_service(project: Project, service: Service) -> None:
     [reply] = project.ask(service, "get greeting", password="")
     expect_true(f"{service.name}: {reply}", reply.startswith("NOAUTH") == service.has_password)
     volume = project.volume(service)
-    expect(service.name, set(os.listdir(volume)) - {"redis.sock"}, {"quorate", "before-quorate"})
+    names = set(os.listdir(volume)) - {"redis.sock"}
+    # The node may have reached a point of `save`. Its files name no version of a server.
+    for name in names & {"appendonly.aof", "dump.rdb", "application.rdb"}:
+        with open(os.path.join(volume, name), "rb") as file:
+            expect_true(f"{service.name}: the node has written {name}", b"-ver" not in file.read())
+        names.remove(name)
+    expect(service.name, names, {"quorate", "before-quorate"})
     expect(f"the user of {service.name}", os.stat(f"{volume}/quorate/identity").st_uid,
            service.user)
     expect(service.name, project.ask(service, "set after swap"), ["OK"])

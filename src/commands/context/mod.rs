@@ -25,6 +25,7 @@ mod output_limits;
 mod refusals;
 mod shard_counts;
 pub(super) mod slow_log;
+mod stand_in;
 pub(super) mod statistics;
 pub(super) mod subscriptions;
 pub(super) mod tracking;
@@ -44,6 +45,7 @@ pub use node_info::{
 pub use output_limits::{OutputLimit, OutputLimits};
 pub use shard_counts::ShardCounts;
 pub use slow_log::SlowCommand;
+pub use stand_in::{SavePoint, StandIn};
 pub use statistics::{
     CommandCounts, FileHealth, KeyCounts, LeaderChange, MemberHealth, RecentLatencies, Rejection,
     SharedStatistics, Statistics,

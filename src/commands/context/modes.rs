@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::node_info::{ClientsInfo, NodeInfo};
 use super::output_limits::OutputLimits;
+use super::stand_in::StandIn;
 use crate::hot_keys::HotKeys;
 
 /// Whether a client gets replies, as chosen with CLIENT REPLY.
@@ -80,6 +81,8 @@ pub struct Modes {
     pub compared_settings: OnceCell<String>,
     /// Set if the node runs with a configuration of Redis.
     pub files: OnceCell<Box<dyn SaveFiles + Send>>,
+    /// Set if the node runs as `redis-server`.
+    pub stand_in: OnceCell<StandIn>,
 }
 
 /// What a command saves.

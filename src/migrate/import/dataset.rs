@@ -10,11 +10,11 @@ use quorate_commands::{Batch, CommandError, ObjectBuilder, Update, visit};
 use quorate_console::Failure;
 use quorate_rdb::Part;
 use quorate_runtime::Clock;
-use quorate_store::{ClusterTime, Database, Expiry, Key, Store, Value};
+use quorate_store::{ClusterTime, Database, Expiry, Key, Object, Store, Value};
 
 use super::Report;
 use super::expiry::Expiries;
-use super::loader::KeySink;
+use super::loader::{KeySink, ReadParts};
 use super::report::Origin;
 use super::requests::words;
 use super::syntax::{is_one_of, number};
@@ -30,8 +30,9 @@ pub(super) struct Dataset {
     database: u64,
     /// The commands since MULTI.
     transaction: Option<Vec<Vec<Vec<u8>>>>,
-    /// The parts of the key that is being loaded.
-    parts: Vec<Part<'static>>,
+    /// The value of the key that is being loaded; `None` if it is empty or not valid.
+    value: Option<Object>,
+    has_parts: bool,
     key: (u64, Vec<u8>, Option<u64>),
     report: Report,
 }
@@ -40,13 +41,14 @@ impl Dataset {
     pub(super) fn new(now: u64) -> Dataset {
         let mut store = Store::latest();
         store.advance(ClusterTime(now - 1));
-        let (database, transaction, parts) = (0, None, Vec::new());
+        let (database, transaction) = (0, None);
         Dataset {
             store,
             now,
             database,
             transaction,
-            parts,
+            value: None,
+            has_parts: false,
             key: (0, Vec::new(), None),
             report: Report::default(),
         }
@@ -155,13 +157,15 @@ impl Dataset {
             for (key, entry) in keys.walk(std::ops::Bound::Unbounded) {
                 let expires_at = entry.expires_at().map(|time| real_time(time.0));
                 sink.begin_key(database.number().into(), key.as_bytes().to_vec(), expires_at);
-                let mut add = |part: &Part<'_>| match part.clone() {
-                    Part::Field(field, value, time) => {
-                        sink.add(Part::Field(field, value, time.map(real_time)));
-                    }
-                    other => sink.add(other),
-                };
-                entry.with_value(|value| visit(keys, value, &mut add));
+                sink.add_value(&mut |give| {
+                    let mut add = |part: &Part<'_>| match part.clone() {
+                        Part::Field(field, value, time) => {
+                            give(Part::Field(field, value, time.map(real_time)))
+                        }
+                        other => give(other),
+                    };
+                    entry.with_value(|value| visit(keys, value, &mut add));
+                });
                 sink.end_key(None)?;
                 sink.report().show_progress(clock);
             }
@@ -179,25 +183,28 @@ impl Dataset {
 
 impl KeySink for Dataset {
     fn begin_key(&mut self, database: u64, name: Vec<u8>, expires_at: Option<u64>) {
-        self.parts.clear();
+        self.has_parts = false;
         self.key = (database, name, expires_at.map(|time| self.expiries().time(time)));
     }
 
-    fn add(&mut self, part: Part<'_>) {
-        self.parts.push(self.expiries().part(part).into_owned());
+    fn add_value(&mut self, read: ReadParts<'_>) {
+        let (database, expiries) = (Database::new(self.key.0).unwrap_or_default(), self.expiries());
+        let mut builder = ObjectBuilder::new(self.store.databases().get(database));
+        read(&mut |part| {
+            self.has_parts = true;
+            builder.add(&expiries.part(part));
+        });
+        self.value = builder.finish();
     }
 
     fn end_key(&mut self, skipped: Option<String>) -> Result<(), Failure> {
         let (number, name, expires_at) = std::mem::take(&mut self.key);
-        let parts = std::mem::take(&mut self.parts);
+        let value = self.value.take();
         let Some(database) = Database::new(number) else {
             let reason = format!("database {number} does not exist in the cluster");
             self.report.skip(&reason, 1, Some(&name));
             return Ok(());
         };
-        let mut builder = ObjectBuilder::new(self.store.databases().get(database));
-        parts.iter().for_each(|part| builder.add(part));
-        let value = builder.finish();
         match (skipped, value) {
             (Some(reason), _) => self.report.skip(&reason, 1, Some(&name)),
             (None, Some(value)) => {
@@ -205,7 +212,7 @@ impl KeySink for Dataset {
                 self.store.databases_mut().change(database, |keys| keys.put(Key::new(&name), value, expiry));
             }
             // Redis does not load empty collections either.
-            (None, None) if parts.is_empty() => {}
+            (None, None) if !self.has_parts => {}
             (None, None) => self.report.skip("the value is not valid", 1, Some(&name)),
         }
         Ok(())

@@ -11,13 +11,13 @@ use std::path::{Path, PathBuf};
 use quorate_base::limits::KEY_BYTES_MAX;
 use quorate_base::text;
 use quorate_console::{Failure, show_progress};
-use quorate_rdb::{FileReader, ModuleData, Part, ReadError, Reader, Record, read_command};
+use quorate_rdb::{FileReader, ModuleData, ReadError, Reader, Record, read_command};
 use quorate_runtime::Clock;
 use quorate_wire::resp::words_of;
 
 use super::Report;
 use super::dataset::Dataset;
-use super::loader::KeySink;
+use super::loader::{KeySink, ReadParts};
 use super::report::{printable, short_name};
 use super::syntax::number;
 use crate::snapshot::BACKUP;
@@ -234,7 +234,9 @@ pub(super) fn copy_records<R: BufRead>(
         match record {
             Record::Key { database, name: Some(name), expires_at } => {
                 sink.begin_key(database, name.clone(), expires_at);
-                let skipped = reader.value(&mut |part| sink.add(part)).map_err(failure)?;
+                let mut read = Ok(None);
+                sink.add_value(&mut |give| read = reader.value(give));
+                let skipped = read.map_err(failure)?;
                 skipped.iter().for_each(|reason| sink.report().print_if_full(reason, &name));
                 sink.end_key(skipped)?;
             }
@@ -275,7 +277,9 @@ impl KeySink for Summary {
         self.keys += 1;
     }
 
-    fn add(&mut self, _: Part<'_>) {}
+    fn add_value(&mut self, read: ReadParts<'_>) {
+        read(&mut |_| {});
+    }
 
     fn end_key(&mut self, _: Option<String>) -> Result<(), Failure> {
         Ok(())

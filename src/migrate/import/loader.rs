@@ -53,13 +53,16 @@ const OVERHEAD_BYTES: usize = 40;
 /// Maximum number of commands that are sent together. Their replies are read afterwards.
 const COMMANDS_MAX: usize = 1_000;
 
+/// Passes each part of a value to its argument.
+pub(super) type ReadParts<'a> = &'a mut dyn FnMut(&mut dyn FnMut(Part<'_>));
+
 /// Receives the keys of a file or of a server.
 pub(super) trait KeySink {
     /// A key begins. Its parts follow.
     fn begin_key(&mut self, database: u64, name: Vec<u8>, expires_at: Option<u64>);
 
-    /// A part of the value.
-    fn add(&mut self, part: Part<'_>);
+    /// Gets the parts of the value from `read`, which it must call once.
+    fn add_value(&mut self, read: ReadParts<'_>);
 
     /// The value is complete, or it was skipped for this reason.
     fn end_key(&mut self, skipped: Option<String>) -> Result<(), Failure>;
@@ -437,31 +440,9 @@ impl Loader {
         self.batch.push(command, key, arguments);
         Ok(())
     }
-}
 
-/// Whether a command for the temporary key changes nothing when it is executed again.
-fn is_repeatable(words: &[&[u8]]) -> bool {
-    matches!(words[0], b"XADD" | b"XCLAIM" | b"XIDMPRECORD" | b"HPEXPIREAT")
-}
-
-/// Writes batches until there are no more.
-fn work(mut target: Target, batches: &Receiver<Batch>) -> Result<Report, Failure> {
-    let mut report = Report::default();
-    for batch in batches {
-        batch.write(&mut target, &mut report)?;
-    }
-    Ok(report)
-}
-
-impl KeySink for Loader {
-    fn begin_key(&mut self, database: u64, name: Vec<u8>, expires_at: Option<u64>) {
-        let number = self.target.database(database);
-        let (error, database) = (number.clone().err(), number.unwrap_or(self.key.database));
-        let expires_at = expires_at.map(|time| self.expiries.time(time));
-        self.key = PartialKey { database, name, expires_at, error, ..PartialKey::default() };
-    }
-
-    fn add(&mut self, part: Part<'_>) {
+    /// Adds a part to the value of the key that has begun.
+    pub(super) fn add(&mut self, part: Part<'_>) {
         if self.key.error.is_some() || self.failure.is_some() {
             return;
         }
@@ -492,6 +473,33 @@ impl KeySink for Loader {
             _ if self.key.parts.len() < ELEMENTS_PER_COMMAND_MAX && self.key.bytes < PAYLOAD_BYTES_MAX => {}
             _ => self.write_parts(),
         }
+    }
+}
+
+/// Whether a command for the temporary key changes nothing when it is executed again.
+fn is_repeatable(words: &[&[u8]]) -> bool {
+    matches!(words[0], b"XADD" | b"XCLAIM" | b"XIDMPRECORD" | b"HPEXPIREAT")
+}
+
+/// Writes batches until there are no more.
+fn work(mut target: Target, batches: &Receiver<Batch>) -> Result<Report, Failure> {
+    let mut report = Report::default();
+    for batch in batches {
+        batch.write(&mut target, &mut report)?;
+    }
+    Ok(report)
+}
+
+impl KeySink for Loader {
+    fn begin_key(&mut self, database: u64, name: Vec<u8>, expires_at: Option<u64>) {
+        let number = self.target.database(database);
+        let (error, database) = (number.clone().err(), number.unwrap_or(self.key.database));
+        let expires_at = expires_at.map(|time| self.expiries.time(time));
+        self.key = PartialKey { database, name, expires_at, error, ..PartialKey::default() };
+    }
+
+    fn add_value(&mut self, read: ReadParts<'_>) {
+        read(&mut |part| self.add(part));
     }
 
     fn end_key(&mut self, skipped: Option<String>) -> Result<(), Failure> {

@@ -102,7 +102,7 @@ pub fn import(machine: Machine<'_>, config: &Path, users: Option<&Path>) -> Resu
 /// Each step removes the settings that it converts from `source`, and the rest is listed at the end.
 fn convert(mut source: Source, output: &mut Output) -> Result<(), Failure> {
     output.set("data", "/var/lib/quorate", "choose an empty directory");
-    network::convert(&mut source, output)?;
+    network::convert(&mut source, false, output)?;
     limits::convert(&mut source, output)?;
     let protected_mode = source.take_choice("protected-mode", &["yes", "no"])?;
     let needs_no_password = users::convert(&mut source, Disabled::Reported, output)?;

@@ -17,7 +17,12 @@ const MISSING_FOR_TLS: &[(&str, &str)] = &[
     ("tls-ciphersuites", "a node has a fixed list of ciphers"),
 ];
 
-pub(super) fn convert(source: &mut Source, output: &mut Output) -> Result<(), Failure> {
+/// `binds_like_redis`: whether the node will accept only IPv6 at `[::]`.
+pub(super) fn convert(
+    source: &mut Source,
+    binds_like_redis: bool,
+    output: &mut Output,
+) -> Result<(), Failure> {
     let cause = ["bind", "port"].iter().find_map(|name| source.settings.get(*name)).cloned();
     let mut port = |name, default: u16| {
         let port = source.take(name, "a number up to 65535", |text| text.parse().ok())?;
@@ -25,7 +30,7 @@ pub(super) fn convert(source: &mut Source, output: &mut Output) -> Result<(), Fa
     };
     let (tcp, tls) = (port("port", 6379)?, port("tls-port", 0)?);
     let hosts = match source.settings.remove("bind") {
-        Some(bind) if tcp.or(tls).is_some() => hosts(&bind, output)?,
+        Some(bind) if tcp.or(tls).is_some() => hosts(&bind, binds_like_redis, output)?,
         _ => vec![Ipv4Addr::UNSPECIFIED.to_string()],
     };
     let mut addresses = Vec::new();
@@ -58,7 +63,7 @@ pub(super) fn convert(source: &mut Source, output: &mut Output) -> Result<(), Fa
 }
 
 /// The hosts in the setting `bind`, as they are written in addresses.
-fn hosts(bind: &Directive, output: &mut Output) -> Result<Vec<String>, Failure> {
+fn hosts(bind: &Directive, binds_like_redis: bool, output: &mut Output) -> Result<Vec<String>, Failure> {
     let (mut required, mut optional) = (Vec::new(), Vec::new());
     for word in bind.values()? {
         let name = word.strip_prefix('-').unwrap_or(&word);
@@ -80,8 +85,8 @@ fn hosts(bind: &Directive, output: &mut Output) -> Result<Vec<String>, Failure> 
     } else if !optional.is_empty() {
         output.note(&format!("optional addresses; add those that this machine has: {}", optional.join(", ")));
     }
-    let has_ipv4 = required.iter().any(|host| host.parse::<Ipv4Addr>().is_ok());
-    if let Some(all) = required.iter_mut().find(|host| *host == "[::]").filter(|_| !has_ipv4) {
+    let is_ipv6_only = binds_like_redis || required.iter().any(|host| host.parse::<Ipv4Addr>().is_ok());
+    if let Some(all) = required.iter_mut().find(|host| *host == "[::]").filter(|_| !is_ipv6_only) {
         *all = format!("[{}]", Ipv6Addr::LOCALHOST);
         let text =
             "at [::], a node accepts IPv4 too, so [::1] is used; add tcp:127.0.0.1 to use [::] for IPv6 only";

@@ -10,6 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use log::LevelFilter;
+use quorate_commands::{Flags, SavePoint};
 use quorate_console::{EXIT_USAGE, Failure};
 use quorate_net::is_host_name;
 use quorate_store::Database;
@@ -48,6 +49,9 @@ const REFUSED: &[(&str, &str, &str)] = &[
 const TLS_TUNING: &[&str] =
     &["tls-session-", "tls-client-", "tls-replication", "tls-cluster", "tls-dh-", "tls-prefer-", "tls-auto-"];
 
+/// The default of `save` in Redis and Valkey.
+const DEFAULT_SAVE_POINTS: &[u8] = b"3600 1 300 100 60 10000";
+
 /// A name and a value.
 type Pair = (String, String);
 
@@ -73,6 +77,10 @@ pub struct RedisServer {
     pub config: Vec<Pair>,
     /// Where Redis has its data.
     pub files: DataFiles,
+    /// When the RDB file is written.
+    pub save_points: Vec<SavePoint>,
+    /// The commands that have another name, each with that name.
+    pub renamed: Vec<[Vec<u8>; 2]>,
     /// How the process runs.
     pub process: Process,
     /// The directives that have no effect, with the reasons.
@@ -150,13 +158,14 @@ pub(super) fn convert(
     let has = |name: &&str| source.settings.contains_key(*name);
     let has_addresses = ["bind", "port", "tls-port", "unixsocket"].iter().any(has);
     let (files, process) = (take_files(&mut source)?, take_process(&mut source)?);
-    let warnings = take_databases(&mut source)?.into_iter().collect();
+    let mut warnings = take_databases(&mut source)?.into_iter().collect();
+    let (save_points, renamed) = (take_save_points(&mut source), new_names(&source, &mut warnings)?);
     if !machine.is_simulated() {
         keep_existing_addresses(&mut source)?;
     }
     drop_unused_socket_permissions(&mut source);
     let mut config = take_pairs(&mut source, SET_AT_START);
-    network::convert(&mut source, &mut output)?;
+    network::convert(&mut source, true, &mut output)?;
     limits::convert(&mut source, &mut output)?;
     if let Some(choice) = source.take_choice("protected-mode", &["yes", "no"])? {
         output.set("protected-mode", choice == "yes", "");
@@ -184,6 +193,8 @@ pub(super) fn convert(
         needs_no_password,
         config,
         files,
+        save_points,
+        renamed,
         process,
         notes: output.notes,
         warnings,
@@ -234,6 +245,36 @@ fn take_files(source: &mut Source) -> Result<DataFiles, Failure> {
         loads_truncated: source.take_choice("aof-load-truncated", &["yes", "no"])? != Some("no"),
         directory,
     })
+}
+
+fn take_save_points(source: &mut Source) -> Vec<SavePoint> {
+    let text = source.settings.remove("save").map(|directive| directive.arguments.join(&b' '));
+    SavePoint::parse_all(&String::from_utf8_lossy(text.as_deref().unwrap_or(DEFAULT_SAVE_POINTS)))
+        .unwrap_or_default()
+}
+
+/// The commands that `rename-command` gives another name. No message shows that name, which is a secret.
+fn new_names(source: &Source, warnings: &mut Vec<String>) -> Result<Vec<[Vec<u8>; 2]>, Failure> {
+    let mut renamed: Vec<[Vec<u8>; 2]> = Vec::new();
+    for directive in &source.renamed_commands {
+        let [old, new] = &directive.arguments[..] else { continue };
+        let (old, new) = (old.to_ascii_lowercase(), new.to_ascii_lowercase());
+        let command = quorate_commands::find_name(&old).filter(|_| !new.is_empty() && new != old);
+        let Some(command) = command else { continue };
+        let is_taken = quorate_commands::find_name(&new).is_some()
+            || renamed.iter().any(|[first, second]| *first == old || *second == new);
+        if is_taken || old.contains(&b'|') {
+            return Err(directive.invalid("rename-command needs a command, and a name that is not in use"));
+        }
+        if !command.flags.has(Flags::NOSCRIPT) && !command.flags.has(Flags::CONTAINER) {
+            let name = command.name;
+            warnings.push(format!(
+                "rename-command: scripts still call {name} by that name; an ACL can forbid it"
+            ));
+        }
+        renamed.push([old, new]);
+    }
+    Ok(renamed)
 }
 
 fn take_process(source: &mut Source) -> Result<Process, Failure> {
@@ -341,7 +382,8 @@ mod tests {
             ("cluster-enabled yes", "cluster-enabled"),
             ("loadmodule json.so", "loadmodule"),
             ("sentinel monitor a 127.0.0.1 6379 2", "sentinel"),
-            ("rename-command CONFIG secret", "rename-command"),
+            ("rename-command CONFIG secret\nrename-command KEYS SECRET", "rename-command"),
+            ("rename-command CONFIG get", "rename-command"),
             ("rename-command AUTH \"\"", "rename-command"),
             ("unixsocket /s\nunixsocketgroup staff", "unixsocketgroup"),
             ("tls-port 1\ntls-protocols TLSv1.3", "tls-protocols"),

@@ -178,6 +178,13 @@ impl Source {
             }
             "rename-command" => self.renamed_commands.push(directive),
             "client-output-buffer-limit" => self.output_buffer_limits.push(directive),
+            // These lines add up, until one is empty.
+            "save" if directive.arguments.iter().any(|word| !word.is_empty()) => {
+                let earlier = self.settings.remove("save").map(|it| it.arguments);
+                let mut arguments = earlier.unwrap_or_default();
+                arguments.extend(directive.arguments);
+                self.settings.insert("save".to_owned(), Directive { arguments, ..directive });
+            }
             name => {
                 if name == "dir" {
                     self.directory.push(directive.path()?);

@@ -78,7 +78,7 @@ pub(super) fn convert(source: &mut Source, disabled: Disabled, output: &mut Outp
     Ok(converter.store.users().needs_no_password())
 }
 
-/// Commands cannot be renamed. Returns rules that forbid them instead.
+/// Returns rules that forbid the commands that lose their names, and the counterparts of renamed ones.
 fn forbid_renamed(source: &Source, disabled: Disabled, output: &mut Output) -> Result<Vec<Rule>, Failure> {
     let mut rules = Vec::new();
     for directive in &source.renamed_commands {
@@ -105,8 +105,8 @@ fn forbid_renamed(source: &Source, disabled: Disabled, output: &mut Output) -> R
             output.problem(directive, &text);
             rules.extend(denials);
         } else if !new_name.is_empty() {
-            let text = format!("rename-command can only disable {shown}, with the new name \"\"");
-            output.problem(directive, &text);
+            // The port renames the command itself.
+            rules.extend(counterpart_denials(name));
         } else if command.is_some_and(|command| command.flags.has(Flags::NO_AUTH)) {
             output.problem(directive, &format!("rename-command cannot disable {shown}"));
         } else {

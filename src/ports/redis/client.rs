@@ -695,12 +695,13 @@ impl Client {
         wait.map(|wait| wait.until = Instant(0)).is_some()
     }
 
-    /// Whether the client has disconnected while it was blocked. MIGRATE, and a WAIT with a timeout,
+    /// Whether the client has disconnected while it was blocked. MIGRATE, SAVE, and a WAIT with a timeout,
     /// continue: the client may have closed only its side, and the commands after them have to be executed.
     pub(super) fn has_left(&self) -> bool {
         let wait = self.session.next_wait.as_ref();
-        let will_end =
-            wait.is_some_and(|wait| wait.until < Instant(u64::MAX)) || self.session.migration.is_some();
+        let will_end = wait.is_some_and(|wait| wait.until < Instant(u64::MAX))
+            || self.session.migration.is_some()
+            || self.session.awaited_save.is_some();
         self.is_blocked && !will_end && (self.has_ended || self.is_closed)
     }
 

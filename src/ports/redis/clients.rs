@@ -35,6 +35,9 @@ use super::reservations::{Reservation, Reservations};
 use super::session::Session;
 use super::shared_replies::SharedReplies;
 
+/// How often a SAVE checks whether its file is written.
+const SAVE_PAUSE: Span = Span::milliseconds(5);
+
 /// How often HTTP requests to the Redis port are reported at most.
 const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);
 
@@ -339,9 +342,9 @@ impl Clients {
             } else if client.session.counts.total() > 0 {
                 client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
             }
-            if client.is_paused() && self.modes.pause.get().is_some() {
-                client.block();
-                self.delayed.push(*connection);
+            if client.is_paused() {
+                let waiting = (&mut self.paused, &mut self.delayed);
+                block_deferred(now.monotonic, (*connection, client), &self.modes, waiting);
             }
             let Session { clients_request, questions, .. } = &mut client.session;
             if clients_request.is_some() || !questions.is_empty() {
@@ -591,6 +594,22 @@ impl Clients {
         self.connections.values().all(|client| {
             client.unsent_bytes() == 0 && client.session.migration.is_none() && client.holds == 0
         })
+    }
+}
+
+/// Blocks a client whose next command waits for the RDB file, or for the end of CLIENT PAUSE.
+fn block_deferred(
+    now: Instant,
+    (connection, client): (ConnectionId, &mut Client),
+    modes: &SharedModes,
+    (paused, delayed): (&mut BTreeSet<(Instant, ConnectionId)>, &mut Vec<ConnectionId>),
+) {
+    if client.session.awaited_save.is_some() {
+        paused.extend((!client.is_blocked).then_some((now + SAVE_PAUSE, connection)));
+        client.block();
+    } else if modes.pause.get().is_some() {
+        delayed.push(connection);
+        client.block();
     }
 }
 

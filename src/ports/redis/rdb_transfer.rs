@@ -4,7 +4,8 @@
 //! converts each block of the snapshot. It reads the next chunk only when the client has received most of the
 //! output.
 //!
-//! A client that accepts no end mark needs the size of the file first. Then the snapshot is converted twice.
+//! The snapshot is converted twice. The first pass finds the oldest format that holds all values, and the
+//! size of the file.
 //!
 //! # Known limitations
 //!
@@ -12,18 +13,16 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::sync::Arc;
 
 use quorate_base::hexadecimal;
 use quorate_base::time::Span;
 use quorate_commands::{CommandError, NodeInfo, SyncOptions, visit};
 use quorate_group::{BackupRequest, ClientBatch, Outcome};
 use quorate_raft::{Index, Position, Term};
-use quorate_rdb::FileWriter;
+use quorate_rdb::LosslessWriter;
 use quorate_storage::snapshot::SnapshotStream;
 use quorate_store::{KeyReader, Value};
-
-/// The version of the format of Redis 7.4, which can contain all values.
-const FORMAT_VERSION: u16 = 12;
 
 /// The pause before the node checks again whether the snapshot is complete.
 const SNAPSHOT_PAUSE: Span = Span::milliseconds(20);
@@ -39,19 +38,22 @@ pub(super) struct RdbTransfer {
     /// Whether the first block was read, which contains the members of the cluster.
     has_skipped_members: bool,
     reader: KeyReader,
-    writer: FileWriter,
+    writer: LosslessWriter,
     omits_keys: bool,
-    framing: Framing,
+    /// The random text before and after the file. Without one, the size precedes the file.
+    end_mark: Option<String>,
+    pass: Pass,
+    /// See `StandIn::transfers`.
+    _count: Option<Arc<()>>,
 }
 
-/// How the client finds the end of the file.
-enum Framing {
-    /// This random text stands before and after it.
-    EndMark(String),
+/// Which conversion of the snapshot is in progress.
+#[derive(Clone, Copy)]
+enum Pass {
     /// Nothing is sent yet. The blocks so far have this size in the file.
     Measuring(usize),
-    /// This size stands before it.
-    Size(usize),
+    /// A file of this size is sent.
+    Sending(usize),
 }
 
 /// What follows a step of a transfer.
@@ -79,23 +81,18 @@ impl RdbTransfer {
         }
         let mut random = [0; 20];
         (node.process.random)(&mut random);
-        let framing = match options.accepts_end_mark {
-            true => Framing::EndMark(hexadecimal::encode(&random)),
-            false => Framing::Measuring(0),
-        };
-        Ok(RdbTransfer::with_framing(framing, options.omits_keys))
-    }
-
-    fn with_framing(framing: Framing, omits_keys: bool) -> RdbTransfer {
-        RdbTransfer {
+        let stand_in = node.modes.stand_in.get();
+        Ok(RdbTransfer {
             request: None,
             snapshot: None,
             has_skipped_members: false,
             reader: KeyReader::default(),
-            writer: FileWriter::new(FORMAT_VERSION),
-            omits_keys,
-            framing,
-        }
+            writer: LosslessWriter::new(stand_in.is_some_and(|it| it.is_valkey)),
+            omits_keys: options.omits_keys,
+            end_mark: options.accepts_end_mark.then(|| hexadecimal::encode(&random)),
+            pass: Pass::Measuring(0),
+            _count: stand_in.map(|it| Arc::clone(&it.transfers)),
+        })
     }
 
     /// The next request.
@@ -138,22 +135,25 @@ impl RdbTransfer {
     }
 
     /// Ends the file, or begins to send it if it was only measured. `last` names the snapshot.
-    fn finish(self, last: Position, output: &mut Vec<u8>) -> Next {
-        let end = self.writer.finish();
-        match self.framing {
-            Framing::Measuring(size) => {
-                let mut sending = RdbTransfer::with_framing(Framing::Size(size + end.len()), self.omits_keys);
-                sending.request = Some(BackupRequest::Read(last, 0));
-                return Next::Request(Box::new(sending), Span(0));
+    fn finish(mut self: Box<Self>, last: Position, output: &mut Vec<u8>) -> Next {
+        let (must_restart, next) = (self.writer.must_restart(), self.writer.restarted());
+        let end = std::mem::replace(&mut self.writer, next).finish();
+        self.pass = match self.pass {
+            // The size depends on the format.
+            Pass::Measuring(_) if must_restart && self.end_mark.is_none() => Pass::Measuring(0),
+            Pass::Measuring(size) => Pass::Sending(size + end.len()),
+            Pass::Sending(_) => {
+                output.extend(end.into_iter().chain(self.end_mark.unwrap_or_default().into_bytes()));
+                return Next::Close;
             }
-            Framing::EndMark(mark) => output.extend(end.into_iter().chain(mark.into_bytes())),
-            Framing::Size(_) => output.extend(end),
-        }
-        Next::Close
+        };
+        (self.snapshot, self.has_skipped_members, self.reader) = (None, false, KeyReader::default());
+        self.request = Some(BackupRequest::Read(last, 0));
+        Next::Request(self, Span(0))
     }
 
     fn fail(&self, error: &str) -> Next {
-        let has_sent_nothing = self.snapshot.is_none() || matches!(self.framing, Framing::Measuring(_));
+        let has_sent_nothing = self.snapshot.is_none() || matches!(self.pass, Pass::Measuring(_));
         if has_sent_nothing { Next::Error(error.to_owned()) } else { Next::Close }
     }
 
@@ -164,12 +164,16 @@ impl RdbTransfer {
             snapshot.push(chunk);
         } else {
             self.snapshot = Some(SnapshotStream::open(chunk.to_vec().into()).ok()?);
-            match &self.framing {
-                Framing::EndMark(mark) => output.extend(format!("$EOF:{mark}\r\n").as_bytes()),
-                Framing::Size(size) => output.extend(format!("${size}\r\n").as_bytes()),
-                Framing::Measuring(_) => {}
+            match (self.pass, &self.end_mark) {
+                (Pass::Sending(_), Some(mark)) => output.extend(format!("$EOF:{mark}\r\n").as_bytes()),
+                (Pass::Sending(size), None) => output.extend(format!("${size}\r\n").as_bytes()),
+                (Pass::Measuring(_), _) => {}
             }
         }
+        let mut write = |bytes: &[u8]| match &mut self.pass {
+            Pass::Measuring(size) => *size += bytes.len(),
+            Pass::Sending(_) => output.extend(bytes),
+        };
         let (snapshot, writer, mut block) = (self.snapshot.as_mut()?, &mut self.writer, Vec::new());
         while snapshot.has_next_block() {
             if !snapshot.next_block(&mut block).ok()? {
@@ -178,22 +182,19 @@ impl RdbTransfer {
             if !std::mem::replace(&mut self.has_skipped_members, true) {
                 continue;
             }
-            let mut is_complete = true;
             let read = self.reader.read(&block, |database, keys, key, entry| {
                 let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
-                is_complete &= self.omits_keys
-                    || writer.key(database.number(), key.as_bytes(), expires_at, |give| {
-                        entry.with_value(|value| visit(keys, value, give));
+                if !self.omits_keys {
+                    entry.with_value(|value| {
+                        let (database, name) = (database.number(), key.as_bytes());
+                        writer.key(database, name, expires_at, |give| visit(keys, value, give), &mut write);
                     });
+                }
             });
-            read.ok().filter(|()| is_complete)?;
+            read.ok()?;
             for library in self.reader.take_scripts().iter().flat_map(|it| it.libraries().values()) {
                 writer.function(&library.code);
             }
-        }
-        match &mut self.framing {
-            Framing::Measuring(size) => *size += writer.take().len(),
-            Framing::EndMark(_) | Framing::Size(_) => output.extend(writer.take()),
         }
         Some(true)
     }

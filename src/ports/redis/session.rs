@@ -9,6 +9,7 @@ mod local_login;
 mod modes;
 pub(super) mod replies;
 mod roles;
+mod stand_in;
 mod transaction;
 
 use quorate_base::limits::{BLOCKING_COMMAND_BYTES_MAX, TOKEN_BYTES_MAX};
@@ -63,6 +64,8 @@ pub(super) struct Session {
     pub(super) next_wait: Option<Box<ReplicaWait>>,
     /// The SYNC in progress.
     pub(super) transfer: Option<Box<RdbTransfer>>,
+    /// The number of the request for the RDB file for which a SAVE waits.
+    pub(super) awaited_save: Option<u64>,
     /// The MIGRATE in progress.
     pub(super) migration: Option<Box<Migration>>,
     /// For HOTKEYS: the keys of the commands that have no reply yet, each with its part of the request's
@@ -117,6 +120,7 @@ impl Session {
             questions: Vec::new(),
             next_wait: None,
             transfer: None,
+            awaited_save: None,
             migration: None,
             samples: Vec::new(),
             queue: Vec::new(),
@@ -303,10 +307,7 @@ impl Session {
             Run::Local(_) if self.transaction.is_some() => {
                 self.queue_request(request, LOCAL_REPLY_BYTES, output);
             }
-            Run::Local(run) => {
-                let reply = self.call_for_all_nodes((command, run), words, node);
-                self.write(reply, output);
-            }
+            Run::Local(run) => return self.run_locally((command, run), words, node, output),
             Run::WriteUsers(_) if command.flags.has(Flags::SETS_USER) && self.transaction.is_none() => {
                 self.set_user(command, words, node, batch, output);
             }
@@ -327,6 +328,22 @@ impl Session {
                 self.add_tracked(mark, command, command.arguments(words), node, batch, output);
             }
         }
+        Handled::Done
+    }
+
+    /// Handles a command that this node answers by itself, outside of a transaction.
+    fn run_locally(
+        &mut self,
+        (command, run): (&Command, fn(&mut Call<'_, '_>)),
+        words: &[&[u8]],
+        node: &NodeInfo,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        if let Some(stand_in) = node.modes.stand_in.get().filter(|_| command.name == "save") {
+            return self.save(stand_in, output);
+        }
+        let reply = self.call_for_all_nodes((command, run), words, node);
+        self.write(reply, output);
         Handled::Done
     }
 
@@ -684,6 +701,9 @@ impl Session {
             self.reject(&CommandError::new("No shutdown in progress."), output);
         } else if options.iter().all(|option| matches!(&**option, b"nosave" | b"save" | b"now" | b"force")) {
             node.modes.wants_shutdown.set(true);
+            if let Some(stand_in) = node.modes.stand_in.get() {
+                stand_in.skips_last_save.set(options.iter().any(|option| option == b"nosave"));
+            }
             self.close();
         } else {
             self.reject(&CommandError::syntax(), output);

@@ -14,6 +14,7 @@ use quorate_storage::disk::{Directory, sync_directories_above};
 use quorate_storage::node_files::IDENTITY;
 
 use super::content::{Content, Work};
+use super::file_calls::{if_present, sync};
 use super::layout::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
 use super::new_cluster::FirstState;
 
@@ -138,18 +139,6 @@ fn list(path: &Path) -> Result<Vec<String>, Failure> {
 
 fn exists(path: &Path) -> Result<bool, Failure> {
     path.try_exists().map_err(|error| cannot_open(path, &error))
-}
-
-pub(super) fn sync(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
-}
-
-/// Makes a missing file no error.
-pub(super) fn if_present<T: Default>(result: io::Result<T>) -> io::Result<T> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
-        result => result,
-    }
 }
 
 pub(super) fn cannot_open(path: &Path, error: &io::Error) -> Failure {

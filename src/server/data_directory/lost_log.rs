@@ -23,7 +23,8 @@ use signal_hook::consts::SIGHUP;
 use signal_hook::iterator::Signals;
 
 use super::content::Content;
-use super::filling::{cannot_write, if_present, read_content, sync};
+use super::file_calls::{if_present, sync};
+use super::filling::{cannot_write, read_content};
 use super::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, check_cluster, file_failure, journal};
 use crate::first_start::inquire;
 use crate::service_manager::{ServiceState, notify};

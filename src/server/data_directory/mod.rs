@@ -12,6 +12,7 @@
 
 mod automatic;
 mod content;
+pub(crate) mod file_calls;
 mod filling;
 mod journal;
 mod layout;

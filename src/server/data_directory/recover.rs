@@ -24,7 +24,8 @@ use quorate_storage::node_files::{IDENTITY, NodeFiles, NodeIdentity, PEERS, SUCC
 use quorate_store::{Rule, Store, SupportedVersions};
 
 use super::content::{Content, Work};
-use super::filling::{cannot_write, if_present, read_content, sync};
+use super::file_calls::{if_present, sync};
+use super::filling::{cannot_write, read_content};
 use super::new_cluster::{FirstState, succession_warning};
 use super::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, file_failure, open_storage};
 

@@ -33,7 +33,7 @@ pub(crate) fn measure(data: &Path, plenty: u64) -> DiskSpace {
 }
 
 /// The room if there were no other files, in bytes; 0 if that is unknown.
-pub(super) fn file_system_bytes(data: &Path) -> u64 {
+pub(crate) fn file_system_bytes(data: &Path) -> u64 {
     statvfs(data).map_or(0, |found| {
         let reserved = found.f_bfree.saturating_sub(found.f_bavail);
         found.f_blocks.saturating_sub(reserved).saturating_mul(found.f_frsize)

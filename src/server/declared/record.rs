@@ -84,7 +84,7 @@ impl Record {
 }
 
 /// Writes a file durably, and completely or not at all. An existing one keeps its permissions.
-pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let directory = path.parent().ok_or(io::ErrorKind::IsADirectory)?;
     let mut file = NamedTempFile::new_in(directory)?;
     // With another group, the same permissions would open the file to other users.

@@ -52,6 +52,7 @@ pub fn read_for_redis(
     if let Some(message) = settings.missing_secret() {
         return Err(usage(message));
     }
+    settings.binds_like_redis = directives.iter().any(|(name, _)| name == "client");
     settings.join = (has_address || joins) && !settings.auto_membership;
     if !has_address && !joins {
         settings.peer.clear();

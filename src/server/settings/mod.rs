@@ -48,6 +48,8 @@ pub struct Settings {
     /// The data directory.
     pub data: String,
     pub(super) client: Vec<Address>,
+    /// Whether `client` comes from directives of Redis, where `::` stands only for IPv6.
+    pub(super) binds_like_redis: bool,
     /// The role of each address in `client`.
     client_roles: Vec<ListenerRole>,
     pub(super) redis_version: String,

@@ -20,7 +20,7 @@ const WORD_FRAME_BYTES: usize = 7;
 impl Session {
     /// Handles a command with [`Session::handle`]. During a pause, the command is deferred. Its reply is
     /// dropped if the client wants none.
-    pub(crate) fn receive(
+    pub(super) fn receive_in_modes(
         &mut self,
         request: Request<'_>,
         node: &NodeInfo,

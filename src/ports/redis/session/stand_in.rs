@@ -1,0 +1,71 @@
+//! What differs on a node that runs as `redis-server`: SAVE waits for its file, and commands can be renamed.
+
+use quorate_commands::{CommandError, NodeInfo, StandIn};
+use quorate_group::ClientBatch;
+use quorate_wire::resp::{OwnedRequest, Request};
+
+use super::{Handled, Session};
+
+impl Session {
+    /// Handles a request, in which a command has the name that `rename-command` has given it.
+    pub(crate) fn receive(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        let Some(stand_in) = node.modes.stand_in.get() else {
+            return self.receive_in_modes(request, node, batch, output);
+        };
+        let handled = match with_original_names(request, &stand_in.renamed) {
+            Ok(original) => {
+                let request = original.as_ref().map_or(request, OwnedRequest::view);
+                self.receive_in_modes(request, node, batch, output)
+            }
+            Err(error) => {
+                self.last_command = None;
+                self.write_wanted(output, |session, output| session.reject(&error, output));
+                Handled::Done
+            }
+        };
+        self.awaited_save.take_if(|_| handled != Handled::Deferred);
+        handled
+    }
+
+    /// `SAVE`, which is deferred until the file is written.
+    pub(super) fn save(&mut self, stand_in: &StandIn, output: &mut Vec<u8>) -> Handled {
+        let awaited = *self.awaited_save.get_or_insert_with(|| stand_in.request_save());
+        if stand_in.finished.get() < awaited {
+            return Handled::Deferred;
+        }
+        match &*stand_in.error.borrow() {
+            Some(error) => self.reply(output, |writer| writer.error(&format!("ERR {error}"))),
+            None => self.reply_ok(output),
+        }
+        Handled::Done
+    }
+}
+
+/// The request with the names in the table of commands; `None` if it has these already.
+fn with_original_names(
+    request: Request<'_>,
+    renamed: &[[Vec<u8>; 2]],
+) -> Result<Option<OwnedRequest>, CommandError> {
+    let mut words: Option<Vec<&[u8]>> = None;
+    // `ONCE token command` has a second name.
+    for at in [0, 2] {
+        let Some(mut name) = request.get(at) else { break };
+        if let Some([old, _]) = renamed.iter().find(|[_, new]| new.eq_ignore_ascii_case(name)) {
+            name = old;
+            words.get_or_insert_with(|| request.iter().collect())[at] = old;
+        } else if renamed.iter().any(|[old, _]| old.eq_ignore_ascii_case(name)) {
+            let name = name.escape_ascii();
+            return Err(CommandError::new(&format!("unknown command '{name}', with args beginning with: ")));
+        }
+        if !name.eq_ignore_ascii_case(b"once") {
+            break;
+        }
+    }
+    Ok(words.and_then(|words| OwnedRequest::new(&words)))
+}

@@ -1,0 +1,387 @@
+//! Writes the RDB file at SAVE and BGSAVE, at the points of the setting `save`, and at a clean stop.
+//!
+//! A running node takes a snapshot, which another thread converts. If that is impossible, and at the stop,
+//! the node thread writes the file from the store.
+//!
+//! A file of another author is probably meant for the next start. Only SAVE and BGSAVE replace it.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+
+use log::{info, warn};
+use quorate_base::time::{Instant, Now, Span, WallClock};
+use quorate_commands::{Condition, SavePoint, SharedModes, StandIn};
+use quorate_node::Node;
+use quorate_raft::Index;
+use quorate_runtime::file_call;
+use quorate_store::Database;
+
+use super::fit::room_for;
+use super::output::{Target, duplicate, shares_disk};
+use super::volume::{Author, Stop, Volume};
+use crate::data_directory::{SNAPSHOT_DIRECTORY, space};
+
+/// The time between two steps while a file is being written, and at other times.
+const BUSY_INTERVAL: Span = Span::milliseconds(5);
+const IDLE_INTERVAL: Span = Span::milliseconds(1_000);
+
+/// After a failure, the setting `save` has no effect for this time.
+const FAILURE_PAUSE: Span = Span::milliseconds(60_000);
+
+/// A client may still be writing the file of a SYNC for this time after the node has sent it.
+const TRANSFER_DELAY: Span = Span::milliseconds(1_000);
+
+/// A value in a snapshot may have the free memory divided by this: it is read, loaded and encoded.
+const VALUE_DIVISOR: usize = 4;
+
+/// How a node takes the place of Redis.
+#[derive(Debug)]
+pub struct Replacement {
+    /// The files.
+    pub volume: Volume,
+    /// Whether the replaced server is Valkey.
+    pub is_valkey: bool,
+    /// Whether the node has no peers.
+    pub is_alone: bool,
+    /// Whether the node stops as soon as it has its data.
+    pub saves_only: bool,
+    /// The setting `save`.
+    pub save_points: Vec<SavePoint>,
+    /// See [`StandIn::renamed`].
+    pub renamed: Vec<[Vec<u8>; 2]>,
+}
+
+/// The part of the event loop that writes the file.
+pub(crate) struct RdbSaver {
+    setup: Replacement,
+    modes: SharedModes,
+    save: Option<Save>,
+    next_step: Instant,
+    /// When the last save has ended, or the node was started.
+    ended_at: Instant,
+    /// The end of the log at the start. Before it is applied, the store can lack confirmed writes.
+    recovered: Index,
+    /// The revision of the keys after the last turn.
+    revision: u64,
+    /// When they last changed. `None`: during a SYNC, so a later file can still lack that change.
+    changed_at: Option<WallClock>,
+    /// The last turn with a SYNC.
+    transfer_at: Option<Instant>,
+    /// The number of SYNCs after the last turn.
+    transfers: usize,
+    /// The path and the inode of a file that `redis-cli --rdb` is about to rename to the RDB file.
+    download: Option<(PathBuf, u64)>,
+    /// The size of the keys for which the disk has had room beside the file, in bytes.
+    checked_key_bytes: u64,
+}
+
+/// A save in progress.
+struct Save {
+    /// The number of the last request that it fulfils.
+    request: u64,
+    /// The changes that the previous file lacks, and this one has.
+    changes: u64,
+    /// Whether no client has requested it.
+    is_automatic: bool,
+    stage: SaveStage,
+}
+
+enum SaveStage {
+    /// A snapshot must include this entry.
+    Snapshot(Index),
+    /// A thread converts the snapshot, until the flag is set.
+    Conversion(JoinHandle<io::Result<()>>, Arc<AtomicBool>),
+}
+
+impl RdbSaver {
+    /// Called before the first turn of the node.
+    pub(crate) fn start(setup: Replacement, node: &Node, now: Now) -> io::Result<RdbSaver> {
+        let (volume, modes) = (&setup.volume, node.ports.redis.state().modes);
+        let file_name = volume.dump.strip_prefix(&volume.directory).unwrap_or(&volume.dump);
+        modes.stand_in.get_or_init(|| StandIn {
+            directory: volume.directory.display().to_string(),
+            file_name: file_name.display().to_string(),
+            is_valkey: setup.is_valkey,
+            renamed: setup.renamed.clone(),
+            save_points: setup.save_points.clone().into(),
+            saved_at: now.wall.into(),
+            changes: u64::from(volume.last_stop() != Some(Stop::Saved)).into(),
+            ..StandIn::default()
+        });
+        volume.begin()?;
+        Ok(RdbSaver {
+            setup,
+            modes,
+            save: None,
+            next_step: now.monotonic,
+            ended_at: now.monotonic,
+            recovered: node.group.status().last.index,
+            revision: revision(node),
+            changed_at: Some(now.wall),
+            transfer_at: None,
+            transfers: 0,
+            download: None,
+            checked_key_bytes: 0,
+        })
+    }
+
+    fn shared(&self) -> &StandIn {
+        self.modes.stand_in.get().expect("it was set at the start")
+    }
+
+    /// When [`RdbSaver::after_turn`] has work.
+    pub(crate) fn deadline(&self) -> Instant {
+        self.next_step
+    }
+
+    /// Counts the changes, and begins or continues a save.
+    pub(crate) fn after_turn(&mut self, now: Now, node: &mut Node) {
+        self.watch_transfers(now.monotonic);
+        let changes = revision(node).saturating_sub(self.revision);
+        if changes > 0 {
+            self.revision += changes;
+            self.shared().changes.update(|earlier| earlier + changes);
+            let is_transferring = self.transfer_at.is_some_and(|at| now.monotonic < at + TRANSFER_DELAY);
+            self.changed_at = (!is_transferring).then_some(now.wall);
+        }
+        if now.monotonic < self.next_step && self.save.is_some() == self.shared().is_saving() {
+            return;
+        }
+        if self.setup.saves_only && !node.is_shutting_down() {
+            let has_caught_up = node.group.status().applied > self.recovered;
+            self.modes.wants_shutdown.set(has_caught_up || !is_serving(now, node));
+        }
+        match self.save.take() {
+            Some(save) => self.advance(save, now, node),
+            None => self.begin_if_due(now, node),
+        }
+        let is_busy = self.shared().is_saving() || self.download.is_some() || self.setup.saves_only;
+        self.next_step = now.monotonic + if is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL };
+    }
+
+    /// `redis-cli --rdb dump.rdb` in the node's directory is a backup, which the next start must not take
+    /// for a restore. Our `redis-cli` creates its unfinished file before it sends SYNC.
+    fn watch_transfers(&mut self, now: Instant) {
+        let transfers = Arc::strong_count(&self.shared().transfers) - 1;
+        if transfers > self.transfers {
+            let is_download = |path: &PathBuf| {
+                path.extension().is_some_and(|it| it == "unfinished")
+                    && path.with_extension("").with_extension("") == self.setup.volume.dump
+            };
+            let newest = file_call(|| {
+                let files = fs::read_dir(&self.setup.volume.directory).ok()?.flatten().map(|it| it.path());
+                let found = files.filter(is_download).filter_map(|path| Some((path.metadata().ok()?, path)));
+                found.max_by_key(|(file, _)| file.modified().ok())
+            });
+            (self.download, self.next_step) = (newest.map(|(file, path)| (path, file.ino())), now);
+        }
+        if transfers.max(self.transfers) > 0 {
+            self.transfer_at = Some(now);
+        }
+        self.transfers = transfers;
+    }
+
+    fn adopt_download(&mut self, now: Instant) {
+        let volume = &self.setup.volume;
+        let is_abandoned = self.transfer_at.is_some_and(|at| now > at + FAILURE_PAUSE);
+        if let Some((_, inode)) = self.download.take_if(|(path, _)| is_abandoned || !path.exists())
+            && volume.dump.metadata().is_ok_and(|file| file.ino() == inode)
+            && let Err(error) = volume.adopt_dump()
+        {
+            warn!("cannot record that {} is a backup: {error}", volume.dump.display());
+        }
+    }
+
+    /// Deletes the node's own file when the keys have grown so much that its snapshots need the space.
+    fn release_space(&mut self, key_bytes: u64) {
+        let (volume, needed) = (&self.setup.volume, room_for(key_bytes));
+        if key_bytes <= self.checked_key_bytes + self.checked_key_bytes / 64 {
+            return;
+        }
+        self.checked_key_bytes = key_bytes;
+        if (1..needed).contains(&space::measure(&volume.data, needed).room())
+            && shares_disk(volume)
+            && matches!(volume.author(&volume.dump), Ok(Some(Author::Node)))
+            && fs::remove_file(&volume.dump).is_ok()
+        {
+            let text = format!("deleted {}, because the node needs its disk space", volume.dump.display());
+            warn!("{text}");
+            self.shared().error.replace(Some(text));
+        }
+    }
+
+    fn begin_if_due(&mut self, now: Now, node: &mut Node) {
+        file_call(|| {
+            self.adopt_download(now.monotonic);
+            self.release_space(key_bytes(node));
+        });
+        let (shared, age) = (self.shared(), now.monotonic - self.ended_at);
+        let (changes, is_automatic) = (shared.changes.get(), !shared.is_saving());
+        let is_reached = |it: &SavePoint| age.0 / 1_000_000 >= it.seconds && changes >= it.changes.max(1);
+        let may_try =
+            !shared.file_name.is_empty() && (shared.error.borrow().is_none() || age >= FAILURE_PAUSE);
+        if !is_automatic || may_try && shared.save_points.borrow().iter().any(is_reached) {
+            let stage = SaveStage::Snapshot(node.group.status().applied);
+            self.save = Some(Save { request: shared.request_save(), changes, is_automatic, stage });
+            self.checked_key_bytes = key_bytes(node);
+            node.request_snapshot(now);
+        }
+    }
+
+    fn advance(&mut self, save: Save, now: Now, node: &mut Node) {
+        let Save { request, changes, is_automatic, stage } = save;
+        let next = match stage {
+            SaveStage::Snapshot(index) => self.await_snapshot(index, is_automatic, now, node).map(Some),
+            SaveStage::Conversion(thread, _) if thread.is_finished() => {
+                thread.join().expect("a panic ends the process").map(|()| None)
+            }
+            stage @ SaveStage::Conversion(..) => Ok(Some(stage)),
+        };
+        // A member that pauses can cause an election, so it does so only for a client.
+        let may_pause = self.setup.is_alone || !is_automatic;
+        let result = match next {
+            Ok(Some(stage)) => return self.save = Some(Save { request, changes, is_automatic, stage }),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted && may_pause => {
+                warn!("clients wait while the RDB file is written: {error}");
+                let target = self.target(key_bytes(node));
+                let written =
+                    self.check_store(now, node).and_then(|()| target.write_store(node.group.store()));
+                complete(&target.volume, written, is_automatic, false)
+            }
+            ended => ended.map(drop),
+        };
+        self.ended_at = now.monotonic;
+        let shared = self.shared();
+        if result.is_ok() {
+            shared.saved_at.set(now.wall);
+            shared.changes.update(|all| all - changes);
+        }
+        shared.error.replace(result.err().map(|error| self.describe(&error)).inspect(|it| warn!("{it}")));
+        shared.finished.set(request);
+    }
+
+    fn await_snapshot(
+        &self,
+        index: Index,
+        is_automatic: bool,
+        now: Now,
+        node: &mut Node,
+    ) -> io::Result<SaveStage> {
+        self.check_store(now, node)?;
+        let (newest, snapshots) = (node.group.status().snapshot, node.info(now).persistence);
+        if newest < index {
+            if snapshots.has_failed_to_save {
+                return Err(io::Error::other("the disk has no space for a snapshot"));
+            } else if !snapshots.is_taking_snapshot {
+                node.request_snapshot(now);
+            }
+            return Ok(SaveStage::Snapshot(index));
+        }
+        let (target, value_bytes_max) =
+            (self.target(key_bytes(node)), node.group.pool().spare() / VALUE_DIVISOR);
+        let flag = Arc::new(AtomicBool::new(false));
+        let is_cancelled = Arc::clone(&flag);
+        let thread = thread::Builder::new().name("rdb file".to_owned()).spawn(move || {
+            let missing = || io::Error::new(io::ErrorKind::Interrupted, "the snapshot was deleted");
+            let snapshot = open_snapshot(&target.volume, newest).ok_or_else(missing)?;
+            let written = target.write_snapshot(&snapshot, value_bytes_max, &is_cancelled);
+            crate::allocator::return_own_memory();
+            complete(&target.volume, written, is_automatic, false)
+        })?;
+        Ok(SaveStage::Conversion(thread, flag))
+    }
+
+    /// Fails if the store must not get into a file.
+    fn check_store(&self, now: Now, node: &mut Node) -> io::Result<()> {
+        let needed = if self.setup.is_alone { self.recovered } else { Index(1) };
+        match node.group.status().applied >= needed && is_serving(now, node) {
+            true => Ok(()),
+            false => Err(io::Error::other("this node has not executed its log")),
+        }
+    }
+
+    fn target(&self, key_bytes: u64) -> Target {
+        Target { volume: self.setup.volume.clone(), is_valkey: self.setup.is_valkey, key_bytes }
+    }
+
+    fn describe(&self, error: &io::Error) -> String {
+        format!("cannot save {}: {error}", self.setup.volume.dump.display())
+    }
+
+    /// Called after the last turn of a node that has shut down.
+    pub(crate) fn stop(mut self, now: Now, node: &mut Node) -> io::Result<()> {
+        if let Some(Save { stage: SaveStage::Conversion(thread, is_cancelled), .. }) = self.save.take() {
+            is_cancelled.store(true, Ordering::Relaxed);
+            // No client waits for the result any more.
+            drop(thread.join());
+        }
+        self.adopt_download(now.monotonic);
+        self.save_last(now, node).map_err(|error| {
+            let (text, data) = (self.describe(&error), self.setup.volume.data.display());
+            io::Error::other(format!("{text}. All writes are in {data}, but a Redis would not have them"))
+        })
+    }
+
+    fn save_last(&self, now: Now, node: &mut Node) -> io::Result<()> {
+        let volume = &self.setup.volume;
+        let mark = |is_saved| if self.setup.is_alone { volume.mark_stop(is_saved) } else { Ok(()) };
+        volume.put_guard_back()?;
+        if volume.manifest.exists() || volume.author(&volume.append_only_file)? == Some(Author::Other) {
+            return Err(io::Error::other("another program has put append-only files beside it"));
+        }
+        if volume.author(&volume.dump)? == Some(Author::Other) {
+            let file = volume.dump.metadata()?;
+            let placed_at = (file.ctime() * 1_000 + file.ctime_nsec() / 1_000_000).unsigned_abs();
+            if self.changed_at.is_none_or(|at| at.0 >= placed_at) {
+                return Err(io::Error::other("another program has put that file there, and it lacks writes"));
+            }
+            warn!("another program has put {} there; it stays for the next start", volume.dump.display());
+            return mark(false);
+        }
+        if self.shared().skips_last_save.get() || volume.dump.is_dir() && !volume.is_append_only {
+            return mark(false);
+        }
+        self.check_store(now, node)?;
+        // The file may take the space for snapshots: the next start deletes it then.
+        complete(volume, self.target(0).write_store(node.group.store()), true, true)?;
+        mark(true)
+    }
+}
+
+/// Publishes a file that was written for these servers, or removes what a failure has left.
+fn complete(volume: &Volume, written: io::Result<&str>, is_automatic: bool, is_last: bool) -> io::Result<()> {
+    let published = written.and_then(|readers| {
+        if is_automatic && volume.author(&volume.dump)? == Some(Author::Other) {
+            return Err(io::Error::other("another program has put that file there; SAVE replaces it"));
+        }
+        volume.publish(is_last, |path| duplicate(volume, path))?;
+        info!("DB saved on disk: {}, for at least {readers}", volume.dump.display());
+        Ok(())
+    });
+    published.inspect_err(|_| volume.remove_unfinished())
+}
+
+/// Opens the snapshot that ends with this entry; see docs/internals/disk-format.md.
+fn open_snapshot(volume: &Volume, last: Index) -> Option<File> {
+    let start = format!("{:016x}-", last.0);
+    let mut files = fs::read_dir(volume.data.join(SNAPSHOT_DIRECTORY)).ok()?.flatten();
+    let is_wanted = |name: &str| name.starts_with(&start) && name.ends_with("snapshot");
+    File::open(files.find(|file| is_wanted(&file.file_name().to_string_lossy()))?.path()).ok()
+}
+
+fn is_serving(now: Now, node: &mut Node) -> bool {
+    node.info(now).health.condition == Condition::Serving
+}
+
+fn revision(node: &Node) -> u64 {
+    node.group.store().databases().get(Database::default()).revision().0
+}
+
+fn key_bytes(node: &Node) -> u64 {
+    node.group.store().databases().memory() as u64
+}

@@ -1,0 +1,67 @@
+//! What administrators of Redis are used to.
+
+use std::fs;
+use std::net::{TcpListener, TcpStream};
+
+use super::{Reply, Volume, run};
+
+#[test]
+fn a_renamed_command_has_only_its_new_name() {
+    let volume = Volume::new("redis-renamed");
+    let (_server, mut client) = volume.start("--rename-command CONFIG hidden --rename-command flushall WIPE");
+    for line in ["config get dir", "FLUSHALL", "ONCE token FlushAll"] {
+        assert!(run(&mut client, line).is_error("ERR unknown command"), "{line}");
+    }
+    for line in ["HIDDEN SET timeout 900", "ONCE token wipe", "SET a flushall", "MULTI"] {
+        assert_eq!(run(&mut client, line), Reply::ok(), "{line}");
+    }
+    run(&mut client, "wipe");
+    assert_eq!(run(&mut client, "EXEC"), Reply::Array(vec![Reply::ok()]));
+    assert_eq!(volume.cli("dbsize").1, "0\n");
+    assert!(volume.log().contains("scripts still call flushall") && !volume.log().contains("hidden"));
+}
+
+#[test]
+fn the_address_for_all_of_ipv6_leaves_ipv4_to_others() {
+    if TcpListener::bind("[::1]:0").is_err() {
+        return eprintln!("skipped: this machine has no IPv6");
+    }
+    let (volume, other) = (Volume::new("redis-ipv6"), TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let port = other.local_addr().expect("it listens").port();
+    let _running = volume.start(&format!("--bind :: --port {port}"));
+    assert!(TcpStream::connect(("::1", port)).is_ok());
+}
+
+#[test]
+fn the_log_continues_in_a_new_file_after_a_rotation() {
+    let volume = Volume::new("redis-logrotate");
+    let (_server, mut client) = volume.start("--logfile log");
+    fs::rename(volume.path("log"), volume.path("log.1")).expect("it exists");
+    assert_eq!(run(&mut client, "SAVE"), Reply::ok());
+    assert!(fs::read_to_string(volume.path("log")).expect("it is new").contains("DB saved on disk"));
+}
+
+#[test]
+fn redis_cli_has_its_formats_and_reports() {
+    let volume = Volume::new("redis-reports");
+    let (_server, mut client) = volume.start("");
+    for line in ["SET a x\"\né", "HSET h f v", "ZADD z 1.5 m", "RPUSH long 1 2", "RPUSH short 1"] {
+        run(&mut client, line);
+    }
+    for (line, expected) in [
+        ("--csv mget a b", r#""x\"\n\xc3\xa9",NULL"#),
+        ("--csv incr a", r#"ERROR,"ERR value is not an integer or out of range""#),
+        ("--json mget a b", r#"["x\"\né",null]"#),
+        ("--json hgetall h", r#"{"f":"v"}"#),
+        ("-2 --json hgetall h", r#"["f","v"]"#),
+        ("--json zrange z 0 -1 withscores", r#"[["m",1.5]]"#),
+        ("--bigkeys --count 2", r#"Biggest   list found "long" has 2 items"#),
+        ("--bigkeys", "2 lists with 3 items (40.00% of keys, avg size 1.50)"),
+    ] {
+        let output = volume.cli(line);
+        assert!(output.1.lines().any(|it| it == expected), "{line}: {output:?}");
+    }
+    assert_eq!(volume.cli("--latency -i 0.02").1.split_whitespace().flat_map(str::parse::<f64>).count(), 4);
+    let _statistics = volume.spawn("redis-cli", "-s s --stat -i 0.02", "");
+    super::wait_until("it has counted the keys twice", || volume.log().matches("\n5  ").count() > 1);
+}

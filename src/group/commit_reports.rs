@@ -6,11 +6,11 @@
 //! counts as damaged.
 //!
 //! A copy from a time when the node was the only voter needs no votes, and may have continued by itself. Its
-//! log is then long enough, but lacks the members that have joined since. It yields to them.
+//! log then lacks the members that have joined since, and cannot get their entries. It yields to them.
 
 use quorate_base::identity::Incarnation;
 use quorate_base::time::Instant;
-use quorate_raft::NodeId;
+use quorate_raft::{InvalidMessage, NodeId, Position};
 use quorate_store::Rule;
 
 use crate::group::send_if_supported;
@@ -58,14 +58,28 @@ impl Group {
         if report.directory != own {
             return;
         }
-        let should_know = report.is_in_roster && self.replica.status().last >= report.commit;
-        if should_know && !self.is_superseded() && Roster::of(self.replica.membership()).has_never_had(from) {
-            self.succession.supersede(&format!("node {}", from.0));
-            self.file_checks.notices.push(Notice::ContinuedOlderCopy { member: from });
+        if report.is_in_roster && Roster::of(self.replica.membership()).has_never_had(from) {
+            self.succession.unknown_member = Some((from, report.commit));
+            self.yield_to_unknown_member();
         }
         self.replica.record_commit(now, report.commit);
         if self.replica.status().last.index < report.acknowledged && !self.lacks_entries() {
             self.record_older_copy(now, report.commit);
+        }
+    }
+
+    /// Supersedes this node if its log can no longer get the entry that added a member which has reported.
+    pub(crate) fn yield_to_unknown_member(&mut self) {
+        let is_conflict = |reason| matches!(reason, InvalidMessage::ReplacesCommitted(_));
+        let is_decided = |(_, commit): &mut (NodeId, Position)| {
+            self.replica.status().last >= *commit || self.output.invalid.iter().any(|it| is_conflict(it.1))
+        };
+        if let Some((member, _)) = self.succession.unknown_member.take_if(is_decided)
+            && !self.is_superseded()
+            && Roster::of(self.replica.membership()).has_never_had(member)
+        {
+            self.succession.supersede(&format!("node {}", member.0));
+            self.file_checks.notices.push(Notice::ContinuedOlderCopy { member });
         }
     }
 }

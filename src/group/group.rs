@@ -646,6 +646,7 @@ impl Group {
         self.update_records(now.monotonic, peers);
         // A node that was down when it was removed does not know it.
         self.removed_candidates.drain(..).for_each(|(node, index)| peers.report_removal(node, index));
+        self.yield_to_unknown_member();
         for (from, reason) in self.output.invalid.drain(..) {
             peers.reject_sender(from, &format!("invalid message: {reason}"));
         }

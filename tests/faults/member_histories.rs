@@ -168,7 +168,17 @@ fn a_volume_that_returns_to_a_new_cluster_is_reported() {
 
 #[test]
 fn a_copy_that_has_continued_alone_yields_to_the_later_members() {
-    let mut nodes = Nodes::new("lone-copy", 1).with_election_timeout(400).started();
+    continue_alone("lone-copy", 4, 0);
+}
+
+#[test]
+fn a_copy_that_has_continued_alone_yields_to_members_with_a_higher_term() {
+    continue_alone("lone-copy-behind", 2, 3);
+}
+
+/// Node 1 has some terms on a copy from before the others joined. Then these have some without it.
+fn continue_alone(name: &str, terms_of_copy: usize, terms_of_others: usize) {
+    let mut nodes = Nodes::new(name, 1).with_election_timeout(400).started();
     replicate(&nodes, 1, "k", "v");
     nodes.kill(1);
     nodes.copy_data(1);
@@ -179,11 +189,15 @@ fn a_copy_that_has_continued_alone_yields_to_the_later_members() {
     replicate(&nodes, 1, "k", "of three");
     (2..=3).for_each(|id| nodes.kill(id));
     roll_back(&mut nodes, 1);
-    // This gives it the higher term.
-    for _ in 0..4 {
+    for _ in 0..terms_of_copy {
         nodes.restart(1);
         replicate(&nodes, 1, "k", "of one");
         nodes.kill(1);
+    }
+    for _ in 0..terms_of_others {
+        (2..=3).for_each(|id| nodes.start(id, &[]));
+        wait_until("a write works", || nodes.client(2).run(&["SET", "k", "of three"]) == Reply::ok());
+        (2..=3).for_each(|id| nodes.kill(id));
     }
     nodes.restart(1);
     (2..=3).for_each(|id| nodes.start(id, &[]));

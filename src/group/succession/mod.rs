@@ -20,7 +20,7 @@ use probe::{Probe, Purpose};
 use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Span};
 use quorate_net::Address;
-use quorate_raft::NodeId;
+use quorate_raft::{NodeId, Position};
 
 use crate::auto_membership::Question;
 use crate::peers::ClusterKey;
@@ -54,6 +54,8 @@ struct Search {
 /// What a node knows about other clusters at the addresses of its own.
 #[derive(Debug)]
 pub(crate) struct Succession {
+    /// A member that the log of this node does not know yet, and the commit that it has reported (R41).
+    pub(crate) unknown_member: Option<(NodeId, Position)>,
     searches: BTreeMap<Target, Search>,
     /// The time between two probes for a target.
     interval: Span,
@@ -73,7 +75,14 @@ impl Search {
 impl Succession {
     pub(crate) fn new(seed: u64) -> Succession {
         let (searches, prng) = (BTreeMap::new(), Prng::new(seed.rotate_left(32)));
-        Succession { searches, interval: ANSWER_TIMEOUT, successor: None, store_at: None, prng }
+        Succession {
+            unknown_member: None,
+            searches,
+            interval: ANSWER_TIMEOUT,
+            successor: None,
+            store_at: None,
+            prng,
+        }
     }
 
     pub(crate) fn is_superseded(&self) -> bool {

@@ -412,7 +412,9 @@ impl Change {
             Change::Internal(name, value) => drop(node.modes.internals.borrow_mut().insert(name, value)),
             Change::OutputLimits(limits) => node.modes.output_limits.set(limits),
             Change::SavePoints(points) => {
-                drop(node.modes.stand_in.get().map(|it| it.save_points.replace(points)))
+                if let Some(stand_in) = node.modes.stand_in.get() {
+                    stand_in.save_points.replace(points);
+                }
             }
             Change::None => {}
         }

@@ -79,7 +79,7 @@ impl Outline {
         visit(&mut |part| {
             match part {
                 Part::String(bytes) | Part::Element(bytes) | Part::Member(bytes) => {
-                    write_string(bytes, output)
+                    write_string(bytes, output);
                 }
                 Part::ScoredMember(member, score) => {
                     write_string(member, output);

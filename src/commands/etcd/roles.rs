@@ -78,7 +78,7 @@ impl AuthChange {
                 Ok(())
             }
             AuthChange::ChangePassword(hash) => change_user(users, name, |user| {
-                (user.needs_no_password, user.passwords) = (false, vec![hash])
+                (user.needs_no_password, user.passwords) = (false, vec![hash]);
             }),
             AuthChange::GrantRole(role) => grant_role(users, name, &role),
             AuthChange::RevokeRole(role) if is_last_administrator && *role == *ROOT => Err(LOCKOUT),

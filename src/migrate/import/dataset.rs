@@ -160,7 +160,7 @@ impl Dataset {
                 sink.add_value(&mut |give| {
                     let mut add = |part: &Part<'_>| match part.clone() {
                         Part::Field(field, value, time) => {
-                            give(Part::Field(field, value, time.map(real_time)))
+                            give(Part::Field(field, value, time.map(real_time)));
                         }
                         other => give(other),
                     };

@@ -87,9 +87,9 @@ impl Target {
                 let (mut written, mut has_strings) = (Ok(()), false);
                 let read = reader.read(&block, |database, keys, key, entry| {
                     if entry.is_collection() {
-                        value_bytes = 0
+                        value_bytes = 0;
                     } else {
-                        has_strings = true
+                        has_strings = true;
                     }
                     if written.is_ok() {
                         written = output.key(database, keys, key.as_bytes(), entry);

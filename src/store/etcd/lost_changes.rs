@@ -67,10 +67,10 @@ impl LostChanges {
         let start = prefix(&change.key);
         let (before, next) = (self.at(&start), Bytes::from([&start, &[0][..]].concat()));
         if !self.segments.contains_key(&next) {
-            self.set(next, before);
+            self.set(&next, before);
         }
         let deletion = if change.new.is_none() { change.revision } else { 0 };
-        self.set(start, before.join(Losses { change: change.revision, deletion }));
+        self.set(&start, before.join(Losses { change: change.revision, deletion }));
         if self.segments.len() > SEGMENTS_MAX {
             self.halve();
         }
@@ -97,9 +97,9 @@ impl LostChanges {
         self.segments.range::<Bytes, _>(..=key).next_back().map(|(_, losses)| *losses).unwrap_or_default()
     }
 
-    fn set(&mut self, start: Bytes, losses: Losses) {
-        let old = self.segments.insert(start.clone(), losses).map_or(0, |old| old.digest(&start));
-        self.digest = self.digest.wrapping_sub(old).wrapping_add(losses.digest(&start));
+    fn set(&mut self, start: &Bytes, losses: Losses) {
+        let old = self.segments.insert(start.clone(), losses).map_or(0, |old| old.digest(start));
+        self.digest = self.digest.wrapping_sub(old).wrapping_add(losses.digest(start));
     }
 
     /// Joins half of the segments with their predecessors: those for which the result has the longest prefix.

@@ -132,7 +132,7 @@ impl EtcdKeys {
                 }
             }
             Part::Losses(requested, lost) => {
-                self.history.replicate_losses(requested, lost.into_iter().collect())
+                self.history.replicate_losses(requested, lost.into_iter().collect());
             }
             Part::Times(times) => self.history.set_times(times),
             Part::Changes(changes) => {

@@ -9,7 +9,7 @@ named! {
     HangingNode = "hanging-node",
     /// The run ends, because a majority of the members has lost its disks or does not start.
     MajorityLost = "majority-lost",
-    /// An administrator completes the setting `peers` of a damaged node, because there is no leader to call it.
+    /// An administrator completes the setting `peers` of a damaged node, because no leader can call it.
     AddressesLost = "addresses-lost",
     /// Empty nodes create another cluster while no member with data can reach them.
     AllPeersEmpty = "all-peers-empty",

@@ -11,7 +11,7 @@
 //!
 //! The configuration has the addresses of founders only in its [`Roster`], from cluster version 8 on. They
 //! count where the settings have none: copies of the directories with other addresses must not call the
-//! original cluster. Without a roster, a leader that has joined later finds a founder through the last source.
+//! original cluster. Without a roster, a leader that joined later finds a founder through the last source.
 
 use std::collections::BTreeMap;
 

@@ -23,7 +23,7 @@ use quorate_store::Database;
 
 use super::fit::room_for;
 use super::output::{Target, duplicate, shares_disk};
-use super::volume::{Author, Stop, Volume};
+use super::volume::{Author, Header, Stop, Volume};
 use crate::data_directory::{SNAPSHOT_DIRECTORY, space};
 
 /// The time between two steps while a file is being written, and at other times.
@@ -35,6 +35,9 @@ const FAILURE_PAUSE: Span = Span::milliseconds(60_000);
 
 /// A client may still be writing the file of a SYNC for this time after the node has sent it.
 const TRANSFER_DELAY: Span = Span::milliseconds(1_000);
+
+/// An export that appears within this time of a SYNC can be its result.
+const BACKUP_DELAY_MILLISECONDS: u64 = 10_000;
 
 /// A value in a snapshot may have the free memory divided by this: it is read, loaded and encoded.
 const VALUE_DIVISOR: usize = 4;
@@ -71,7 +74,9 @@ pub(crate) struct RdbSaver {
     /// When they last changed. `None`: during a SYNC, so a later file can still lack that change.
     changed_at: Option<WallClock>,
     /// The last turn with a SYNC.
-    transfer_at: Option<Instant>,
+    transfer_at: Option<Now>,
+    /// The result of [`placed_at`] for the last file that [`RdbSaver::adopt_outdated`] has examined.
+    examined: u64,
     /// The number of SYNCs after the last turn.
     transfers: usize,
     /// The path and the inode of a file that `redis-cli --rdb` is about to rename to the RDB file.
@@ -124,6 +129,7 @@ impl RdbSaver {
             revision: revision(node),
             changed_at: Some(now.wall),
             transfer_at: None,
+            examined: 0,
             transfers: 0,
             download: None,
             checked_key_bytes: 0,
@@ -141,12 +147,13 @@ impl RdbSaver {
 
     /// Counts the changes, and begins or continues a save.
     pub(crate) fn after_turn(&mut self, now: Now, node: &mut Node) {
-        self.watch_transfers(now.monotonic);
+        self.watch_transfers(now);
         let changes = revision(node).saturating_sub(self.revision);
         if changes > 0 {
             self.revision += changes;
             self.shared().changes.update(|earlier| earlier + changes);
-            let is_transferring = self.transfer_at.is_some_and(|at| now.monotonic < at + TRANSFER_DELAY);
+            let is_transferring =
+                self.transfer_at.is_some_and(|at| now.monotonic < at.monotonic + TRANSFER_DELAY);
             self.changed_at = (!is_transferring).then_some(now.wall);
         }
         if now.monotonic < self.next_step && self.save.is_some() == self.shared().is_saving() {
@@ -166,7 +173,7 @@ impl RdbSaver {
 
     /// `redis-cli --rdb dump.rdb` in the node's directory is a backup, which the next start must not take
     /// for a restore. Our `redis-cli` creates its unfinished file before it sends SYNC.
-    fn watch_transfers(&mut self, now: Instant) {
+    fn watch_transfers(&mut self, now: Now) {
         let transfers = Arc::strong_count(&self.shared().transfers) - 1;
         if transfers > self.transfers {
             let is_download = |path: &PathBuf| {
@@ -178,7 +185,7 @@ impl RdbSaver {
                 let found = files.filter(is_download).filter_map(|path| Some((path.metadata().ok()?, path)));
                 found.max_by_key(|(file, _)| file.modified().ok())
             });
-            (self.download, self.next_step) = (newest.map(|(file, path)| (path, file.ino())), now);
+            (self.download, self.next_step) = (newest.map(|(file, path)| (path, file.ino())), now.monotonic);
         }
         if transfers.max(self.transfers) > 0 {
             self.transfer_at = Some(now);
@@ -188,13 +195,43 @@ impl RdbSaver {
 
     fn adopt_download(&mut self, now: Instant) {
         let volume = &self.setup.volume;
-        let is_abandoned = self.transfer_at.is_some_and(|at| now > at + FAILURE_PAUSE);
+        let is_abandoned = self.transfer_at.is_some_and(|at| now > at.monotonic + FAILURE_PAUSE);
         if let Some((_, inode)) = self.download.take_if(|(path, _)| is_abandoned || !path.exists())
             && volume.dump.metadata().is_ok_and(|file| file.ino() == inode)
             && let Err(error) = volume.adopt_dump()
         {
             warn!("cannot record that {} is a backup: {error}", volume.dump.display());
         }
+    }
+
+    /// A file that lacks later writes is never loaded. If a backup job has only touched it, or has downloaded
+    /// it from this node, it must not prevent the next start either.
+    fn adopt_outdated(&mut self) {
+        let volume = &self.setup.volume;
+        let Ok(placed_at) = placed_at(volume) else { return };
+        if placed_at == self.examined || !self.has_changed_since(placed_at) {
+            return;
+        }
+        self.examined = placed_at;
+        let is_near = |transfer: Now| transfer.wall.0.abs_diff(placed_at) < BACKUP_DELAY_MILLISECONDS;
+        let is_export = || Header::read(&volume.dump).is_some_and(|it| it.is_valkey.is_none());
+        let is_backup = match volume.author(&volume.dump) {
+            Ok(Some(Author::Unknown)) => true,
+            Ok(Some(Author::Other)) => self.transfer_at.is_some_and(is_near) && is_export(),
+            _ => false,
+        };
+        if is_backup {
+            match volume.adopt_dump() {
+                Ok(()) => {
+                    warn!("{} counts as an earlier save, and will not be loaded", volume.dump.display())
+                }
+                Err(error) => warn!("cannot record that {} is a backup: {error}", volume.dump.display()),
+            }
+        }
+    }
+
+    fn has_changed_since(&self, unix_milliseconds: u64) -> bool {
+        self.changed_at.is_none_or(|at| at.0 >= unix_milliseconds)
     }
 
     /// Deletes the node's own file when the keys have grown so much that its snapshots need the space.
@@ -218,6 +255,7 @@ impl RdbSaver {
     fn begin_if_due(&mut self, now: Now, node: &mut Node) {
         file_call(|| {
             self.adopt_download(now.monotonic);
+            self.adopt_outdated();
             self.release_space(key_bytes(node));
         });
         let (shared, age) = (self.shared(), now.monotonic - self.ended_at);
@@ -321,6 +359,7 @@ impl RdbSaver {
             drop(thread.join());
         }
         self.adopt_download(now.monotonic);
+        self.adopt_outdated();
         self.save_last(now, node).map_err(|error| {
             let (text, data) = (self.describe(&error), self.setup.volume.data.display());
             io::Error::other(format!("{text}. All writes are in {data}, but a Redis would not have them"))
@@ -335,9 +374,7 @@ impl RdbSaver {
             return Err(io::Error::other("another program has put append-only files beside it"));
         }
         if volume.author(&volume.dump)? == Some(Author::Other) {
-            let file = volume.dump.metadata()?;
-            let placed_at = (file.ctime() * 1_000 + file.ctime_nsec() / 1_000_000).unsigned_abs();
-            if self.changed_at.is_none_or(|at| at.0 >= placed_at) {
+            if self.has_changed_since(placed_at(volume)?) {
                 return Err(io::Error::other("another program has put that file there, and it lacks writes"));
             }
             warn!("another program has put {} there; it stays for the next start", volume.dump.display());
@@ -364,6 +401,11 @@ fn complete(volume: &Volume, written: io::Result<&str>, is_automatic: bool, is_l
         Ok(())
     });
     published.inspect_err(|_| volume.remove_unfinished())
+}
+
+/// When the RDB file or its name has last changed, as Unix time in milliseconds.
+fn placed_at(volume: &Volume) -> io::Result<u64> {
+    volume.dump.metadata().map(|file| (file.ctime() * 1_000 + file.ctime_nsec() / 1_000_000).unsigned_abs())
 }
 
 /// Opens the snapshot that ends with this entry; see docs/internals/disk-format.md.

@@ -10,12 +10,14 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use log::warn;
 use quorate_rdb::{FileReader, Record};
 use quorate_storage::node_files::IDENTITY;
+use quorate_system::file::KEEP_ACCESS_TIME;
 
 use crate::data_directory::file_calls::{if_present, sync};
 use crate::declared::replace_file;
@@ -52,7 +54,7 @@ pub struct Volume {
 pub enum Author {
     /// This node.
     Node,
-    /// Only the time of the status has changed, as after `cp -p` of the same content, or a needless `chown`.
+    /// Only its times have changed, as after `touch`, `cp -p` of the same content, or a needless `chown`.
     Unknown,
     /// Redis, or a person.
     Other,
@@ -104,26 +106,31 @@ impl Volume {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(Some(Author::Other)),
             facts => (self.read_record()?, facts?),
         };
-        let [content, volume, file, access, status] = facts.map(|fact| record.lines().any(|it| it == fact));
+        let [content, volume, file, access, status, birth] =
+            facts.map(|fact| record.lines().any(|it| it == fact));
+        // `touch` also sets the time of the last access. Writing does not.
+        let is_touched = birth && path.metadata().is_ok_and(|it| it.accessed().ok() >= it.modified().ok());
         // After a copy or a `chown` of the whole volume, only the content says something.
         let is_content_enough = !volume || path != self.dump || self.last_stop() == Some(Stop::Saved);
         Ok(Some(match content {
             true if is_content_enough || file && (status || !access) => Author::Node,
-            true if file => Author::Unknown,
+            true if file || is_touched => Author::Unknown,
             _ if is_guard(path) => Author::Node,
             _ => Author::Other,
         }))
     }
 
     /// The lines of the record for this file.
-    fn describe(&self, path: &Path) -> io::Result<[String; 5]> {
+    fn describe(&self, path: &Path) -> io::Result<[String; 6]> {
         let (file, identity) = (path.metadata()?, self.data.join(IDENTITY).metadata()?);
+        let birth = file.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
         Ok([
             describe_content(path)?,
             format!("volume {} {} {}", identity.ino(), identity.ctime(), identity.ctime_nsec()),
             format!("file {} {} {}", file.ino(), file.mtime(), file.mtime_nsec()),
             format!("access {} {} {} {}", file.mode(), file.uid(), file.gid(), file.nlink()),
             format!("status {} {}", file.ctime(), file.ctime_nsec()),
+            format!("birth {} {}", file.ino(), birth.unwrap_or_default().as_nanos()),
         ])
     }
 
@@ -275,7 +282,8 @@ fn is_guard(path: &Path) -> bool {
 
 /// The size of an RDB file, and the checksum at its end.
 fn describe_content(path: &Path) -> io::Result<String> {
-    let (file, mut checksum) = (File::open(path)?, [0; 8]);
+    let file = File::options().read(true).custom_flags(KEEP_ACCESS_TIME).open(path);
+    let (file, mut checksum) = (file.or_else(|_| File::open(path))?, [0; 8]);
     let bytes = file.metadata()?.len();
     if let Some(offset) = bytes.checked_sub(8) {
         file.read_exact_at(&mut checksum, offset)?;

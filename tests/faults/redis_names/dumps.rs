@@ -105,8 +105,8 @@ fn a_file_replaces_the_data_only_if_its_author_can_have_known_all_writes() {
         let volume = Volume::new("redis-histories");
         let (server, mut client) = volume.start(options);
         succeed(&mut client, &["SET source saved", "SAVE", "SET source later"]);
-        await_file_clock(&volume, &mut client);
         let (backup, mut server) = (read(&volume, "dump.rdb"), Some(server));
+        await_file_clock(&volume, &mut client);
         for step in history.split(' ') {
             let mut end = |options| stop(&volume, server.take().expect("it runs"), options);
             match step {
@@ -137,6 +137,38 @@ fn a_file_replaces_the_data_only_if_its_author_can_have_known_all_writes() {
         let (_server, mut client) = volume.start(options);
         assert_eq!(run(&mut client, "GET source"), Reply::bulk(expected), "{history}");
         assert_eq!(volume.path("quorate.previous/identity").exists(), !history.contains("kill"), "{history}");
+    }
+}
+
+#[test]
+fn a_backup_job_neither_reverts_writes_nor_prevents_a_start() {
+    for (script, expected, is_killed) in [
+        ("touch dump.rdb", "later", false),
+        ("touch dump.rdb && cp dump.rdb copy", "last", true),
+        ("mv download dump.rdb", "last", false),
+        ("cat download > dump.rdb", "last", true),
+    ] {
+        let volume = Volume::new("redis-backup-jobs");
+        let (server, mut client) = volume.start("");
+        succeed(&mut client, &["SET a saved", "SAVE", "SET a later"]);
+        await_file_clock(&volume, &mut client);
+        if script.contains("download") {
+            assert_eq!(volume.cli("--rdb download").0, 0);
+        }
+        let status = Command::new("sh").args(["-c", script]).current_dir(&volume.0.0).status();
+        assert!(status.expect("it starts").success());
+        if expected == "last" {
+            await_file_clock(&volume, &mut client);
+            succeed(&mut client, &["SET a last"]);
+        }
+        if is_killed {
+            wait_until("it is recorded", || volume.log().contains("counts as an earlier save"));
+            drop(server);
+        } else {
+            assert_eq!(stop(&volume, server, ""), Some(0), "{script}");
+        }
+        let (_server, mut client) = volume.start("");
+        assert_eq!(run(&mut client, "GET a"), Reply::bulk(expected), "{script}");
     }
 }
 

@@ -7,8 +7,12 @@ use crate::excuse::Excuse;
 use crate::world::World;
 
 /// Parts of the errors for requests that need another shard.
-const ERRORS_ABOUT_OTHERS: [&str; 3] =
-    ["moving to a shard that does not answer", "of users, functions or settings", "the change was executed"];
+const ERRORS_ABOUT_OTHERS: [&str; 4] = [
+    "functions and settings of the others",
+    "moving to a shard that does not answer",
+    "of users, functions or settings",
+    "the change was executed",
+];
 
 impl World {
     /// C20: whether this error is about another shard, whose faults are not hidden.

@@ -13,19 +13,6 @@ const FAILURES_MAX: usize = 5;
 /// Of this many seeds in a row, the one that may cover most of the missing pairs is run.
 const CANDIDATES: u64 = 200;
 
-/// The last pairs take more than half of the runs. These seeds have had them, and are tried when so few are
-/// missing. If they have lost them, the search only takes longer.
-const RARE_SEEDS: &[u64] = &[
-    156, 12_073, 12_750, 13_030, 13_460, 13_652, 13_874, 14_542, 15_603, 15_969, 16_207, 16_470, 16_674,
-    17_522, 17_776, 18_913, 19_076, 19_660, 19_995, 20_168, 20_516, 24_929, 25_953, 26_458, 26_792, 29_961,
-    30_304, 32_410, 34_781, 39_681, 56_754, 58_883, 61_157,
-];
-const RARE_PAIRS: usize = 66;
-
-/// The same with shards.
-const RARE_SHARD_SEEDS: &[u64] = &[26, 35, 76, 82, 94, 99, 111, 213, 249];
-const RARE_SHARD_PAIRS: usize = 10;
-
 const SHARDS: Factor = Factor::Feature(Feature::Shards);
 
 /// The pairs that no run can have.
@@ -38,12 +25,10 @@ const IMPOSSIBLE: &[(&str, &str)] = &[
 
 type Pair = (Factor, Factor);
 
-/// These seeds, and then some with damage only: other runs seldom cut or delete a file.
-fn rare_runs(seeds: &[u64]) -> impl Iterator<Item = RunOptions> {
-    let plain = |seed| RunOptions { seed, ..RunOptions::default() };
-    let damage =
-        move |seed| RunOptions { faults: Some(vec![Fault::DamageFiles, Fault::DamageTail]), ..plain(seed) };
-    seeds.iter().copied().map(plain).chain((0..20).map(damage))
+/// Seeds that have covered the pairs. If they have lost some, the search only takes longer.
+/// `tests/developer/pair_seeds.py` renews the files.
+fn known_seeds(file: &str) -> impl Iterator<Item = u64> {
+    file.lines().map(|line| line.parse().expect("each line is a seed"))
 }
 
 /// Runs seeds until all selected pairs have occurred. `choose` gets the number of the run, and the missing
@@ -77,7 +62,7 @@ fn cover(is_selected: fn(&Pair) -> bool, mut choose: impl FnMut(u64, &[Pair]) ->
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn all_pairs_of_faults_and_features_occur() {
-    let mut rare_runs = rare_runs(RARE_SEEDS);
+    let mut known = known_seeds(include_str!("pair_seeds/cluster.txt"));
     let choose = |run, missing: &[Pair]| {
         let promise = |seed: &u64| {
             let planned = planned_factors(*seed);
@@ -86,11 +71,8 @@ fn all_pairs_of_faults_and_features_occur() {
                 .filter(|(first, second)| planned.contains(first) && planned.contains(second))
                 .count()
         };
-        let rare = if missing.len() <= RARE_PAIRS { rare_runs.next() } else { None };
-        rare.unwrap_or_else(|| {
-            let seed = (run * CANDIDATES..(run + 1) * CANDIDATES).max_by_key(promise);
-            RunOptions { seed: seed.expect("there are candidates"), ..RunOptions::default() }
-        })
+        let seed = known.next().or_else(|| (run * CANDIDATES..(run + 1) * CANDIDATES).max_by_key(promise));
+        RunOptions { seed: seed.expect("there are candidates"), ..RunOptions::default() }
     };
     cover(|pair| pair.0 != SHARDS && pair.1 != SHARDS, choose);
 }
@@ -98,11 +80,13 @@ fn all_pairs_of_faults_and_features_occur() {
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn shards_meet_all_faults_and_features() {
-    let mut rare_runs = rare_runs(RARE_SHARD_SEEDS);
-    let choose = |seed, missing: &[Pair]| {
-        let rare = if missing.len() <= RARE_SHARD_PAIRS { rare_runs.next() } else { None };
-        let plain = RunOptions { seed, ..RunOptions::default() };
-        RunOptions { shards: Some((2, 5)), ..rare.unwrap_or(plain) }
+    let mut known = known_seeds(include_str!("pair_seeds/shards.txt"));
+    let choose = |run: u64, _: &[Pair]| {
+        let seed = known.next();
+        // Other runs seldom cut or delete a file.
+        let has_only_damage = seed.is_none() && run.is_multiple_of(2);
+        let faults = has_only_damage.then(|| vec![Fault::DamageFiles, Fault::DamageTail]);
+        RunOptions { seed: seed.unwrap_or(run), shards: Some((2, 5)), faults, ..RunOptions::default() }
     };
     cover(|pair| pair.0 == SHARDS || pair.1 == SHARDS, choose);
 }

@@ -76,5 +76,7 @@ pub(super) fn random_transaction(prng: &mut Prng, number: u64, keys: u64) -> Bat
 /// Whether an error is the result of a command for streams, and not of the cluster. A client passes such an
 /// error to the oracle like any other reply, and does not retry.
 pub(super) fn is_result(error: &str) -> bool {
-    ["NOGROUP", "BUSYGROUP", "ERR The XGROUP"].iter().any(|code| error.starts_with(code))
+    ["NOGROUP", "BUSYGROUP", "ERR The XGROUP", "UNBLOCKED the stream key"]
+        .iter()
+        .any(|code| error.starts_with(code))
 }

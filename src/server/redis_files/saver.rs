@@ -223,7 +223,7 @@ impl RdbSaver {
         if is_backup {
             match volume.adopt_dump() {
                 Ok(()) => {
-                    warn!("{} counts as an earlier save, and will not be loaded", volume.dump.display())
+                    warn!("{} counts as an earlier save, and will not be loaded", volume.dump.display());
                 }
                 Err(error) => warn!("cannot record that {} is a backup: {error}", volume.dump.display()),
             }

@@ -13,8 +13,8 @@ from .progress import CARGO_PROGRESS
 from .rust_tests import Test
 
 COMPILER = Queue("compiler", 1, niceness=10)
-# Has another profile, and so another lock of cargo. It uses the cores that a build leaves idle.
-LINTER = Queue("linter", 1, niceness=10)
+# Has another profile, and so another lock of cargo. With a lower priority, it would end last.
+LINTER = Queue("linter", 1, niceness=5)
 INSTALLER = Queue("installer", 1)
 COMPUTING = Queue("computing", CORES, niceness=5)
 # These tests mostly wait for other processes.

@@ -31,7 +31,7 @@ SETUP = [
     "auth disable", "auth enable", "user add root:secret", "auth enable", "role add root",
     "user grant-role root root", "user add someone:first", "user add someone:again",
     "user add plain --no-password", "role add someone", "role add someone", "role add readers",
-    "user grant-role someone none", "user grant-role nobody readers", "user delete nobody",
+    "user grant-role someone none", "user grant-role unknown readers", "user delete unknown",
     "user grant-role someone someone", "user grant-role someone someone", "role delete none",
     "user grant-role someone readers", "user grant-role plain readers", "user list", "role list",
     "role grant-permission none read a", "role grant-permission readers write other",

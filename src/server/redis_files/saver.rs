@@ -234,7 +234,7 @@ impl RdbSaver {
         self.changed_at.is_none_or(|at| at.0 >= unix_milliseconds)
     }
 
-    /// Deletes the node's own file when the keys have grown so much that its snapshots need the space.
+    /// Deletes the RDB file, if this node wrote it, when the disk is too full for a snapshot of the data.
     fn release_space(&mut self, key_bytes: u64) {
         let (volume, needed) = (&self.setup.volume, room_for(key_bytes));
         if key_bytes <= self.checked_key_bytes + self.checked_key_bytes / 64 {

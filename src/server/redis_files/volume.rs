@@ -204,7 +204,7 @@ impl Volume {
             }
         }
         let recorded = match (is_export, owns_dump) {
-            // The export may be somebody's backup, so it outlasts the next save.
+            // The export may be a user's backup. A hard link keeps it when the next save replaces the file.
             (true, _) => fs::hard_link(&self.dump, self.replaced()).and_then(|()| self.adopt_dump()),
             (_, true) => self.adopt_dump(),
             _ => self.write_record(&[]),

@@ -30,6 +30,9 @@ STEP_SECONDS = 3600
 WITH_CLUSTERS = {"bench_command", "command_line", "course", "embedded", "etcd_difference",
                  "faults", "hosts", "kills", "redis_difference"}
 WITH_DEFAULT_PORTS = {"bench", "cluster", "compatibility"}
+# Jobs whose names begin like this take long. If they started last, the other cores would be idle.
+LONG = ("pairs ", "run.py sim ", "simulation simulation::commands::", "redis_difference ",
+        "course.simulator.tests.slow_test_hints.")
 QUICK_SUITES = ["paper", "scripts", "tidy", "documentation"]
 # Texts of the attribute `ignore`.
 SLOW = "slow"
@@ -92,6 +95,7 @@ def _build(cargo: Sequence[str], is_chosen: Filter,
         # Unit tests are the shortest, so they fill the gaps at the end.
         tests = sorted(rust_tests.find(output), key=lambda test: test.is_unit_test)
         chosen = [job for job in then(tests) if is_chosen(job)]
+        chosen.sort(key=lambda job: not job.name.startswith(LONG))
         needs = {name for job in chosen if not job.left_out for name in job.needs}
         if LAST_RELEASE in needs:
             chosen.append(_module(LAST_RELEASE, "-m developer.last_release", COMPILER))
@@ -174,6 +178,7 @@ def _third_tests(tests: list[Test]) -> Iterator[Job]:
               [*PYTHON, "-m", "unittest", "course.simulator.tests.slow_test_hints"], WHOLE_MACHINE,
               STEP_SECONDS, _programs("release") | {"SCENARIO_RUNS": "1"}, needs=(RELEASE.name,))
     yield _module("known vulnerabilities", "-m developer.dependencies --advisories", INSTALLER)
+    yield _module("recorded public items", "-m developer.public_items --check-record", LINTER)
     yield _step("cargo doc --locked --no-deps --lib", LINTER, RUSTDOCFLAGS="-Dwarnings")
 
 

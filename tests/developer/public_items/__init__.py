@@ -6,5 +6,6 @@
 | `library` | finds the public paths in such a description |
 | `syntax` | writes its types and bounds in Rust |
 | `uses` | one line of Rust for each item |
+| `releases` | the recorded uses of the releases |
 | `lists` | the files with the accepted differences |
 """

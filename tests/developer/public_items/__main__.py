@@ -13,11 +13,10 @@ from pathlib import Path
 from ..command_options import EXIT_FAILED, EXIT_PASSED
 from . import cargo, lists
 from .library import Library
+from .releases import RECORD, RELEASES, generated, record, recorded
 from .syntax import NO_PATH
 from .uses import Name, Use, uses_of
 
-# The newest release comes first.
-RELEASES = ["3a6c1e92", "4b2a43a5", "06f8c339", "0f179cd8", "b60ec732"]
 HERE = Path(__file__).parent
 ADDED = HERE / "added.txt"
 ADDED_HEAD = "# The items that the last release lacks. The option --accept writes this file.\n"
@@ -53,7 +52,10 @@ def _check_release(commit: str, found: Mapping[Name, str]) -> bool:
 
 
 def check(accepts: bool) -> bool:
-    releases = {commit: uses_of(Library(cargo.describe_release(commit))) for commit in RELEASES}
+    releases = recorded()
+    if releases is None:
+        print(f"{RECORD.name} has another origin, so this takes longer; --record renews it")
+        releases = generated()
     last, present = releases[RELEASES[0]], uses_of(Library(cargo.describe_present()))
     parts = {commit: without_lost_paths(uses, present) for commit, uses in releases.items()}
     lines = {use.code for uses, _ in parts.values() for use in uses if NO_PATH not in use.code}
@@ -74,11 +76,30 @@ def check(accepts: bool) -> bool:
                     "These unreleased items are gone; run with --accept") and all(results)
 
 
+def check_record() -> bool:
+    releases = recorded()
+    if releases is None:
+        print(f"{RECORD.name} has another origin, and is not used")
+    elif releases != generated():
+        print(f"{RECORD.name} differs from the releases; run with --record")
+        return False
+    return True
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="developer.public_items", description=__doc__)
     parser.add_argument("--accept", action="store_true", help="write the new items to added.txt")
+    parser.add_argument("--record", action="store_true",
+                        help=f"only write the uses of the releases to {RECORD.name}")
+    parser.add_argument("--check-record", action="store_true",
+                        help="only compare that file with the git history")
+    options = parser.parse_args()
     try:
-        return EXIT_PASSED if check(parser.parse_args().accept) else EXIT_FAILED
+        if options.record:
+            record(generated())
+            return EXIT_PASSED
+        has_passed = check_record() if options.check_record else check(options.accept)
+        return EXIT_PASSED if has_passed else EXIT_FAILED
     except (OSError, subprocess.CalledProcessError) as error:
         print(f"cannot compile this build, or a release from the git history: {error}")
         return EXIT_FAILED

@@ -4,8 +4,8 @@ Absolute results vary between machines, and over time on the same machine. So al
 same loads alternately, in several rounds, and the ratios of the medians are compared.
 
 Reading order: `loads`, `systems` (starting and stopping the servers), `variants` (systems and
-connection types), `drivers` (load generators), `usage` and `syncs` (resources), `measurement`,
+connection types), `drivers` (load generators), `usage` and `counters` (resources), `measurement`,
 `rounds`, `report` (tables, chart, limits), `bench_command` (`./run.py bench`), `scaling`
-(`./run.py bench scaling`), `latency` (simulated disks and networks),
+(`./run.py bench scaling`), `latency` (simulated disks and networks), `application`,
 `profile` (`./run.py profile`).
 """

@@ -5,6 +5,7 @@ import os
 import resource
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from typing import Any, Callable, List, Optional
@@ -15,31 +16,39 @@ from developer.command_options import (
 )
 
 from . import build_size, commands, compare, io_threads, limited, loads, pauses, scaling, variants
-from . import eviction, memory, rounds, sweep, sweep_chart, usage
+from . import eviction, instructions, memory, other_build, rounds, sweep, sweep_chart, usage
+from .application import measure as application
+from .application import plan as application_plan
+from .application import report as application_report
 from .latency import hardware, measure, plan, report
 from .latency import loads as mixed_loads
 from .latency.results import LatencyResults
 from .progress import Progress
-from .report import comparison, documents, pages, picture, targets
+from .report import comparison, costs, documents, pages, picture, targets
 from .report.table import Table, mebibytes
 from .results import Results
 
 DIRECTORY = os.path.join("data", "bench")
 SMALL_BYTES = 64 << 20
 # The sections with simulated disks and networks.
-SIMULATED = ("latency", "goals")
+SIMULATED = ("latency", "goals", "application")
 
 DESCRIPTION = """\
 Measures throughput, latency and resource usage of quorate (three nodes), Redis (with and without
 durability) and etcd (three nodes) under the same loads, and prints a table. If Redis or etcd is
 not installed, it is installed with apt-get (as root) or skipped. This takes about 15 minutes, or
-one to two minutes with --quick.
+one to two minutes with --quick. The sections compare, commands and instructions also measure the
+last release, which is built once (see --against).
 
 sections:
   compare   the comparison described above (default)
   latency   quorate, Valkey and Redis with simulated disks and networks (default with --profile;
             about 7 minutes for each profile, or 5 minutes for all with --quick)
   goals     only the loads of latency that its six goals need (about 2 minutes)
+  application
+            a web page and a job, with and without read leases (about 4 minutes)
+  instructions
+            the instructions for a request, counted with valgrind (about 2 minutes)
   commands  13 commands, compared with Redis and Valkey with two replicas (about 6 minutes)
   threads   the CPU time of the node's thread with and without I/O threads (about 3 minutes)
   small     the comparison on one CPU core, with 64 MiB of memory per server
@@ -65,12 +74,13 @@ def parser() -> Parser:
                   formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("section", metavar="SECTION", nargs="?", default=None,
                       choices=("compare", "commands", "threads", "small", "scaling", "pauses",
-                               "memory", "eviction", "sweep", *SIMULATED),
+                               "memory", "eviction", "sweep", "instructions", *SIMULATED),
                       help="one of the sections above (default compare)")
     made.add_argument("--profile", metavar="NAME", action="append", default=[],
                       choices=list(hardware.PROFILES),
-                      help="the simulated disks and network: %s; can be repeated (default: all for "
-                      "latency, cloud and zones for goals)" % ", ".join(hardware.PROFILES))
+                      help="the simulated disks and network: %s; can be repeated (default: cloud "
+                      "and zones for goals, also midway for application, all but midway for "
+                      "latency)" % ", ".join(hardware.PROFILES))
     made.add_argument("--quick", action="store_true",
                       help="only %d rounds of %.1f s, with fewer systems" % (
                           compare.QUICK.rounds, compare.QUICK.seconds))
@@ -82,10 +92,15 @@ def parser() -> Parser:
                       (compare.FULL.seconds, plan.FULL.seconds))
     made.add_argument("--only", metavar="NAME", action="append", default=[],
                       help="measure only this load (%s) or system (%s); can be repeated. latency "
-                      "has other loads (%s) and systems (%s)" % tuple(map(", ".join, (
-                          loads.BY_NAME, variants.BY_NAME, mixed_loads.BY_NAME, plan.CONTENDERS))))
+                      "has other loads (%s) and systems (%s), and application has other systems "
+                      "(%s)" % tuple(map(", ".join, (
+                          loads.BY_NAME, variants.BY_NAME, mixed_loads.BY_NAME, plan.CONTENDERS,
+                          application_plan.NAMES))))
     made.add_argument("--against", metavar="PROGRAM", default=None,
-                      help="another build of quorate to compare with")
+                      help="another build of quorate to compare with: a program, none, or a "
+                      "release (%s), which is built with the same profile. With --quick or "
+                      "QUORATE_BINARIES, the last release is the default only once it is built"
+                      % ", ".join(other_build.RELEASES))
     made.add_argument("--dir", metavar="DIR", default=None,
                       help="directory for the temporary data of the servers (default: %s; for "
                       "simulated disks: %s)" % (DIRECTORY, hardware.MEMORY))
@@ -108,9 +123,10 @@ def parse(arguments: List[str]) -> argparse.Namespace:
     found = parser().parse_args(arguments[:split])
     found.options = arguments[split + 1:]
     found.section = found.section or ("latency" if found.profile else "compare")
+    other_build.choose(found)
     if found.section in SIMULATED:
         # Rejects wrong names before anything is built.
-        plan.cells(found)
+        (application_plan if found.section == "application" else plan).cells(found)
     elif found.profile:
         raise UsageError("%s takes no --profile" % found.section)
     for name in () if found.section in SIMULATED else found.only:
@@ -123,19 +139,16 @@ def parse(arguments: List[str]) -> argparse.Namespace:
                 name, ", ".join(loads.BY_NAME), ", ".join(variants.BY_NAME)))
     if found.seconds is not None and not 0.05 <= found.seconds <= 60:
         raise UsageError("--seconds: is %g, must be from 0.05 to 60" % found.seconds)
-    if found.against is not None:
-        found.against = os.path.abspath(found.against)
-        if not os.access(found.against, os.X_OK):
-            raise UsageError("--against: is %s, must be an executable file" % found.against)
-    if found.section in ("scaling", "pauses", "threads", "memory", "eviction") and (
+    if found.section in ("scaling", "pauses", "threads", "memory", "eviction", "instructions") and (
             found.source or found.json or found.picture or found.only):
         raise UsageError("%s takes no --from, --json, --picture and --only" % found.section)
     if found.section == "sweep" and (found.source or found.json or found.only or found.against):
         raise UsageError("sweep takes no --from, --json, --only and --against")
     if found.section == "commands" and (found.source or found.json or found.picture):
         raise UsageError("commands takes no --from, --json and --picture")
-    if found.section in ("commands", "threads", "memory", "eviction") and (
-            found.gate or found.against):
+    if found.section in ("commands", "instructions") and found.gate:
+        raise UsageError("%s takes no --gate" % found.section)
+    if found.section in ("threads", "memory", "eviction") and (found.gate or found.against):
         raise UsageError("%s takes no --gate and --against" % found.section)
     return found
 
@@ -145,6 +158,7 @@ def in_temporary_directory(options: argparse.Namespace,
     """Builds quorate if necessary, and calls `work` with the path of a temporary directory."""
     if build.build_if_needed() != 0:
         raise BuildFailed()
+    options.other_build = other_build.provide(options)
     # 1,000 connections need more file descriptors than the default limit. Servers inherit it.
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
@@ -188,6 +202,25 @@ def run_latency(options: argparse.Namespace) -> bool:
     return report.publish(results, options)
 
 
+def run_application(options: argparse.Namespace) -> bool:
+    results = LatencyResults.read(options.source) if options.source else in_temporary_directory(
+        options, lambda home, progress: application.measure(options, home, progress))
+    return application_report.publish(results, options)
+
+
+def run_instructions(options: argparse.Namespace) -> bool:
+    instructions.check_tools()
+    try:
+        table = in_temporary_directory(
+            options, lambda home, progress: instructions.run(options, home, progress))
+    except rounds.FAILURES as error:
+        print("cannot count the instructions: %s" % error, file=sys.stderr)
+        return False
+    notes = [("%s %s" % (method(options, None), options.other_build)).strip()]
+    pages.publish("instructions", [table], notes, options)
+    return True
+
+
 def run_compare(options: argparse.Namespace) -> bool:
     """Runs the comparison. Returns whether everything was measured and, with --gate, no limit was
     exceeded.
@@ -208,11 +241,11 @@ def run_compare(options: argparse.Namespace) -> bool:
     return not results.failures() and not (options.gate and missed)
 
 
-def show(name: str, table: Table, notes: List[str], results: Results, pace: rounds.Pace,
+def show(name: str, tables: List[Table], notes: List[str], results: Results, pace: rounds.Pace,
          options: argparse.Namespace) -> bool:
     """Prints the results of a section. Returns whether everything was measured."""
     how = method(options, pace, pages.versions(results))
-    pages.publish(name, [table], [*notes, how, *results.failures()], options)
+    pages.publish(name, tables, [*notes, how, *results.failures()], options)
     return bool(results.cells) and not results.failures()
 
 
@@ -221,14 +254,18 @@ def run_commands(options: argparse.Namespace) -> bool:
         options, lambda home, progress: commands.measure(options, home, progress))
     details, notes = commands.report(results)
     print("\n%s" % details.text())
-    return show("commands", commands.summary(results), notes, results, commands.pace_of(options),
-                options)
+    tables = [commands.summary(results), costs.table(results, commands.ROWS)]
+    is_complete = show("commands", tables, notes, results, commands.pace_of(options), options)
+    # The last release may lack an option of the nodes, so it has to start only if it was named.
+    is_named = options.against and not options.wants_last_release
+    required = commands.BUILDS if is_named else [variants.QUORATE.name]
+    return is_complete and all(name in results.footprints for name in required)
 
 
 def run_threads(options: argparse.Namespace) -> bool:
     results = in_temporary_directory(
         options, lambda home, progress: io_threads.measure(options, home, progress))
-    return show("threads", io_threads.report(results), results.left_out, results,
+    return show("threads", [io_threads.report(results)], results.left_out, results,
                 compare.pace_of(options), options)
 
 
@@ -314,5 +351,6 @@ def main(arguments: List[str]) -> int:
     sections = {"compare": run_compare, "small": run_small, "scaling": run_scaling,
                 "pauses": run_pauses, "commands": run_commands, "threads": run_threads,
                 "latency": run_latency, "goals": run_latency, "memory": run_memory,
-                "eviction": run_eviction, "sweep": run_sweep}
+                "eviction": run_eviction, "sweep": run_sweep, "application": run_application,
+                "instructions": run_instructions}
     return EXIT_PASSED if sections[options.section](options) else EXIT_FAILED

@@ -17,14 +17,16 @@ from . import rounds
 from .drivers.outcome import LoadFailed
 from .loads import GET, VALUE_BYTES, Load
 from .progress import Progress
+from .report import costs
 from .report.table import Table, figure, rate
 from .results import Results
 from .systems.quorate import Quorate
 from .systems.redis import PROGRAM, Redis
 from .systems.system import Route, System
-from .variants import QUORATE, Variant
+from .variants import OTHER_BUILD, QUORATE, Variant
 
 PACE = rounds.Pace(rounds=3, seconds=0.5)
+BUILDS = (QUORATE.name, OTHER_BUILD.name)
 PIPELINES = (1, 16)
 KEY, MEMBER, VALUE = "key:__rand_int__", "member:__rand_int__", "x" * VALUE_BYTES
 LIMITER = ("local count = redis.call('INCR', KEYS[1]) "
@@ -61,6 +63,11 @@ def with_pipeline(load: Load, pipeline: int) -> Load:
     return replace(load, name="%s-%d" % (load.name, pipeline), pipeline=pipeline)
 
 
+ROWS = [replace(with_pipeline(load, pipeline),
+                title=load.title + (", pipeline %d" % pipeline if pipeline > 1 else ""))
+        for pipeline in PIPELINES for load in COMMANDS]
+
+
 def peers(home: str, results: Results) -> List[System]:
     """The servers that `developer.servers` has installed, or else that of the distribution."""
     programs = [servers.program(*package) for package in servers.VERSIONS.items()]
@@ -85,7 +92,8 @@ def prepare(system: System, load: Load, pace: rounds.Pace) -> None:
     """Replaces all data by what this command needs."""
     pushes = 0
     if load.name == "rpop":
-        seconds = (pace.rounds + 1) * pace.seconds * len(PIPELINES)
+        # The warm-up and the run with counters last 1.25 rounds.
+        seconds = (pace.rounds + 1.25) * pace.seconds * len(PIPELINES)
         pushes = int(POPS_PER_SECOND_MAX * seconds) // ELEMENTS_PER_PUSH + 1
     with connect(system) as connection:
         connection.ask("FLUSHALL")
@@ -115,18 +123,23 @@ def measure(options: argparse.Namespace, home: str, progress: Progress) -> Resul
     if shutil.which("redis-benchmark") is None:
         raise UsageError("redis-benchmark is not installed (apt-get install redis-tools)")
     pace = pace_of(options)
-    results = Results()
+    results = Results(settings={"other_build": options.other_build})
     loads = [load for load in BY_NAME.values() if load.name in (options.only or BY_NAME)]
-    ours = Quorate(os.path.join(home, QUORATE.name), build.BINARY, options=options.options)
+    ours = [Quorate(os.path.join(home, name), program, name, options.options)
+            for name, program in zip(BUILDS, (build.BINARY, options.against)) if program]
     with contextlib.ExitStack() as stack:
-        systems = rounds.start([ours, *peers(home, results)], results, progress, stack)
-        progress.expect(len(loads) * len(PIPELINES) * len(systems) * (pace.rounds + 1))
+        systems = rounds.start([*ours, *peers(home, results)], results, progress, stack)
+        runs = len(systems) * (pace.rounds + 1) + len(ours)
+        progress.expect(len(loads) * len(PIPELINES) * runs)
         for load in loads:
             for system in systems.values():
                 prepare(system, load, pace)
             cells = [(with_pipeline(load, pipeline), Variant(name, name, name))
                      for pipeline in PIPELINES for name in systems]
-            rounds.Rounds(systems, cells, pace, results, progress, home).measure()
+            run = rounds.Rounds(systems, cells, pace, results, progress, home)
+            run.measure()
+            run.count([cell for cell in cells if cell[1].name in BUILDS],
+                      ["system_calls", "instructions"])
             for system in systems.values() if load.name == "rpop" else ():
                 check_list(system)
     return results
@@ -134,7 +147,7 @@ def measure(options: argparse.Namespace, home: str, progress: Progress) -> Resul
 
 def fastest_peer(results: Results, load: Load) -> Optional[str]:
     rates = {name: cell.median("rate") or 0.0 for (measured, name), cell in results.cells.items()
-             if measured == load.name and name != QUORATE.name and cell}
+             if measured == load.name and name not in BUILDS and cell}
     return max(rates, key=lambda name: rates[name], default=None)
 
 
@@ -182,4 +195,8 @@ def report(results: Results) -> Tuple[Table, List[str]]:
     if len(known) == len(found):
         notes.append("Geometric mean of all rows: %.2f. Worst row: %.2f." % (
             statistics.geometric_mean(known), min(known)))
-    return table, notes
+    beside_other = [ratio for load in ROWS if (ratio := costs.speedup(results, load))]
+    if len(beside_other) == len(ROWS):
+        notes.append("Divided by the other build: geometric mean %.2f, worst row %.2f." % (
+            statistics.geometric_mean(beside_other), min(beside_other)))
+    return table, notes + costs.notes(results, ROWS)

@@ -100,7 +100,7 @@ def measure(options: argparse.Namespace, home: str, progress: Progress,
     """Starts the systems, measures them, and stops them."""
     pace, results = pace_of(options), Results(machine=usage.machine())
     results.settings = {"rounds": pace.rounds, "seconds": pace.seconds,
-                        "node_options": options.options,
+                        "node_options": options.options, "other_build": options.other_build,
                         "taken": time.strftime("%Y-%m-%d %H:%M")}
     results.binary = build_size.of(build.BINARY)
     prepare_generator(results)

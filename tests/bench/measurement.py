@@ -3,6 +3,8 @@
 from dataclasses import dataclass, fields
 from typing import Any, Dict, List, Optional, Sequence
 
+PER_REQUEST = "_per_request"
+
 
 def median(numbers: Sequence[float]) -> float:
     """The middle value, or the mean of the two middle ones."""
@@ -35,6 +37,8 @@ class Sample:
     # The CPU time of the leader's busiest thread, and of its main thread.
     thread_cpu: Optional[float] = None
     main_cpu: Optional[float] = None
+    # The thread switches of all servers per request.
+    switches: Optional[float] = None
 
 
 class Measurement:
@@ -42,7 +46,8 @@ class Measurement:
 
     def __init__(self) -> None:
         self.samples: List[Sample] = []
-        self.syncs: Optional[float] = None
+        # The events of `counters` per request.
+        self.counts: Dict[str, float] = {}
         self.failure: Optional[str] = None
 
     def __bool__(self) -> bool:
@@ -69,8 +74,8 @@ class Measurement:
                        for sample in self.samples]}
         if self.samples:
             found["median"] = {name: _rounded(self.median(name)) for name in names}
-        if self.syncs is not None:
-            found["syncs_per_request"] = round(self.syncs, 5)
+        for name, count in self.counts.items():
+            found[name + PER_REQUEST] = round(count, 5)
         if self.failure is not None:
             found["failure"] = self.failure
         return found
@@ -79,6 +84,7 @@ class Measurement:
     def from_json(cls, found: Dict[str, Any]) -> "Measurement":
         made = cls()
         made.samples = [Sample(**sample) for sample in found["rounds"]]
-        made.syncs = found.get("syncs_per_request")
+        made.counts = {name.removesuffix(PER_REQUEST): count for name, count in found.items()
+                       if name.endswith(PER_REQUEST)}
         made.failure = found.get("failure")
         return made

@@ -10,17 +10,16 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Callable, Dict, List, Optional, Sequence
 
-from . import usage
+from . import counters, usage
 from .bare_disk import BareDisk, p50_of_three
 from .drivers.outcome import LoadFailed, Outcome
 from .loads import SET_ONE
 from .measurement import Measurement, Sample
 from .progress import Progress
 from .results import Footprint, Results
-from .syncs import SyncCounter
 from .systems.process import StartFailed
 from .systems.system import System
-from .variants import QUORATE, Cell
+from .variants import OTHER_BUILD, QUORATE, Cell
 
 # Errors after which the other systems can still be measured.
 FAILURES = (LoadFailed, StartFailed, OSError)
@@ -72,7 +71,7 @@ class Rounds:
         self._fill()
         with BareDisk(self._home) as self._bare_disk:
             self.measure()
-        self._for_each_cell("counting syncs", counted, self._count_syncs)
+        self.count(counted, list(counters.EVENTS))
         for name, system in self.systems.items():
             self.results.footprints[name].after_bytes = usage.resident_bytes(system.pids())
             self.results.footprints[name].peak_bytes = usage.peak_bytes(system.pids())
@@ -83,6 +82,18 @@ class Rounds:
         for number in range(1, self.pace.rounds + 1):
             part = "round %d of %d" % (number, self.pace.rounds)
             self._for_each_cell(part, self.cells, self._measure)
+
+    def count(self, cells: Sequence[Cell], names: List[str]) -> None:
+        """Counts those of these `counters` that the machine has, in one more run of each cell."""
+        available = list(filter(counters.is_available, names))
+
+        def work(cell: Cell, found: Measurement) -> None:
+            with counters.counting(self.systems[cell[1].system].pids(), available) as counts:
+                outcome = self._run_load(cell, self.pace.warm_up_seconds)
+            found.counts = {name: count / outcome.requests for name, count in counts.items()}
+
+        if available:
+            self._for_each_cell("counting", cells, work)
 
     def restart(self) -> None:
         """Measures the time for a restart with all data. This comes last."""
@@ -102,7 +113,8 @@ class Rounds:
 
     def _is_counted(self, cell: Cell) -> bool:
         load, variant = cell
-        return not load.is_read and self.systems[variant.system].is_durable
+        return variant in (QUORATE, OTHER_BUILD) or (
+            not load.is_read and self.systems[variant.system].is_durable)
 
     def _measure_idle(self) -> None:
         """Measures the resources of idle servers, all at the same time."""
@@ -181,7 +193,10 @@ class Rounds:
         pids, leader = system.pids(), [system.leader_pid()]
         cpu, disk = usage.cpu_seconds(pids), usage.disk_written_bytes(self._home)
         leader_cpu, before = usage.cpu_seconds(leader), usage.thread_seconds(leader[0])
+        switched = usage.thread_switches(pids)
         outcome = self._run_load(cell, self.pace.seconds)
+        switches = sum(max(0, count - switched.get(thread, 0))
+                       for thread, count in usage.thread_switches(pids).items())
         threads = {thread: 1e6 * (seconds - before.get(thread, 0.0)) / outcome.requests
                    for thread, seconds in usage.thread_seconds(leader[0]).items()}
         cpu = usage.cpu_seconds(pids) - cpu
@@ -191,14 +206,7 @@ class Rounds:
             outcome.rate, outcome.p50, outcome.p99, outcome.p999, 1e6 * cpu / outcome.requests,
             None if written is None else written / outcome.requests,
             1e6 * leader_cpu / outcome.requests, max(threads.values(), default=None),
-            threads.get(leader[0])))
-
-    def _count_syncs(self, cell: Cell, found: Measurement) -> None:
-        pids = self.systems[cell[1].system].pids()
-        with SyncCounter(pids, self._home) as counter:
-            outcome = self._run_load(cell, self.pace.warm_up_seconds)
-        if counter.count is not None:
-            found.syncs = counter.count / outcome.requests
+            threads.get(leader[0]), switches / outcome.requests))
 
 
 def start(systems: List[System], results: Results, progress: Progress,

@@ -38,6 +38,13 @@ def thread_seconds(pid: int) -> Dict[int, float]:
     return found
 
 
+def thread_switches(pids: Iterable[int]) -> Dict[str, int]:
+    """How often each thread of these processes has left its core, voluntarily or not."""
+    names = ("voluntary_ctxt_switches:", "nonvoluntary_ctxt_switches:")
+    return {path: sum(_number(path, name) for name in names)
+            for pid in pids for path in glob.glob("/proc/%d/task/*/status" % pid)}
+
+
 def disk_written_bytes(directory: str) -> Optional[int]:
     """The number of bytes that all processes have written to the disk of a directory since boot.
 

@@ -14,6 +14,10 @@ class Goal(NamedTuple):
     limit: float
     is_floor: bool = False
 
+    @property
+    def requirement(self) -> str:
+        return f"at {'least' if self.is_floor else 'most'} {self.limit:g}"
+
     def is_met(self, value: Optional[float]) -> bool:
         return value is not None and (value >= self.limit if self.is_floor else value <= self.limit)
 
@@ -67,5 +71,5 @@ def judge(results: LatencyResults) -> Tuple[Table, bool]:
             if build == QUORATE and profile in GOAL_PROFILES:
                 verdicts.append(goal.is_met(values[row]))
                 cells[-1] += " (missed)" if values[row] and not verdicts[-1] else ""
-        table.add(goal.title, f"at {'least' if goal.is_floor else 'most'} {goal.limit:g}", *cells)
+        table.add(goal.title, goal.requirement, *cells)
     return table, bool(verdicts) and all(verdicts)

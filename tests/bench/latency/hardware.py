@@ -44,9 +44,11 @@ class Profile:
 
 
 CLOUD = Profile("cloud", 1.0, 0.5)
+MIDWAY = Profile("midway", 2.0, 0.75)
 ZONES = Profile("zones", 3.0, 1.0)
 PROFILES = {profile.name: profile for profile in (
-    CLOUD, ZONES, Profile("sd-card", 10.0, 0.3, is_serial=True), Profile("local", 0.1, 0.0))}
+    CLOUD, MIDWAY, ZONES, Profile("sd-card", 10.0, 0.3, is_serial=True),
+    Profile("local", 0.1, 0.0))}
 
 
 def folder_in_memory() -> str:

@@ -12,6 +12,7 @@ class MixedLoad(Load):
 
     verb: str = "set"
     keys: int = 10_000
+    distribution: str = "uniform"
     write_percent: int = 10
     # Requests per second. None: a client sends its next request when it has the reply.
     rate: Optional[int] = None

@@ -20,7 +20,7 @@ from ..systems.system import Route
 from . import hardware, loads, plan
 from .plan import Cell, Contender
 from .results import LatencyResults, Sample
-from .systems import SERVERS, DelayedQuorate, DelayedRedis, DelayedSystem
+from .systems import DelayedQuorate, DelayedRedis, DelayedSystem
 
 # Servers accept the connections in this time, and adapt to the load.
 WARM_UP_SECONDS = 0.1
@@ -38,17 +38,17 @@ def sample(system: DelayedSystem, load: loads.MixedLoad, seconds: float, generat
     so on), the CPU time of all servers for a request (`cpu_us`), the syncs of all servers for a
     write, and the syncs per second of the busiest disk.
     """
-    leader = system.leader()
-    endpoint = system.endpoints(Route.ALL_NODES)[(leader + load.server) % SERVERS]
+    endpoint = system.endpoints(Route.ALL_NODES)[system.server_of(load.server)]
+    stalled = None if load.stalled is None else system.disks[system.server_of(load.stalled)]
     flags = {"mix": load.mix, "clients": load.connections, "pipeline": load.pipeline,
              "keys": load.keys, "value": load.value_bytes, "rate": load.rate, "seconds": seconds,
-             "warmup": WARM_UP_SECONDS, "wait-aof": int(has_wait_aof)}
+             "warmup": WARM_UP_SECONDS, "wait-aof": int(has_wait_aof),
+             "distribution": load.distribution}
     command = [generator, "bench", endpoint.text, "--json",
                *(f"--{name}={value}" for name, value in flags.items() if value)]
     cpu, before = cpu_seconds(system.pids()), [disk.state.syncs for disk in system.disks]
     with ExitStack() as stack:
-        if load.stalled is not None:
-            stalled = system.disks[(leader + load.stalled) % SERVERS]
+        if stalled is not None:
             stack.enter_context(stalled.stalling(FIRST_STALL_SECONDS))
         report = json.loads(run_all([command], has_own_session=False)[0])
     cpu = cpu_seconds(system.pids()) - cpu
@@ -76,11 +76,16 @@ def create(cell: Cell, options: argparse.Namespace, home: str) -> DelayedSystem:
     if contender.is_quorate:
         program = options.against if contender == plan.OTHER_BUILD else build.BINARY
         return DelayedQuorate(home, program, profile, [*options.options, *contender.options])
+    return DelayedRedis(home, installed(contender), profile, contender.options)
+
+
+def installed(contender: Contender) -> str:
+    """The program of Valkey or Redis, which is installed if it is missing."""
     package = (contender.program, servers.VERSIONS[contender.program])
     reason = servers.install(*package)
     if reason:
         raise StartFailed(f"cannot install {contender.program}: {reason}")
-    return DelayedRedis(home, servers.program(*package), profile, contender.options)
+    return servers.program(*package)
 
 
 def prepare(system: DelayedSystem, contender: Contender) -> None:

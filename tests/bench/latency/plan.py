@@ -9,7 +9,7 @@ from developer.command_options import UsageError
 
 from ..rounds import Pace
 from . import loads
-from .hardware import CLOUD, PROFILES, STALL_INTERVAL_SECONDS, ZONES, Profile
+from .hardware import CLOUD, MIDWAY, PROFILES, STALL_INTERVAL_SECONDS, ZONES, Profile
 from .loads import MixedLoad
 
 FULL = Pace(rounds=3, seconds=1.0)
@@ -49,6 +49,7 @@ CONTENDERS = {contender.name: contender for contender in (
 VALKEY = CONTENDERS["valkey-always"]
 BUILDS = (QUORATE, OTHER_BUILD)
 GOAL_PROFILES = (CLOUD, ZONES)
+USUAL_PROFILES = [profile for profile in PROFILES.values() if profile != MIDWAY]
 
 
 class Cell(NamedTuple):
@@ -101,7 +102,7 @@ def cells(options: argparse.Namespace) -> List[Cell]:
 
     found = list(filter(is_selected, (
         Cell(profile, load, contender)
-        for profile in profiles or (GOAL_PROFILES if has_goals_only else PROFILES.values())
+        for profile in profiles or (GOAL_PROFILES if has_goals_only else USUAL_PROFILES)
         for load in loads.BY_NAME.values() for contender in CONTENDERS.values())))
     if not found:
         raise UsageError("--only: there is no measurement for this load and system")

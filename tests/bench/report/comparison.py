@@ -8,6 +8,7 @@ from ..loads import LOADS, Load
 from ..measurement import median
 from ..results import Results
 from ..variants import BY_NAME, QUORATE, is_measured
+from . import costs
 from .table import Table, figure, mebibytes, milliseconds, rate, ratio
 
 REASON_MAX = 150
@@ -47,11 +48,8 @@ def _row(results: Results, load: Load, name: str) -> List[str]:
         ratio(ours, cell.median(compared)), milliseconds(cell.median("p50")),
         milliseconds(cell.median("p99")), milliseconds(cell.median("p999")),
         figure(cell.median("cpu")), figure(cell.median("leader_cpu")),
-        figure(cell.median("thread_cpu")), figure(cell.median("written"), 0), _syncs(cell.syncs)]
-
-
-def _syncs(count: Optional[float]) -> str:
-    return "-" if count is None else "%.3f" % count
+        figure(cell.median("thread_cpu")), figure(cell.median("written"), 0),
+        figure(cell.counts.get("syncs"), 3)]
 
 
 def open_loops(results: Results) -> Table:
@@ -85,7 +83,7 @@ def systems(results: Results) -> Table:
 
 def tables(results: Results) -> List[Table]:
     """All tables that have rows."""
-    made = [loads(results), open_loops(results), systems(results)]
+    made = [loads(results), costs.table(results, LOADS), open_loops(results), systems(results)]
     return [table for table in made if table.rows]
 
 
@@ -105,7 +103,7 @@ def notes(results: Results) -> List[str]:
                      " %.3f ms while three processes do this at the same time." % (
                          RECORD_BYTES, bare, median(results.bare_disk_three)))
     lines += ["Skipped: %s" % _in_short(what) for what in results.left_out]
-    return lines + _failures(results)
+    return lines + costs.notes(results, LOADS) + _failures(results)
 
 
 def _failures(results: Results) -> List[str]:

@@ -25,6 +25,7 @@ class ServerProcess:
 
     def __init__(self, command: List[str], home: str, name: str, has_own_session: bool = True):
         self.name = name
+        self.command = command
         self.log_path = os.path.join(home, name + ".log")
         os.makedirs(home, exist_ok=True)
         with open(self.log_path, "wb") as log:
@@ -66,7 +67,8 @@ class ServerProcess:
                 self._process.wait()
 
 
-def wait_until(is_ready, servers: List[ServerProcess], timeout: float = 20.0) -> None:
+def wait_until(is_ready, servers: List[ServerProcess], timeout: float = 20.0,
+               failure: str = "was not ready") -> None:
     """Waits for a condition. Raises an error if the server exits or it takes too long."""
     deadline = time.monotonic() + timeout
     while not is_ready():
@@ -75,5 +77,5 @@ def wait_until(is_ready, servers: List[ServerProcess], timeout: float = 20.0) ->
             if ended is not None:
                 raise StartFailed(server.report(ended))
         if time.monotonic() > deadline:
-            raise StartFailed(servers[0].report("was not ready after %d seconds" % timeout))
+            raise StartFailed(servers[0].report("%s after %d seconds" % (failure, timeout)))
         time.sleep(0.02)

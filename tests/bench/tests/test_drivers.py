@@ -8,7 +8,7 @@ from bench.build_size import parse as parse_sections
 from bench.drivers import etcd_load, fill, quorate_bench, redis_benchmark
 from bench.drivers.outcome import LoadFailed, Outcome, merged, run_all
 from bench.loads import SET, SET_64, Load
-from bench.syncs import parse as parse_syncs
+from bench.counters import parse as parse_counts
 from clients.endpoint import Endpoint
 
 REPORT = """
@@ -99,8 +99,13 @@ class Counts(unittest.TestCase):
     def test_all_kinds_of_syncs_are_counted(self):
         report = ("# started on Mon\n\n12,,syscalls:sys_enter_fdatasync,1,100.00,,\n"
                   "3,,syscalls:sys_enter_fsync,1,100.00,,\n")
-        self.assertEqual(parse_syncs(report), 15)
-        self.assertIsNone(parse_syncs("<not supported>,,syscalls:sys_enter_fsync,0,,,\n"))
+        self.assertEqual(parse_counts(report), {"syncs": 15})
+        self.assertEqual(parse_counts("<not supported>,,syscalls:sys_enter_fsync,0,,,\n"), {})
+
+    def test_the_instructions_of_all_kinds_of_cores_are_counted(self):
+        report = ("5,,cpu_core/instructions/u,1\n2,,cpu_atom/instructions/u,1\n"
+                  "3,,raw_syscalls:sys_enter,1\n")
+        self.assertEqual(parse_counts(report), {"instructions": 7, "system_calls": 3})
 
     def test_section_sizes_are_parsed(self):
         output = "x  :\nsection  size  addr\n.text  100  64\n.bss  7  0\n.other  1  0\nTotal 9\n"

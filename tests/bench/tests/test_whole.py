@@ -10,7 +10,7 @@ import unittest
 from dataclasses import replace
 from unittest import mock
 
-from bench import bench_command, loads
+from bench import bench_command, counters, loads
 from bench.systems.quorate import Quorate
 from developer import build
 
@@ -28,7 +28,6 @@ class SmallQuorate(Quorate):
 @unittest.skipUnless(shutil.which("redis-benchmark"), "redis-benchmark is not installed")
 @mock.patch("bench.compare.Quorate", SmallQuorate)
 @mock.patch("bench.usage.PAUSE", 0.0)
-@mock.patch("bench.syncs.START_PAUSE", 0.0)
 class Whole(unittest.TestCase):
     def test_every_load_is_measured_and_all_processes_end(self):
         if build.build_if_needed() != 0:
@@ -48,6 +47,9 @@ class Whole(unittest.TestCase):
         self.assertEqual([cell["load"] for cell in found["cells"]], list(loads.BY_NAME))
         for cell in found["cells"]:
             self.assertGreater(cell["median"]["rate"], 0)
+            self.assertGreater(cell["median"]["switches"], 0)
+            if counters.is_available("system_calls"):
+                self.assertGreater(cell["system_calls_per_request"], 0)
         self.assertGreater(found["bare_disk_p50"][0], 0)
         self.assertGreater(found["bare_disk_three_p50"][0], 0)
 

@@ -21,6 +21,7 @@ mod announced;
 mod binding;
 mod certificates;
 mod cluster;
+mod confirmation_wait;
 mod control_group;
 pub mod data_directory;
 mod declared;

@@ -31,7 +31,7 @@ const NEARER_BY: Span = Span(500);
 /// When the leader may send entries to a follower, and ask it to confirm reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum SendPolicy {
-    /// At every flush: the majority needs this follower.
+    /// At every flush: the majority needs this follower, or it holds a lease.
     EveryFlush,
     /// Not before this time.
     NotBefore(Instant),
@@ -50,6 +50,9 @@ impl Raft {
             return SendPolicy::EveryFlush;
         }
         match self.config.replication {
+            _ if leader.grants.holders().any(|id| id == leader.followers[priority].id) => {
+                SendPolicy::EveryFlush
+            }
             Replication::Majority if priority < voters.needed_others() => SendPolicy::EveryFlush,
             Replication::Majority => SendPolicy::WithHeartbeats,
             Replication::All { batch_interval }

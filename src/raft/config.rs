@@ -125,6 +125,11 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
+/// A time that passes on any clock before `span` has passed on any other (R20).
+pub(super) fn allow_for_drift(span: Span) -> Span {
+    span.divided(10).times(9)
+}
+
 impl Config {
     /// Defaults for a local network that may lose messages: a heartbeat every 100 ms, an election timeout of
     /// 1 s, and reads that do not depend on clocks. All followers receive new entries immediately.
@@ -153,7 +158,7 @@ impl Config {
     /// How long a lease is valid: 10 % shorter than the time for which followers refuse to vote, to allow for
     /// clock drift (R20).
     pub(super) fn lease_duration(&self) -> Span {
-        Span(self.election_timeout.0 / 10 * 9)
+        allow_for_drift(self.election_timeout)
     }
 
     /// If a follower that the majority needs has not replied for this time, the leader requests a reply.

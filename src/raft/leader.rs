@@ -9,6 +9,7 @@
 use quorate_base::time::{Instant, Span};
 
 use super::config::Config;
+use super::lease_grants::Grants;
 use super::message::{LeaderHeader, MessageStamp};
 use super::node::{Raft, Role};
 use super::progress::Progress;
@@ -23,6 +24,7 @@ pub(super) struct Leader {
     /// All followers, by descending election priority.
     pub(super) followers: Vec<Progress>,
     pub(super) reads: Reads,
+    pub(super) grants: Grants,
     /// The index of this leader's first entry. Until it is committed, the leader cannot commit earlier
     /// entries (5.4.2) or answer reads (section 8).
     pub(super) term_start: Index,
@@ -200,6 +202,7 @@ impl Raft {
         let leader = Leader {
             followers,
             reads: Reads::new(self.is_low_latency),
+            grants: Grants::default(),
             delegated: Index(0),
             slow_disk: SlowDisk::default(),
             term_start,

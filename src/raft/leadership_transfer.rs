@@ -1,7 +1,8 @@
 //! Leadership transfer (thesis 3.10, R14).
 //!
-//! The leader stops accepting proposals, waits until the target has its whole log, and sends it `TimeoutNow`.
-//! If the transfer does not complete within an election timeout, the leader continues.
+//! The leader stops accepting proposals, waits until the target has its whole log and no follower has a
+//! lease, and sends the target `TimeoutNow`. If the transfer does not complete within an election timeout,
+//! the leader continues.
 
 use quorate_base::time::Instant;
 
@@ -58,7 +59,8 @@ impl Raft {
             leader.transfer = None;
             return;
         }
-        let is_ready = leader.follower(transfer.to).is_some_and(|successor| successor.matched == last);
+        let is_ready = leader.grants.is_empty()
+            && leader.follower(transfer.to).is_some_and(|successor| successor.matched == last);
         if is_ready && !transfer.timeout_now_sent && (!transfer.awaits_commit || self.commit == last) {
             transfer.timeout_now_sent = true;
             leader.lease_disabled = true;

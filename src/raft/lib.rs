@@ -82,6 +82,7 @@
 //! * Followers that the majority does not need receive entries in batches (`batching`).
 //! * Optionally, no request waits for a single slow disk (`slow_disks`), and a follower commits the writes
 //!   that it has forwarded (`follower_commit`).
+//! * Optionally, followers hold read leases, too (`lease`, `lease_grants`).
 //! * Optionally, the log in memory follows the free memory (`flow_control`).
 //!
 //! # Files
@@ -112,6 +113,8 @@ mod follower_commit;
 mod invariants;
 mod leader;
 mod leadership_transfer;
+mod lease;
+mod lease_grants;
 mod log;
 mod membership;
 mod membership_change;
@@ -135,6 +138,7 @@ pub use effects::{
 };
 pub use flow_control::MemoryLimits;
 pub use follower_commit::LeaderProgress;
+pub use lease::{LeaseMessage, LeaseStep};
 pub use membership::{Change, ChangeRejection, MEMBERS_MAX, Member, MemberRole, Membership, VOTERS_MAX};
 pub use membership_change::ChangeOutcome;
 pub use message::{AppendOutcome, Envelope, LeaderHeader, Message, MessageStamp, SnapshotOutcome};

@@ -14,6 +14,7 @@ use super::failover::Failover;
 use super::flow_control::MemoryLimits;
 use super::follower_commit::LeaderProgress;
 use super::leader::Leader;
+use super::lease::Holder;
 use super::log::Log;
 use super::membership_change::MembersVersion;
 use super::membership_history::MembershipHistory;
@@ -74,6 +75,8 @@ pub struct Raft {
     pub(super) last_contact: Option<Instant>,
     /// `None` unless [`Raft::enable_fast_failover`] was called.
     pub(super) failover: Option<Failover>,
+    /// `None` unless [`Raft::enable_follower_lease`] was called.
+    pub(super) holder: Option<Holder>,
     /// Whether this node may vote and lead.
     pub(super) eligibility: Eligibility,
     /// The last term in which this process has followed a leader.
@@ -203,6 +206,7 @@ impl Raft {
             role: Role::Follower { leader: None, deadline: now },
             last_contact: (!is_new).then_some(now),
             failover: None,
+            holder: None,
             eligibility: Eligibility::default(),
             followed_in: None,
             prng: Prng::new(seed ^ u64::from(config.id.0)),
@@ -525,7 +529,7 @@ impl Raft {
             Role::PreCandidate(campaign) | Role::Candidate(campaign) => campaign.next_event(),
             Role::Leader(leader) => {
                 let deadline = leader.next_event(&self.config, self.memberships.voters());
-                let others = [self.next_batch_at(), leader.reads.next_round_at()];
+                let others = [self.next_batch_at(), leader.reads.next_round_at(), leader.grants.next_event()];
                 let deadline = others.into_iter().flatten().fold(deadline, Instant::min);
                 let write_expected_by = self.log.oldest_write_expected_by();
                 write_expected_by.map_or(deadline, |at| deadline.min(at + self.config.write_timeout))
@@ -566,6 +570,9 @@ impl Raft {
     fn tick(&mut self, now: Instant) {
         let should_step_down = self.is_disk_stalled(now) || self.has_left_cluster();
         let is_vote_stored = self.is_vote_stored();
+        if let Role::Leader(leader) = &mut self.role {
+            leader.grants.expire(now);
+        }
         if let Role::Candidate(campaign) = &mut self.role
             && campaign.deadline <= now
             && !is_vote_stored
@@ -613,6 +620,10 @@ impl Raft {
         };
         let deadline = now + timeout;
         if let Role::Leader(former) = std::mem::replace(&mut self.role, Role::Follower { leader, deadline }) {
+            if !former.grants.is_empty() {
+                // This node belongs to the majority whose promise protects the leases of the holders (R20).
+                self.last_contact = Some(now);
+            }
             former.reads.fail_all(&mut self.reads_failed);
         }
     }

@@ -29,6 +29,7 @@ use quorate_base::time::{Instant, Span};
 use super::config::{Config, Transport};
 use super::effects::StoredData;
 use super::follower_commit::Delegation;
+use super::log::Log;
 use super::membership::Member;
 use super::message::MessageStamp;
 use super::types::{Index, NodeId, Position, Round, SnapshotId};
@@ -239,6 +240,14 @@ impl Progress {
     /// Whether an append has not been acknowledged within the batch interval.
     pub(super) fn is_late(&self, now: Instant, config: &Config) -> bool {
         self.inflight.front().is_some_and(|oldest| oldest.sent_at + config.batch_interval() <= now)
+    }
+
+    /// Whether the follower acknowledges appends within a heartbeat interval, and lacks at most one.
+    pub(super) fn keeps_up(&self, now: Instant, log: &Log, config: &Config) -> bool {
+        self.state == ProgressState::Replicate
+            && self.inflight.front().is_none_or(|oldest| now < oldest.sent_at + config.heartbeat)
+            && self.next > log.start().index
+            && log.fits_one_append(self.next, config.append_bytes_max)
     }
 
     /// Whether reads on the follower wait for entries that it has, but does not know to be committed.

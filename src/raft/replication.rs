@@ -6,7 +6,7 @@
 
 use quorate_base::time::{Instant, Span};
 
-use super::config::{ReadMode, Transport};
+use super::config::Transport;
 use super::effects::Effects;
 use super::log::Splice;
 use super::message::{AppendOutcome, Message, MessageStamp};
@@ -22,12 +22,13 @@ const UNSENT_MAX: usize = 1_024;
 
 impl Raft {
     /// Commits the entries that are on the disks of a majority, if the last of them is from this term (5.4.2,
-    /// Figure 8).
+    /// Figure 8) and all holders of leases have received them (R20).
     pub(super) fn advance_commit(&mut self, now: Instant) {
         let durable = self.log.durable();
         let Role::Leader(leader) = &mut self.role else { return };
         let own = (self.config.id, durable);
         let replicated = leader.quorum_value(self.memberships.voters(), own, |follower| follower.matched);
+        let replicated = leader.grants.limit_commit(replicated, now + self.config.heartbeat);
         if replicated <= self.commit || replicated < leader.term_start {
             return;
         }
@@ -44,6 +45,10 @@ impl Raft {
         leader.followers.retain(|follower| follower.is_active(now));
         for follower in &mut leader.followers {
             follower.inflight_bytes_max = self.memory_limits.inflight_bytes_max;
+            if leader.grants.holders().any(|id| id == follower.id) {
+                // Until a holder knows of a commit, it must ask for the keys in it.
+                follower.read_index = self.commit;
+            }
         }
         for priority in 0..leader.followers.len() {
             self.send_to_follower(now, priority, self.is_batch_due(now, priority), effects);
@@ -56,17 +61,12 @@ impl Raft {
     /// Confirms pending reads, with a valid lease or with the replies of a majority, and returns those that
     /// the caller can execute now.
     fn confirm_reads(&mut self, now: Instant, effects: &mut Effects) {
-        let is_changing_members = self.is_changing_members();
+        let (is_changing_members, has_lease) = (self.is_changing_members(), self.has_lease(now));
         let Role::Leader(leader) = &mut self.role else { return };
         if self.commit < leader.term_start {
             // Earlier leaders may have committed entries that this leader does not know to be committed.
             return;
         }
-        let has_lease = self.config.reads == ReadMode::Lease
-            && !leader.lease_disabled
-            && leader
-                .lease_expires(&self.config, self.memberships.voters())
-                .is_some_and(|expiry| now < expiry);
         if has_lease {
             leader.reads.confirm_all(self.commit);
         }

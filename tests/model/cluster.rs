@@ -99,7 +99,8 @@ impl Cluster {
                 let span = self.time_to_deadline(id);
                 for (node, clock) in self.nodes.iter().zip(&mut self.clocks) {
                     let slowest = if node.raft.uses_leases() { SLOW_CLOCK_PERCENT } else { 0 };
-                    let percent = if node.raft.is_leader() && node.id() != id { slowest } else { 100 };
+                    let may_read = node.raft.is_leader() || search.scope.holders.contains(&node.id());
+                    let percent = if may_read && node.id() != id { slowest } else { 100 };
                     *clock = *clock + span.times(percent).divided(100);
                 }
                 self.turn(search, id, Input::Timeout)?;

@@ -4,7 +4,7 @@ use smallvec::SmallVec;
 
 use crate::hashed::Hashed;
 use crate::history::Read;
-use crate::raft::{Envelope, Index, LeaderProgress, LogFragment, Term, Transport};
+use crate::raft::{Envelope, Index, LeaderProgress, LeaseMessage, LogFragment, Term, Transport};
 
 #[derive(Clone, PartialEq, Hash, Debug)]
 pub(crate) struct Packet {
@@ -17,6 +17,7 @@ pub(crate) struct Packet {
 pub(crate) enum Content {
     Raft(Envelope),
     Progress(LeaderProgress),
+    Lease(LeaseMessage),
     Fragment(LogFragment),
     ReadIndexRequest(Read, Term),
     ReadIndex(Read, Index),

@@ -47,6 +47,9 @@ pub(crate) struct Output {
 impl Node {
     pub(crate) fn start(search: &Search, id: u16, disk: Disk, now: Instant, restarts: u8) -> Node {
         let mut raft = search.mode.start(search.config(id), disk.recover(), now, u64::from(restarts) << 32);
+        if search.scope.holders.contains(&id) {
+            raft.enable_follower_lease(restarts.into());
+        }
         raft.set_lost_end(disk.lost_end);
         let (last_at_start, unsynced) = (disk.promised_end(), VecDeque::new());
         Node { raft, disk, unsynced, reads: Vec::new(), last_at_start, restarts, is_busy: false }
@@ -91,6 +94,16 @@ impl Node {
                 self.raft.delegate_commit(now, NodeId(follower));
             }
             Local::Read => self.read(Read { node: self.id(), must_see: applied }, output)?,
+            Local::LocalRead => {
+                (!self.raft.is_leader() && self.raft.has_lease(now)).then_some(())?;
+                // The caller only answers if the reply would be the same after all entries of the log.
+                let read = Read { node: self.id(), must_see: applied };
+                output.note(Fact::Answered(read, self.raft.status().last.index));
+            }
+            Local::Release => self.send_lease_messages(now, false, output),
+            Local::StepDown => {
+                [true, false].into_iter().for_each(|abstains| self.raft.abstain(now, abstains))
+            }
             Local::TransferTo(to) => self.raft.transfer_leadership(now, Some(NodeId(to))).map(drop)?,
             Local::ForgetLeader => {
                 if !self.raft.uses_leases() {
@@ -167,6 +180,7 @@ impl Node {
         match Content::clone(&packet.content) {
             Content::Raft(envelope) => self.raft.receive(now, envelope),
             Content::Progress(progress) => self.raft.receive_progress(from, progress),
+            Content::Lease(message) => drop(self.raft.receive_lease_message(from, message)),
             Content::Fragment(fragment) => {
                 if self.raft.add_fragment(now, fragment) {
                     output.note(Fact::FragmentAdded);
@@ -221,6 +235,12 @@ impl Node {
             output.send(me, to.0, Content::Progress(progress));
             true
         });
+        self.send_lease_messages(now, true, output);
+    }
+
+    fn send_lease_messages(&mut self, now: Instant, is_able: bool, output: &mut Output) {
+        let me = self.id();
+        self.raft.take_lease_messages(now, is_able, |to, it| output.send(me, to.0, Content::Lease(it)));
     }
 
     fn observe(&self, output: &mut Output) {

@@ -9,6 +9,8 @@ pub(crate) struct Scope {
     pub(crate) modes: &'static [Mode],
     /// Whether all modes use leases. That of the course always does.
     pub(crate) has_leases: bool,
+    /// The nodes that ask for leases while they follow.
+    pub(crate) holders: &'static [u16],
     /// Whether an append holds only one entry, as with large commands.
     pub(crate) has_short_appends: bool,
     /// For each node, the terms of the entries on its disk. All nodes begin in the highest of these terms.
@@ -31,6 +33,7 @@ pub(crate) enum Event {
     At(u16, Local),
     /// Time passes until the next deadline of this node, which handles it. The other nodes notice the time
     /// in their next step. The clocks of other leaders stand still, or are 9 % slow if they use leases.
+    /// So are those of other holders.
     Timeout(u16),
     /// This many milliseconds pass, in which no node takes a step.
     Wait(u64),
@@ -53,6 +56,12 @@ pub(crate) enum Local {
     WriteFor(u16),
     /// A client reads. A follower asks its leader for the read index.
     Read,
+    /// A client reads at a follower that has a lease.
+    LocalRead,
+    /// A holder gives up its lease, as before a shutdown.
+    Release,
+    /// The leader steps down, as for a stalled disk.
+    StepDown,
     TransferTo(u16),
     /// The leader refuses a connection, although it may still run (R28).
     ForgetLeader,

@@ -17,6 +17,7 @@ pub(crate) const DEFAULT: Scope = Scope {
     name: "",
     modes: &[Mode::Server, Mode::Course],
     has_leases: false,
+    holders: &[],
     has_short_appends: false,
     logs: &[&[], &[], &[]],
     voters: 3,
@@ -104,6 +105,78 @@ pub(crate) const SMALL: &[Scope] = &[
         modes: SERVER,
         events: &[&[At(1, ForgetLeader)], &[At(2, ForgetLeader)], &[At(0, Read)]],
         goals: &[TWO_LEADERS, READ_REJECTED],
+        ..DEFAULT
+    },
+    // Leases of followers.
+    Scope {
+        name: "holder",
+        holders: &[2],
+        slow_disks: &[2],
+        events: &[&[At(0, Write)], &[At(2, LocalRead)]],
+        goals: &[READ_AFTER_WRITE],
+        ..DEFAULT
+    },
+    Scope {
+        name: "lost-holder",
+        modes: SERVER,
+        holders: &[2],
+        setup: &[ELECT, Cut(0, 2), At(0, Write), Run(700)],
+        events: &[&[Timeout(0), Timeout(0)], &[At(2, LocalRead)]],
+        goals: &[READ_ANSWERED, WRITE_COMMITTED],
+        ..DEFAULT
+    },
+    Scope {
+        name: "late-grant",
+        holders: &[2],
+        setup: &[ELECT, Wait(300), At(2, Release)],
+        events: &[&[At(0, Write)], &[At(2, LocalRead)], &[At(2, Release)]],
+        goals: &[READ_AFTER_WRITE],
+        ..DEFAULT
+    },
+    Scope {
+        name: "restarted-holder",
+        modes: SERVER,
+        holders: &[2],
+        slow_disks: &[2],
+        setup: &[ELECT, At(0, Write)],
+        events: &[&[Wait(1), At(2, PowerCut), Repeat(0, 2)], &[At(2, LocalRead)]],
+        goals: &[UNSYNCED_LOST, WRITE_COMMITTED],
+        ..DEFAULT
+    },
+    Scope {
+        name: "holder-and-transfer",
+        modes: SERVER,
+        holders: &[2],
+        setup: &[ELECT, Cut(1, 2)],
+        events: &[&[At(0, TransferTo(1))], &[At(2, LocalRead)]],
+        goals: &[READ_ANSWERED, LATER_COMMIT],
+        ..DEFAULT
+    },
+    Scope {
+        name: "holder-and-step-down",
+        modes: SERVER,
+        holders: &[2],
+        setup: &[ELECT, Cut(0, 1), Cut(1, 2), Run(1_000), At(0, StepDown), Cut(0, 2), Connect(0, 1)],
+        events: &[&[Timeout(1), Timeout(1)], &[At(2, LocalRead)]],
+        goals: &[READ_ANSWERED],
+        ..DEFAULT
+    },
+    Scope {
+        name: "holder-in-minority",
+        modes: SERVER,
+        holders: &[3],
+        logs: FOUR_NODES,
+        setup: &[ELECT, At(0, AddLearner(3)), Run(600), Cut(0, 1), Cut(0, 2), Cut(1, 3), Cut(2, 3), Run(600)],
+        events: &[&[Timeout(1)], &[At(3, LocalRead)]],
+        goals: &[READ_ANSWERED, TWO_LEADERS, LATER_COMMIT],
+        ..DEFAULT
+    },
+    Scope {
+        name: "removed-holder",
+        modes: SERVER,
+        holders: &[2],
+        events: &[&[At(0, Remove(2))], &[At(2, LocalRead)]],
+        goals: &[READ_AFTER_WRITE, VOTER_REMOVED],
         ..DEFAULT
     },
     // Delegated commits.

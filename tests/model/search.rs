@@ -86,7 +86,7 @@ impl Search {
     pub(crate) fn config(&self, id: u16) -> Config {
         let voters = if id < self.scope.voters { self.scope.voters } else { 0 };
         let mut config = self.mode.config(NodeId(id), (0..voters).map(NodeId).collect());
-        if self.scope.has_leases {
+        if self.scope.has_leases || !self.scope.holders.is_empty() {
             config.reads = ReadMode::Lease;
         }
         if self.scope.has_short_appends {

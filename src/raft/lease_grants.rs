@@ -1,0 +1,173 @@
+//! The leases that a leader has granted to followers (R20); see `lease`.
+//!
+//! A holder that keeps a commit waiting for a heartbeat interval is asked to release its lease. If it does
+//! not reply, the commit waits for the end of the lease. The holder then gets no lease for some time.
+
+use quorate_base::time::{Instant, Span};
+
+use super::config::{Config, allow_for_drift};
+use super::lease::{LeaseMessage, LeaseStep};
+use super::node::{Raft, Role};
+use super::types::{Index, NodeId};
+
+/// The first penalty of a slow holder, in election timeouts. Each further one is twice as long.
+const PENALTY_MIN: u64 = 10;
+
+/// The longest penalty. Earlier ones are forgotten after the same time without one.
+const PENALTY_MAX: u64 = 640;
+
+/// The followers that have asked this leader for a lease. A lease outlasts the membership of its holder.
+#[derive(Debug, Default)]
+pub(super) struct Grants(Vec<Applicant>);
+
+#[derive(Debug)]
+struct Applicant {
+    id: NodeId,
+    process: u64,
+    /// The latest time in a request or release of this process. Earlier ones are outdated.
+    latest: Option<Instant>,
+    /// Whether that was a request, and has no reply yet.
+    is_asking: bool,
+    /// The last entry that this process has received.
+    received: Index,
+    grant: Option<Grant>,
+    /// The latest penalty, and its end.
+    penalty: (Span, Instant),
+}
+
+/// A lease that may be in use.
+#[derive(Debug, Default)]
+struct Grant {
+    end: Instant,
+    /// An entry whose commit waits for the holder, and when the holder counts as slow without it.
+    awaited: Option<(Index, Instant)>,
+    is_revoked: bool,
+}
+
+impl Grants {
+    pub(super) fn holders(&self) -> impl Iterator<Item = NodeId> {
+        self.0.iter().filter(|it| it.grant.is_some()).map(|it| it.id)
+    }
+
+    /// Whether no follower can have a lease.
+    pub(super) fn is_empty(&self) -> bool {
+        self.holders().next().is_none()
+    }
+
+    /// When the next lease ends, or its holder becomes slow.
+    pub(super) fn next_event(&self) -> Option<Instant> {
+        let next = |it: &Grant| it.awaited.map_or(it.end, |(_, slow_at)| slow_at.min(it.end));
+        self.0.iter().filter_map(|it| it.grant.as_ref()).map(next).min()
+    }
+
+    pub(super) fn receive(&mut self, id: NodeId, is_member: bool, message: LeaseMessage) {
+        let LeaseMessage { process, step, .. } = message;
+        if is_member && self.0.iter().all(|it| it.id != id) {
+            self.0.push(Applicant::new(id, process));
+        }
+        let Some(it) = self.0.iter_mut().find(|it| it.id == id) else { return };
+        if it.process != process {
+            if it.grant.is_some() {
+                return;
+            }
+            *it = Applicant { penalty: it.penalty, ..Applicant::new(id, process) };
+        }
+        match step {
+            LeaseStep::Request(at, last) if it.latest < Some(at) => {
+                (it.latest, it.is_asking, it.received) = (Some(at), true, it.received.max(last));
+            }
+            LeaseStep::Receipt(last) => it.received = it.received.max(last),
+            LeaseStep::Release(at) if it.latest <= Some(at) => {
+                (it.latest, it.is_asking, it.grant) = (Some(at), false, None);
+            }
+            _ => {}
+        }
+    }
+
+    /// Forgets the leases that have ended.
+    pub(super) fn expire(&mut self, now: Instant) {
+        for it in &mut self.0 {
+            it.grant.take_if(|grant| grant.end <= now);
+        }
+    }
+
+    /// The last entry that all holders have, of those up to `replicated`. The others begin to wait.
+    pub(super) fn limit_commit(&mut self, replicated: Index, slow_at: Instant) -> Index {
+        let mut limit = replicated;
+        for Applicant { received, grant, .. } in &mut self.0 {
+            let Some(grant) = grant else { continue };
+            grant.awaited.take_if(|(index, _)| index <= received);
+            if *received < replicated && !grant.is_revoked {
+                grant.awaited.get_or_insert((replicated, slow_at));
+            }
+            limit = limit.min(*received);
+        }
+        limit
+    }
+}
+
+impl Applicant {
+    fn new(id: NodeId, process: u64) -> Applicant {
+        let penalty = (Span(0), Instant(0));
+        Applicant { id, process, latest: None, is_asking: false, received: Index(0), grant: None, penalty }
+    }
+
+    /// Revokes the lease if its holder is slow, or if it `must_end`. Repeats that if the holder asks again.
+    fn revoke(&mut self, now: Instant, must_end: bool, config: &Config) -> Option<LeaseStep> {
+        let grant = self.grant.as_mut()?;
+        let is_slow = grant.awaited.take_if(|(_, at)| *at <= now).is_some_and(|it| self.received < it.0);
+        if is_slow {
+            let [shortest, longest] = [PENALTY_MIN, PENALTY_MAX].map(|it| config.election_timeout.times(it));
+            let (last, end) = self.penalty;
+            let penalty = if now < end + longest { last.times(2).clamp(shortest, longest) } else { shortest };
+            self.penalty = (penalty, now + penalty);
+        }
+        let is_due = is_slow || if grant.is_revoked { self.is_asking } else { must_end };
+        grant.is_revoked |= is_due;
+        is_due.then_some(LeaseStep::Revoke { penalty: is_slow.then_some(self.penalty.0) })
+    }
+
+    /// Answers the request with a lease that ends before `end`, even if the holder's clock is slow.
+    fn grant(&mut self, now: Instant, end: Instant, commit: Index) -> Option<LeaseStep> {
+        let requested_at = self.latest.filter(|_| self.is_asking && self.penalty.1 <= now && now < end)?;
+        let grant = self.grant.get_or_insert_default();
+        grant.end = grant.end.max(end);
+        Some(LeaseStep::Grant { requested_at, duration: allow_for_drift(end - now), commit })
+    }
+}
+
+impl Raft {
+    /// The followers to which this leader has granted a lease.
+    pub fn lease_holders(&self) -> impl Iterator<Item = NodeId> {
+        let leader = if let Role::Leader(leader) = &self.role { Some(leader) } else { None };
+        leader.into_iter().flat_map(|leader| leader.grants.holders())
+    }
+
+    /// Grants and revokes leases, if this node leads.
+    pub(super) fn answer_holders(
+        &mut self,
+        now: Instant,
+        may_grant: bool,
+        mut send: impl FnMut(NodeId, LeaseMessage),
+    ) {
+        // The lease of a single voter has no end.
+        let longest = now + self.config.lease_duration();
+        let end = self.leader_lease().filter(|_| may_grant).map_or(now, |own| own.min(longest));
+        let Role::Leader(leader) = &mut self.role else { return };
+        let (term, members) = (self.hard_state.term, self.memberships.active());
+        leader.grants.0.retain(|it| it.grant.is_some() || members.get(it.id).is_some());
+        for it in &mut leader.grants.0 {
+            let must_end = leader.transfer.is_some() || members.get(it.id).is_none();
+            // Commits would wait for a follower that is behind.
+            let keeps_up = || {
+                let follower = leader.followers.iter().find(|follower| follower.id == it.id);
+                follower.is_some_and(|follower| follower.keeps_up(now, &self.log, &self.config))
+            };
+            let is_suitable = !must_end && (it.grant.is_some() || it.is_asking && keeps_up());
+            let revocation = it.revoke(now, must_end, &self.config);
+            let step = revocation.or_else(|| is_suitable.then(|| it.grant(now, end, self.commit))?);
+            it.is_asking = false;
+            step.into_iter().for_each(|step| send(it.id, LeaseMessage { term, process: it.process, step }));
+        }
+    }
+}

@@ -20,7 +20,7 @@
 //!
 //! # Known limitations
 //!
-//! * A monotonic clock stops while its machine is suspended. If this happens to the leader, and it still
+//! * A hypervisor can stop the clock of a paused machine. If this happens to the leader, and it still
 //!   leads afterwards, keys expire late.
 //! * If the wall clocks of a majority are set back, the leader stores the new difference. If all nodes are
 //!   then stopped, and the clocks are corrected before the next start, the correction looks like a long stop,

@@ -1,30 +1,49 @@
 //! The clocks of the operating system. No other module reads them.
 
-use std::time;
+use std::num::NonZeroU64;
+use std::sync::LazyLock;
+use std::{env, time};
 
 use quorate_base::time::{Instant, Now, Span, WallClock};
+use rustix::time::{ClockId, clock_gettime};
+
+/// A monotonic clock that continues while the machine is suspended, because leases end meanwhile.
+#[cfg(target_os = "linux")]
+const MONOTONIC: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const MONOTONIC: ClockId = ClockId::Monotonic;
 
 /// The monotonic clock, which counts from the call of `Clock::start`.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
-    origin: time::Instant,
+    origin: u64,
+}
+
+/// For tests of leases: a debug build divides the rate of its clock by `TEST_SLOW_CLOCK`.
+static SLOWDOWN: LazyLock<NonZeroU64> = LazyLock::new(|| {
+    env::var("TEST_SLOW_CLOCK").ok().and_then(|it| it.parse().ok()).unwrap_or(NonZeroU64::MIN)
+});
+
+fn monotonic_nanoseconds() -> u64 {
+    let time = clock_gettime(MONOTONIC);
+    let nanoseconds = (time.tv_sec * 1_000_000_000 + time.tv_nsec).unsigned_abs();
+    if cfg!(debug_assertions) { nanoseconds / *SLOWDOWN } else { nanoseconds }
 }
 
 impl Clock {
     /// A clock that starts now.
     pub fn start() -> Clock {
-        Clock { origin: time::Instant::now() }
+        Clock { origin: monotonic_nanoseconds() }
     }
 
     /// The current time.
     pub fn now(&self) -> Instant {
-        let micros = self.origin.elapsed().as_micros();
-        Instant(u64::try_from(micros).expect("the time fits into 64 bits"))
+        Instant(self.nanoseconds() / 1_000)
     }
 
     /// The current time in nanoseconds, for the load generator.
     pub fn nanoseconds(&self) -> u64 {
-        u64::try_from(self.origin.elapsed().as_nanos()).expect("the time fits into 64 bits")
+        monotonic_nanoseconds().saturating_sub(self.origin)
     }
 
     /// The current time of the monotonic clock and the wall clock.
@@ -40,7 +59,8 @@ impl Clock {
 
     /// `deadline` as an instant of the standard library, which `Mailbox::receive` needs.
     pub fn real(&self, deadline: Instant) -> time::Instant {
-        self.origin + time::Duration::from_micros(deadline.0)
+        let remaining = self.until(deadline);
+        time::Instant::now() + remaining
     }
 }
 

@@ -84,6 +84,7 @@ mod faults {
     mod limit_positions;
     mod listener_roles;
     mod local_commands;
+    mod local_reads;
     mod long_commands;
     mod long_scripts;
     mod lost_disks;

@@ -13,8 +13,8 @@ use quorate_base::time::Instant;
 use super::context::statistics::UnsuccessfulCalls;
 use super::context::subscriptions::Kind;
 use super::context::{
-    Call, ClientTotals, Condition, FileHealth, ListenerRole, Member, NodeHealth, NodeInfo, ProcessInfo,
-    ShardCounts,
+    Call, ClientTotals, Condition, FileHealth, LeaseStatistics, ListenerRole, Member, NodeHealth, NodeInfo,
+    ProcessInfo, ShardCounts,
 };
 use super::sentinel;
 use super::spec::Command;
@@ -426,7 +426,20 @@ fn raft(node: &NodeInfo) -> String {
             change.term.0, change.cause,
         );
     }
-    text + &members(node)
+    text + &statistics.leases.as_ref().map(leases).unwrap_or_default() + &members(node)
+}
+
+/// The part of the section `raft` about read leases.
+fn leases(LeaseStatistics { is_held, holders, local_reads, remote_reads }: &LeaseStatistics) -> String {
+    let ids: Vec<String> = holders.iter().map(|id| id.0.to_string()).collect();
+    let holders = (!ids.is_empty()).then(|| format!("read_lease_holders:{}\r\n", ids.join(",")));
+    format!(
+        "read_lease:{}\r\n{}local_reads:{local_reads}\r\nremote_reads:{remote_reads}\r\n\
+         local_reads_perc:{}%\r\n",
+        u8::from(*is_held),
+        holders.unwrap_or_default(),
+        100 * local_reads / (local_reads + remote_reads).max(1),
+    )
 }
 
 /// The part of the section `raft` about the members.

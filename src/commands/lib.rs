@@ -102,19 +102,20 @@ pub use cluster_settings::{changes_cluster, cluster_settings, is_for_cluster};
 pub use connection::{Credentials, Handshake, Hello};
 pub use context::{
     AuthenticatedUser, Call, ClientState, ClientTotals, ClientsInfo, ClockInfo, CommandCounts, Condition,
-    DenialLog, DenialSource, FileHealth, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange, Link,
-    ListenerRole, Member, MemberHealth, Modes, NodeHealth, NodeInfo, NodeProcess, OutputLimit, OutputLimits,
-    Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode, SaveFiles, SavePoint,
-    SavedFile, Scope, SentinelAddresses, ShardCounts, SharedModes, SharedStatistics, SharedSubscriptions,
-    SharedTracking, SlowCommand, StandIn, Statistics, SubscriptionCounts, SubscriptionKind, Subscriptions,
-    SyncOptions, Tracking, id_in_cluster, node_and_connection, redirect_of, share_pool,
+    DenialLog, DenialSource, FileHealth, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange,
+    LeaseStatistics, Link, ListenerRole, Member, MemberHealth, Modes, NodeHealth, NodeInfo, NodeProcess,
+    OutputLimit, OutputLimits, Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode,
+    SaveFiles, SavePoint, SavedFile, Scope, SentinelAddresses, ShardCounts, SharedModes, SharedStatistics,
+    SharedSubscriptions, SharedTracking, SlowCommand, StandIn, Statistics, SubscriptionCounts,
+    SubscriptionKind, Subscriptions, SyncOptions, Tracking, id_in_cluster, node_and_connection, redirect_of,
+    share_pool,
 };
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;
 pub use execute::idle_waits::{unblocked_by, with_fixed_ids, would_wait};
 pub use execute::{
-    KeyListing, Slots, apply, apply_some, change_nothing, common_slot, fingerprint, is_remembered, large,
-    leading_reads, may_only_read, must_wait, next_claim, prefetch, read, read_within, redirection,
+    Conflicts, KeyListing, Slots, apply, apply_some, change_nothing, common_slot, fingerprint, is_remembered,
+    large, leading_reads, may_only_read, must_wait, next_claim, prefetch, read, read_within, redirection,
     replies_without_change, slots_of, stored_replies, with_logged_scripts,
 };
 pub use fullness::{Fullness, refuse_growth, without_growth, without_growth_of, without_growth_on_disk};

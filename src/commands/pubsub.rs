@@ -120,7 +120,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         syntax "[channel ...]"
         => Run::Local(|call| subscriber_counts(call, Kind::ShardChannel)),
         from_subscribers: |store, args| logged::of_channels(store, args, Kind::ShardChannel);
-    "_subscribers" 2 [WRITE INTERNAL ROUTINE VERSION_8] [] Keys::None,
+    "_subscribers" 2 [WRITE INTERNAL ROUTINE KEEPS_LIVE_KEYS VERSION_8] [] Keys::None,
         "pubsub" "1.0.0" "O(N) with N channels"
         "Stores the numbers of a node's subscribers."
         => Run::WriteStore(logged::report);

@@ -351,6 +351,10 @@ impl Flags {
     pub const CHANGES_NO_DATA: Flags = Flags(1 << 55);
     /// Does not end the effect of CLIENT CACHING. Subcommands inherit it.
     pub const KEEPS_CACHING: Flags = Flags(1 << 56);
+    /// Changes neither users, settings, nor keys that have not expired; see `execute::conflicts`.
+    pub(crate) const KEEPS_LIVE_KEYS: Flags = Flags(1 << 58);
+    /// Its reply depends on the reads of all nodes, which only the leader knows.
+    pub const SHOWS_ACCESSES: Flags = Flags(1 << 59);
     /// For a client of a single server, every node executes it for its own clients.
     pub const FOR_ALL_NODES: Flags = Flags(1 << 62);
 

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Access, AuthenticatedUser, Condition};
-use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, StorageRead, StoredData, Term};
+use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, Raft, StorageRead, StoredData, Term};
 use quorate_replica::{
     AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
 };
@@ -23,6 +23,7 @@ use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
 use crate::auto_membership::changes;
 use crate::forwarded_writes::ForwardedWrites;
 use crate::leadership::Leadership;
+use crate::leases::LeaseUse;
 use crate::log_repair::LogRepair;
 use crate::records::{PeerRecords, Report};
 use crate::request::{Requester, check_administration};
@@ -56,6 +57,7 @@ pub struct Group {
     pub is_cut_off: bool,
     /// Reads that this node executes while another one leads.
     pub reads: FollowerReads,
+    pub(crate) lease_use: LeaseUse,
     /// When the other nodes have sent their last messages.
     pub silence: Silence,
     /// When snapshots are taken.
@@ -123,6 +125,7 @@ impl Group {
             pending: PendingRequests::new(request_timeout, seed),
             is_cut_off: false,
             reads: FollowerReads::default(),
+            lease_use: LeaseUse::default(),
             silence: Silence::default(),
             snapshots,
             backups: Backups::default(),
@@ -290,6 +293,7 @@ impl Group {
             PeerMessage::Listed(nodes) => peers.record_list(from, nodes),
             PeerMessage::Removed(index) => self.replica.report_removal(index),
             PeerMessage::Repair(message) => self.receive_repair(now.monotonic, from, message),
+            PeerMessage::Accesses(keys) => self.record_accesses(now.monotonic, &keys),
             // `Node` or `Peers` handles these.
             PeerMessage::Hello(_)
             | PeerMessage::Challenge(..)
@@ -304,6 +308,7 @@ impl Group {
             | PeerMessage::Clients(_)
             | PeerMessage::EtcdUrl(_)
             | PeerMessage::Progress(_)
+            | PeerMessage::Lease(..)
             | PeerMessage::Committed(_)
             | PeerMessage::Raft(..) => {}
         }
@@ -410,6 +415,7 @@ impl Group {
             // This includes a script that only reads, if its mark asks for a log entry.
             return self.forward(now.monotonic, number, batch, leader, peers);
         }
+        let Some(batch) = self.read_with_lease(now.monotonic, (number, batch), peers) else { return };
         if leader != self.id {
             return match self.read_on_follower(now.monotonic, (number, batch), leader, peers) {
                 // One large write can fill the output.
@@ -737,6 +743,7 @@ impl Group {
             .into_iter()
             .chain(self.pending.deadline(now))
             .chain(self.reads.deadline(now))
+            .chain(self.lease_use.report_at)
             .chain(self.integrity_deadline())
             .chain(self.repair_deadline())
             .chain(self.succession.deadline())
@@ -745,9 +752,11 @@ impl Group {
             .min()
     }
 
-    /// Whether every request of a client has ended, so that the node can shut down.
+    /// Whether every request of a client has ended and the lease is released, so that the node can shut down.
     pub fn is_idle(&self) -> bool {
-        self.pending.requests().is_empty() && !self.replica.has_waiting_writes()
+        self.pending.requests().is_empty()
+            && !self.replica.has_waiting_writes()
+            && !self.replica.leases().is_some_and(Raft::must_release_lease)
     }
 }
 

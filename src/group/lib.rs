@@ -21,6 +21,7 @@ mod info;
 mod integrity;
 mod jobs;
 mod leadership;
+mod leases;
 mod log_repair;
 mod new_cluster;
 mod notice;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use quorate_base::time::Span;
 use quorate_commands::Condition;
 use quorate_net::Address;
 use quorate_raft::{Index, NodeId, Term};
@@ -19,6 +20,7 @@ pub enum Notice {
     SteppedDown { cause: LeaderLoss },
     TransferBecauseDiskFull { to: NodeId },
     TransferBecauseDiskSlow { to: NodeId },
+    SlowLeaseHolder { node: NodeId, penalty: Span },
     ShuttingDown { successor: Option<NodeId> },
     Removed,
     AddedAgain,
@@ -135,6 +137,7 @@ impl Notice {
                 | Notice::Replacing { .. }
                 | Notice::NotAdded(_)
                 | Notice::TransferBecauseDiskSlow { .. }
+                | Notice::SlowLeaseHolder { .. }
                 | Notice::Rejected { .. }
                 | Notice::SlowClient { .. }
                 | Notice::OutputLimit { .. }
@@ -240,6 +243,9 @@ impl Notice {
             }
             Notice::TransferBecauseDiskSlow { to } => {
                 format!("the disk is slow; transferring the leadership to node {}", to.0)
+            }
+            Notice::SlowLeaseHolder { node, penalty } => {
+                format!("node {} delays writes; it gets no read lease for {} ms", node.0, penalty.0 / 1_000)
             }
             Notice::ShuttingDown { successor: Some(to) } => {
                 format!("shutting down; transferring the leadership to node {}", to.0)

@@ -102,6 +102,13 @@ impl ClientBatch {
             || !self.request.batch.is_read_only()
     }
 
+    /// Whether it consists of commands that need no log entry.
+    pub(crate) fn only_reads(&self) -> bool {
+        let has_only_commands =
+            self.admin.is_none() && self.request.once.is_none() && self.blocks_until.is_none();
+        has_only_commands && !self.request.batch.is_empty() && self.request.batch.is_read_only()
+    }
+
     /// The size of the commands, in bytes.
     pub fn bytes(&self) -> usize {
         self.request.batch.size()

@@ -93,6 +93,7 @@ impl Group {
         match message {
             PeerMessage::Raft(envelope, clocks) => self.receive_raft(now, from, envelope, clocks),
             PeerMessage::Progress(progress) => self.replica.receive_progress(from, progress),
+            PeerMessage::Lease(message, time) => self.replica.receive_lease_message(from, message, time),
             PeerMessage::Committed(report) => self.receive_commit_report(now.monotonic, from, report, own),
             other => return Some(other),
         }
@@ -237,6 +238,8 @@ impl Group {
     /// Transfers the leadership, if this node has it, and reports the shutdown. Returns the next leader.
     pub fn hand_over_for_shutdown(&mut self, now: Now, notices: &mut Vec<Notice>) -> Option<NodeId> {
         let successor = self.replica.transfer_leadership(now);
+        // The next turn releases or revokes the leases.
+        self.has_new_requests |= self.replica.leases().is_some();
         notices.push(Notice::ShuttingDown { successor });
         successor
     }

@@ -31,9 +31,16 @@ impl Replica {
     }
 
     /// Whether the leader has to know when keys are accessed. Only the policies LRU and LFU need that.
-    /// Followers then forward their reads to the leader, so that it sees all accesses.
+    /// Followers then forward their reads to the leader, or report the keys if they hold a lease.
     pub fn needs_access_times(&self) -> bool {
         self.memory_limit().usage().is_some()
+    }
+
+    /// Sets whether the keys of the next commands are reported to the leader.
+    pub(super) fn collect_accesses(&mut self, is_wanted: bool) {
+        if self.local_reads.is_some() {
+            self.store.databases_mut().collect_accesses(is_wanted);
+        }
     }
 
     /// Proposes an entry that evicts keys, if the memory limit is exceeded. Also determines whether the store

@@ -89,6 +89,7 @@ impl Replica {
             if has_entry || self.raft.is_leader() {
                 self.postponed_reads.push_back(read);
             } else {
+                let read = self.take_read(read);
                 self.pass_to_leader(now, read);
             }
         }

@@ -3,6 +3,7 @@
 use quorate_base::time::Instant;
 use quorate_raft::{Index, ReadId};
 
+use super::local_reads::LocalRead;
 use super::{PendingRead, Replica, ReplyTo, Request, RequestNumber, Response};
 
 /// A read that waits until this replica has applied the entry at its read index.
@@ -22,10 +23,42 @@ impl Replica {
         self.awaited_reads.push_back(AwaitedRead { index, until, id });
     }
 
+    /// Like [`Replica::read_at`], for a read that [`Replica::admit_local_read`] has admitted. It does not
+    /// wait behind other reads, unless it needs an entry itself.
+    pub fn read_locally(
+        &mut self,
+        permit: LocalRead,
+        until: Instant,
+        number: RequestNumber,
+        request: Request,
+    ) {
+        self.last_read.0 += 1;
+        let (id, LocalRead { index, time_max }) = (self.last_read, permit);
+        let read = PendingRead {
+            id,
+            reply_to: ReplyTo::Local(number),
+            request,
+            time: Some(time_max),
+            is_local: true,
+        };
+        if index <= self.raft.status().applied {
+            self.pending_reads.push_front(read);
+            self.awaited_reads.push_front(AwaitedRead { index, until, id });
+        } else {
+            self.pending_reads.push_back(read);
+            self.awaited_reads.push_back(AwaitedRead { index, until, id });
+        }
+    }
+
     /// Removes the reads whose read index was not applied in time. The caller forwards them to the leader.
     pub fn take_late_reads(&mut self, now: Instant) -> Vec<(RequestNumber, Request)> {
         let mut late = Vec::new();
-        while let Some(read) = self.awaited_reads.pop_front_if(|read| read.until <= now) {
+        let applied = self.raft.status().applied;
+        // Local reads of this turn can be ahead of the late ones.
+        let first = self.awaited_reads.iter().take_while(|it| it.index <= applied && now < it.until).count();
+        while self.awaited_reads.get(first).is_some_and(|read| read.until <= now)
+            && let Some(read) = self.awaited_reads.remove(first)
+        {
             let PendingRead { reply_to, request, .. } = self.take_read(read.id);
             if let ReplyTo::Local(number) = reply_to {
                 late.push((number, request));
@@ -35,9 +68,9 @@ impl Replica {
     }
 
     /// Gives up a pending read, so that the leader executes it.
-    pub(super) fn pass_to_leader(&mut self, now: Instant, id: ReadId) {
-        let read = self.take_read(id);
+    pub(super) fn pass_to_leader(&mut self, now: Instant, read: PendingRead) {
         if let ReplyTo::Local(_) = read.reply_to {
+            let id = read.id;
             self.pending_reads.push_front(read);
             self.awaited_reads.push_front(AwaitedRead { index: Index(u64::MAX), until: now, id });
         } else {

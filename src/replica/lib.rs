@@ -44,6 +44,7 @@ mod latency;
 #[cfg(test)]
 mod leader_tests;
 mod leadership;
+mod local_reads;
 mod reads;
 mod repair;
 mod resources;
@@ -136,6 +137,8 @@ pub struct Replica {
     /// Reads on a follower that wait for an entry.
     pub awaited_reads: VecDeque<AwaitedRead>,
     last_read: ReadId,
+    /// `None` until this replica gets a lease as a follower.
+    local_reads: Option<Box<local_reads::LocalReads>>,
     /// The steps of the scripts in log entries since this process began, its recovery included.
     pub entry_steps: u64,
     /// How long log entries have taken since this process began, without its recovery.
@@ -221,6 +224,7 @@ impl Replica {
             postponed_reads: VecDeque::new(),
             awaited_reads: VecDeque::new(),
             last_read: ReadId(0),
+            local_reads: None,
             reads_after_entries: VecDeque::new(),
             large: LargeCommands::default(),
             attempts: Attempts::default(),
@@ -454,11 +458,13 @@ impl Replica {
         }
         self.release_overdue_reads(now.monotonic);
         self.take_ready_reads();
+        self.collect_accesses(!self.raft.is_leader());
         if !self.postponed_reads.is_empty() {
             self.execute_reads(now, steps_before);
         }
         self.reject_failed_reads();
         self.end_large_turn(output);
+        self.collect_accesses(false);
         let can_apply = !self.is_execution_stalled() && self.raft.has_unapplied() && !self.is_paused();
         let has_large_work =
             self.can_begin_large_write() || self.is_serving() && self.large.can_continue_read();

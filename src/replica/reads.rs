@@ -19,6 +19,8 @@ pub struct PendingRead {
     pub(super) request: Request,
     /// Cluster time at its first execution. It must not see what has expired until then; see `expiry`.
     pub time: Option<ClusterTime>,
+    /// Whether it uses a follower's lease. Then `time` can be ahead, so it does not wait for an expiry.
+    pub is_local: bool,
 }
 
 /// The limit for a single reply to a request with this `reply_bytes_max`, in bytes.
@@ -31,7 +33,13 @@ impl Replica {
     /// waiting reads refer to it.
     pub(super) fn add_read(&mut self, reply_to: ReplyTo, request: Request) -> ReadId {
         self.last_read.0 += 1;
-        self.pending_reads.push_back(PendingRead { id: self.last_read, reply_to, request, time: None });
+        self.pending_reads.push_back(PendingRead {
+            id: self.last_read,
+            reply_to,
+            request,
+            time: None,
+            is_local: false,
+        });
         self.last_read
     }
 
@@ -88,7 +96,7 @@ impl Replica {
             return 0;
         }
         let (clock, cannot_wait) = (self.store.clock(), self.expiry.is_log_full && self.raft.is_leader());
-        if !cannot_wait && read.time.is_some_and(|time| self.has_overdue_keys(time)) {
+        if !cannot_wait && !read.is_local && read.time.is_some_and(|time| self.has_overdue_keys(time)) {
             // A read can take seconds, so it is only repeated when it will succeed.
             self.wait_for_expiry(now, read);
             return 0;
@@ -106,6 +114,7 @@ impl Replica {
         }
         match outcome {
             Ok(Some(bytes)) => return bytes,
+            Ok(None) if read.is_local => self.pass_to_leader(now, read),
             Ok(None) => self.wait_for_expiry(now, read),
             Err(cause) => self.reply_with_failure(read.reply_to, &read.request.batch, cause),
         }

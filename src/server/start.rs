@@ -107,6 +107,7 @@ pub(super) struct Options {
     /// The version of Redis that clients are told; empty for the default.
     pub(super) redis_version: String,
     pub(super) auto_membership: bool,
+    pub(super) local_reads: bool,
     /// The setting `tls-certificate-users`.
     pub(super) has_certificate_users: bool,
     /// Where browsers find the dashboard of this node.
@@ -129,6 +130,7 @@ impl Options {
         let Settings { shutdown_wait, http_tls_only, .. } = *settings;
         Options {
             shutdown_wait,
+            local_reads: settings.local_reads,
             http_tls_only,
             io_threads,
             tcp_keepalive,
@@ -163,6 +165,7 @@ impl Default for Options {
             for_sentinel: None,
             redis_version: String::new(),
             auto_membership: false,
+            local_reads: false,
             has_certificate_users: false,
             http_url: None,
             declared: Sources::default(),
@@ -316,7 +319,11 @@ fn create_node(
     options: &Options,
 ) -> io::Result<Node> {
     static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
+    let process = setup.peers.process.number;
     let mut node = Node::new(setup, clock.present());
+    if options.local_reads {
+        node.group.enable_local_reads(process);
+    }
     node.group.watch_memory(process_info::measure_memory);
     if options.roles.contains(&ListenerRole::Single) {
         node.ports.redis.act_as_single_server();

@@ -13,10 +13,11 @@
 //!
 //! # Known limitations
 //!
-//! * Followers do not learn of reads. A new leader first evicts keys that were not written recently.
+//! * A follower only knows its own reads. As a new leader, it first evicts keys that others have read.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::types::ClusterTime;
@@ -43,6 +44,9 @@ const NEW_FREQUENCY: u8 = 5;
 
 /// Each step of a frequency above [`NEW_FREQUENCY`] needs this many more accesses than the one before.
 const ACCESSES_PER_STEP: u64 = 10;
+
+/// How many accesses are collected for one report. That allows for six million in a second.
+const COLLECTED_MAX: usize = 1 << 16;
 
 /// What is recorded about the accesses to keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,6 +77,23 @@ pub(super) struct AccessTimes {
     pub(super) complete_since: Option<ClusterTime>,
     /// The latest access among the keys that have lost their cells.
     displaced: Cell,
+    pub(super) collected: Collected,
+}
+
+/// The accesses that a follower has to report to its leader.
+#[derive(Debug, Default)]
+pub(super) struct Collected {
+    /// Whether the present accesses belong to them. Those of log entries do not.
+    pub(super) is_collecting: bool,
+    /// The hashes of the keys.
+    pub(super) hashes: Mutex<Vec<u32>>,
+}
+
+impl Clone for Collected {
+    /// Only the original reports them.
+    fn clone(&self) -> Collected {
+        Collected::default()
+    }
 }
 
 impl Cell {
@@ -141,7 +162,13 @@ impl AccessTimes {
     /// A table for this number of keys. All of them count as never accessed.
     pub(super) fn new(keys: usize, usage: Usage) -> AccessTimes {
         let parts = std::array::from_fn(|_| new_part(keys));
-        AccessTimes { usage, parts, complete_since: None, displaced: Cell::default() }
+        AccessTimes {
+            usage,
+            parts,
+            complete_since: None,
+            displaced: Cell::default(),
+            collected: Collected::default(),
+        }
     }
 
     fn row(&self, hash: u32) -> &Row {
@@ -173,6 +200,12 @@ impl AccessTimes {
 
     /// Records an access to a key with this hash. `number` differs from that of the previous access.
     pub(super) fn record(&self, hash: u32, now: ClusterTime, number: u64) {
+        if self.collected.is_collecting {
+            let mut hashes = self.collected.hashes.lock();
+            if hashes.len() < COLLECTED_MAX {
+                hashes.push(hash);
+            }
+        }
         let cell = self.row(hash).find(hash);
         let old = cell.map_or(0, |cell| cell.get().1);
         let new = match self.usage {

@@ -449,6 +449,40 @@ impl Databases {
         self.spaces.iter_mut().for_each(|space| space.track_usage(usage));
     }
 
+    /// Sets whether the next accesses are collected for the leader, if accesses are recorded at all.
+    pub fn collect_accesses(&mut self, is_wanted: bool) {
+        self.collected().for_each(|it| it.is_collecting = is_wanted);
+    }
+
+    /// Whether [`Databases::take_collected_accesses`] would return any.
+    pub fn has_collected_accesses(&mut self) -> bool {
+        self.collected().any(|it| !it.hashes.get_mut().is_empty())
+    }
+
+    /// Removes the collected accesses. Each is the number of a database and the hash of a key.
+    pub fn take_collected_accesses(&mut self) -> Vec<(u8, u32)> {
+        let mut accesses = Vec::new();
+        for (number, space) in (0..).zip(&mut self.spaces) {
+            let hashes = space.access_times.as_mut().map(|it| std::mem::take(it.collected.hashes.get_mut()));
+            accesses.extend(hashes.into_iter().flatten().map(|hash| (number, hash)));
+        }
+        accesses
+    }
+
+    /// Records the accesses that another node has collected.
+    pub fn record_accesses(&self, now: ClusterTime, accesses: &[(u8, u32)]) {
+        for (count, (number, hash)) in (0..).zip(accesses) {
+            if let Some(times) = self.spaces.get(usize::from(*number)).and_then(|it| it.access_times.as_ref())
+            {
+                times.record(*hash, now, now.0.rotate_left(20) ^ count);
+            }
+        }
+    }
+
+    fn collected(&mut self) -> impl Iterator<Item = &mut crate::access_times::Collected> {
+        self.spaces.iter_mut().filter_map(|space| Some(&mut space.access_times.as_mut()?.collected))
+    }
+
     /// Tells the databases whether this node executes all reads at this time, for OBJECT IDLETIME.
     pub fn see_all_reads(&mut self, now: Option<ClusterTime>) {
         let now = now.filter(|_| self.version.has(Rule::IdleTimes));

@@ -97,7 +97,7 @@ pub struct Keyspace {
     /// The memory of deleted entries that is not free yet.
     garbage: Garbage,
     /// When or how often keys were accessed. Only recorded for eviction policies that need it.
-    access_times: Option<Box<AccessTimes>>,
+    pub(super) access_times: Option<Box<AccessTimes>>,
     /// The state of a snapshot in progress.
     snapshot: Option<Box<KeySnapshot>>,
     /// The changes since the last call of [`Keyspace::take_changes`], for keyspace notifications and for

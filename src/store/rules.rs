@@ -272,5 +272,7 @@ rules! {
         EtcdRoles,
         /// Members have long ids in the etcd API, unless the cluster was upgraded from an earlier version.
         LongEtcdMemberIds,
+        /// Followers hold read leases, and tell the leader which keys they have read.
+        FollowerLeases,
     }
 }

@@ -36,6 +36,7 @@ impl Cluster {
             .on_disk("kills")
             .with(&["--snapshot-bytes", &settings.snapshot_bytes.to_string()])
             .with(if settings.leases { &["--leases"] } else { &[] })
+            .with(if settings.local_reads { &["--local-reads"] } else { &[] })
             .started();
         let sockets = (1..=nodes.size).map(|id| nodes.socket(id)).collect();
         let cluster = Cluster { folder: nodes.folder.clone(), sockets, nodes: Mutex::new(nodes) };

@@ -16,8 +16,9 @@
 //! ```
 //!
 //! `KILLS_SEED` repeats the choices of a run, but not its timing. `KILLS_COUNT`, `KILLS_NODES`,
-//! `KILLS_CLIENTS` (per node), `KILLS_LEASES=1`, `KILLS_SNAPSHOT_BYTES` and `KILLS_GRACEFUL` (1: a node must
-//! exit with code 0 after SIGTERM; 0: SIGTERM counts as a kill) change the parameters.
+//! `KILLS_CLIENTS` (per node), `KILLS_LEASES=1`, `KILLS_LOCAL_READS=1`, `KILLS_SNAPSHOT_BYTES` and
+//! `KILLS_GRACEFUL` (1: a node must exit with code 0 after SIGTERM; 0: SIGTERM counts as a kill) change the
+//! parameters.
 
 mod cluster;
 mod failover;
@@ -89,4 +90,10 @@ fn all_replies_are_correct_despite_kills() {
 #[ignore = "takes minutes; see the head of the file"]
 fn all_replies_are_correct_despite_many_kills() {
     run(&Settings::from_environment(200, true));
+}
+
+#[test]
+#[ignore = "takes minutes; see the head of the file"]
+fn all_replies_of_lease_holders_are_correct_despite_kills() {
+    run(&Settings { local_reads: true, ..Settings::from_environment(60, true) });
 }

@@ -14,6 +14,7 @@ pub(crate) struct Settings {
     /// Number of nodes to kill, one by one or several at once.
     pub(crate) kills: u64,
     pub(crate) leases: bool,
+    pub(crate) local_reads: bool,
     /// Log size in bytes after which a node takes a snapshot.
     pub(crate) snapshot_bytes: u64,
     /// Whether a node must exit with code 0 after SIGTERM.
@@ -36,6 +37,7 @@ impl Settings {
             clients: variable("KILLS_CLIENTS").unwrap_or(4),
             kills: variable("KILLS_COUNT").unwrap_or(kills),
             leases: variable("KILLS_LEASES") == Some(1),
+            local_reads: variable("KILLS_LOCAL_READS") == Some(1),
             snapshot_bytes: variable("KILLS_SNAPSHOT_BYTES").unwrap_or(256 << 10),
             is_graceful: variable("KILLS_GRACEFUL") != Some(0),
             pause_ms_max: if is_long { 3_000 } else { 1_500 },

@@ -47,8 +47,8 @@ pub use shard_counts::ShardCounts;
 pub use slow_log::SlowCommand;
 pub use stand_in::{SavePoint, StandIn};
 pub use statistics::{
-    CommandCounts, FileHealth, KeyCounts, LeaderChange, MemberHealth, RecentLatencies, Rejection,
-    SharedStatistics, Statistics,
+    CommandCounts, FileHealth, KeyCounts, LeaderChange, LeaseStatistics, MemberHealth, RecentLatencies,
+    Rejection, SharedStatistics, Statistics,
 };
 pub use subscriptions::{
     Kind as SubscriptionKind, Scope, SharedSubscriptions, SubscriptionCounts, Subscriptions,

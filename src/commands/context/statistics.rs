@@ -57,6 +57,19 @@ pub struct MemberHealth {
     pub is_superseded: bool,
 }
 
+/// The read lease of a node, and its use.
+#[derive(Clone, Debug, Default)]
+pub struct LeaseStatistics {
+    /// Whether this node holds a lease.
+    pub is_held: bool,
+    /// On the leader: all nodes that hold one.
+    pub holders: Vec<NodeId>,
+    /// The requests of this node's clients that only read, and have needed no other node.
+    pub local_reads: u64,
+    /// Those that have needed one.
+    pub remote_reads: u64,
+}
+
 /// Counters and latencies of a node since its start.
 #[derive(Debug, Default)]
 pub struct Statistics {
@@ -66,6 +79,8 @@ pub struct Statistics {
     pub members: MemberHealth,
     /// The nodes at which a write to the log does not end.
     pub stalled_disks: Vec<NodeId>,
+    /// `None` without the setting `leases`.
+    pub leases: Option<LeaseStatistics>,
     /// What was refused for lack of memory or disk space.
     pub refusals: Refusals,
     /// Accepted client connections.

@@ -68,7 +68,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "O(log N) with N leases"
         "Renews a lease, or returns its remaining time."
         => Run::Lease;
-    "_renewals" 2 [WRITE INTERNAL ROUTINE VERSION_4] [] Keys::None,
+    "_renewals" 2 [WRITE INTERNAL ROUTINE KEEPS_LIVE_KEYS VERSION_4] [] Keys::None,
         "generic" "1.0.0" "O(N log N) with N leases"
         "Writes renewals of leases to the log."
         => Run::WriteDatabases(log_renewals);

@@ -18,11 +18,13 @@
 //! | `lookups` | counts how many keys reads have found |
 //! | `notifications` | messages about changed keys |
 //! | `unchanged` | writes that would change nothing, which need no log entry |
+//! | `conflicts` | which log entries may change the reply to a read |
 //! | `user_changes` | changes of users, which other shards must get |
 
 mod blocked_clients;
 mod cached_scripts;
 mod checks;
+mod conflicts;
 pub(crate) mod idle_waits;
 mod key_listing;
 pub mod large;
@@ -43,6 +45,7 @@ mod user_changes;
 pub use blocked_clients::next_claim;
 pub use cached_scripts::with_logged_scripts;
 pub(super) use checks::check;
+pub use conflicts::Conflicts;
 pub use key_listing::KeyListing;
 pub use limits::leading_reads;
 use once::Once;

@@ -88,7 +88,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "generic" "1.0.0" "Depends on the command"
         "Executes a command, now or when one of its keys has an element."
         => Run::Block;
-    "_unblock" -2 [WRITE INTERNAL ROUTINE VERSION_4] [] Keys::None,
+    "_unblock" -2 [WRITE INTERNAL ROUTINE KEEPS_LIVE_KEYS VERSION_4] [] Keys::None,
         "generic" "1.0.0" "O(N log M) with N of M clients"
         "Removes clients of a node from the queue: the given ones, or all."
         => Run::WriteStore(unblock);

@@ -97,7 +97,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Returns the expiry time of a key as Unix time in milliseconds."
         syntax "key"
         => Run::Read(|store, args| ttl(store, args, Unit::Milliseconds, TimeBase::Epoch));
-    "_expire" 1 [WRITE INTERNAL ROUTINE] [] Keys::None,
+    "_expire" 1 [WRITE INTERNAL ROUTINE KEEPS_LIVE_KEYS] [] Keys::None,
         "generic" "1.0.0" "O(N)"
         "Deletes expired keys."
         => Run::WriteDatabases(remove_expired);

@@ -29,7 +29,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
             })
         }),
         tips: &[tips::VARYING_OUTPUT];
-    "object|freq" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
+    "object|freq" 3 [READONLY SHOWS_ACCESSES VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "4.0.0" "O(1)"
         "Returns how often a key is accessed, if the eviction policy is LFU."
         syntax "key"
@@ -39,7 +39,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "generic" "6.2.0" "O(1)"
         "Lists the subcommands."
         => Run::Local(|call| help(call, COMMANDS));
-    "object|idletime" 3 [READONLY VERSION_4] [KEYSPACE] Keys::One(usage::RO),
+    "object|idletime" 3 [READONLY SHOWS_ACCESSES VERSION_4] [KEYSPACE] Keys::One(usage::RO),
         "generic" "2.2.3" "O(1)"
         "Returns the seconds since the last access to a key, if the eviction policy is LRU."
         syntax "key"

@@ -8,6 +8,7 @@ mod acl;
 mod bitmaps;
 mod blocking;
 mod collections;
+mod conflicts;
 mod counters;
 mod databases;
 mod execution;

@@ -4,7 +4,9 @@
 
 use quorate_base::identity::Incarnation;
 use quorate_commands::AuthenticatedUser;
-use quorate_raft::{Envelope, Index, LeaderProgress, LogFragment, LogOutline, NodeId, Position, Term};
+use quorate_raft::{
+    Envelope, Index, LeaderProgress, LeaseMessage, LogFragment, LogOutline, NodeId, Position, Term,
+};
 use quorate_replica::{AdminRequest, ClockReading, MemoryReport, Request, RequestNumber, Response};
 use quorate_store::{ClusterTime, ClusterVersion};
 use serde::{Deserialize, Serialize};
@@ -133,6 +135,10 @@ pub enum PeerMessage {
     /// The nodes in the sender's setting `peers`; none without `auto-membership`. Sent on every new
     /// connection. Needs cluster version 8.
     Listed(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<NodeId>),
+    /// A message about a read lease (R20), and the sender's cluster time. Needs cluster version 8.
+    Lease(LeaseMessage, ClusterTime),
+    /// The databases and hashes of the keys that a holder of a lease has read. Needs cluster version 8.
+    Accesses(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<(u8, u32)>),
 }
 
 /// A message about the repair of a log.

@@ -1,4 +1,4 @@
-//! Reads on a node that does not lead.
+//! Reads on a node that does not lead, unless its lease covers them (see `leases`).
 //!
 //! The node asks the leader for the read index: the last log entry that the leader had executed when a
 //! majority confirmed its leadership. In a cluster of three, the question itself confirms it, because these
@@ -29,7 +29,7 @@ use crate::request::Requester;
 use crate::{ClientBatch, ConnectionId, Group, Outcome};
 
 /// If this node has not executed the entry at the read index after this time, the leader gets the reads.
-const PATIENCE: Span = Span::milliseconds(50);
+pub(crate) const PATIENCE: Span = Span::milliseconds(50);
 
 /// How long the leader then gets all reads.
 const PAUSE: Span = Span::milliseconds(1_000);
@@ -105,10 +105,7 @@ fn can_follower_execute(batch: &ClientBatch) -> bool {
             Run::Read(_) | Run::ReadUsers(_) | Run::ReadStore(_) | Run::Script { is_readonly: true }
         )
     };
-    let has_only_commands =
-        batch.admin.is_none() && batch.request.once.is_none() && batch.blocks_until.is_none();
-    has_only_commands
-        && !batch.request.batch.is_empty()
+    batch.only_reads()
         && batch
             .request
             .batch

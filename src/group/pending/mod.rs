@@ -24,6 +24,7 @@ mod timeouts;
 
 pub use clock::additional_timeout;
 pub use follower_reads::FollowerReads;
+pub(crate) use follower_reads::PATIENCE;
 pub(crate) use outcome::{BEHIND, DISK_FULL};
 pub use outcome::{BUSY, OVERWRITTEN, Outcome, UNCERTAIN};
 pub use state::{End, Pending, RequestState};

@@ -24,6 +24,8 @@ pub enum Duty {
     AwaitLog,
     /// Act as a node of its cluster. Otherwise requests are refused, and waiting clients must leave.
     Serve,
+    /// Grant a read lease to a follower, or hold one as a follower.
+    ShareLease,
     /// Take new requests from its connections.
     TakeRequests,
     /// Submit the requests that have waited for a leader.
@@ -79,6 +81,7 @@ impl Duty {
             Duty::Execute => &[Halted],
             Duty::AwaitLog => &[CutOff, DiskFull, DataUnusable],
             Duty::Serve => &[Removed, Superseded],
+            Duty::ShareLease => &[Removed, Superseded, In(Phase::ShuttingDown), DiskFull, DataUnusable],
             Duty::TakeRequests => &[In(Phase::ShuttingDown), In(Phase::Resuming)],
             Duty::SubmitQueue => &[In(Phase::Resuming)],
             Duty::BeHealthy => &[Superseded, LeaderUnreachable, DataUnusable, LeaderDataUnusable, LacksUsers],

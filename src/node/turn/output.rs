@@ -56,6 +56,7 @@ impl Node {
         self.shared.cut_off_since = self.isolation.cut_off_since(now.monotonic);
         self.group.is_cut_off = self.shared.cut_off_since.is_some();
         self.group.deliver(now, &mut self.peers);
+        self.group.maintain_leases(now.monotonic, &mut self.peers, &mut self.shared);
         if has_given_up {
             self.group.pending.give_up_blocked();
         }

@@ -78,6 +78,8 @@ pub(super) struct Report {
     /// The latest backup that was read from this node; empty if there was none since its start.
     backups: Option<Vec<BackupReport>>,
     etcd: Option<EtcdCounts>,
+    /// With `leases`: whether the node holds one, and its numbers of local and remote reads.
+    lease: Option<(bool, u64, u64)>,
     /// The URL of the node's dashboard.
     pub(super) url: Option<String>,
     pub(super) busiest: Option<Vec<CommandReport>>,
@@ -221,6 +223,7 @@ impl Report {
                 policy: node.keyspace.memory_limit.policy.name().to_owned(),
                 evicted_keys: node.keyspace.key_counts.evicted,
             }),
+            lease: statistics.leases.as_ref().map(|it| (it.is_held, it.local_reads, it.remote_reads)),
             budget: Some(node.memory.into()),
             backups: Some(backup.into_iter().collect()),
             etcd: cluster.etcd_counts(),

@@ -81,6 +81,7 @@ pub struct Settings {
     pub(super) io_threads: usize,
     pub(super) placement: Placement,
     pub(super) leases: bool,
+    pub(super) local_reads: bool,
     pub(super) tls_cert: PathBuf,
     pub(super) tls_key: PathBuf,
     pub(super) tls_ca: PathBuf,
@@ -317,6 +318,12 @@ static SETTINGS: &[Setting] = &[
         help: "serve reads from the leader's lease; clocks must run at the same rate",
     },
     Setting {
+        name: "local-reads",
+        value: Value::Switch(|settings| &mut settings.local_reads),
+        default: DefaultValue::Text("false"),
+        help: "hold a read lease also as a follower; implies leases, which the leader needs, too",
+    },
+    Setting {
         name: "tls-cert",
         value: Value::File(|settings| &mut settings.tls_cert),
         default: DefaultValue::Derived("none", "/etc/quorate/node.crt"),
@@ -463,6 +470,7 @@ impl Settings {
         if !given.has("peers") {
             self.peers = vec![(NodeId(self.id), self.peer[0].clone())];
         }
+        self.leases |= self.local_reads;
         if !given.has("io-threads") {
             self.io_threads = threads::default_threads();
         }

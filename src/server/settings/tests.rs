@@ -89,6 +89,7 @@ fn only_the_data_directory_is_required() {
         io_threads: super::threads::default_threads(),
         placement: Placement::Split,
         leases: false,
+        local_reads: false,
         tls_cert: PathBuf::new(),
         tls_key: PathBuf::new(),
         tls_ca: PathBuf::new(),
@@ -114,7 +115,7 @@ fn every_flag_sets_its_field() {
                 --bootstrap --election-timeout 300 --heartbeat 100 --snapshot-bytes 2m \
                 --value-bytes-max 300k --maxmemory 3g --maxmemory-policy allkeys-lru --clients-max 7 \
                 --memory-budget 4g --tcp-keepalive 60 --unixsocketperm 0660 \
-                --placement fused --leases --tls-cert /c.pem --tls-key k.pem --tls-ca ca.pem \
+                --placement fused --leases --local-reads --tls-cert /c.pem --tls-key k.pem --tls-ca ca.pem \
                 --tls-client-certificates optional --password-file /p --reset-password \
                 --watch-password --users-file /u --http-tls-only --shutdown-wait 20s \
                 --protected-mode=false --io-threads 9 --tls-certificate-users --first-election-delay 7";
@@ -152,6 +153,7 @@ fn every_flag_sets_its_field() {
         io_threads: 9,
         placement: Placement::Fused,
         leases: true,
+        local_reads: true,
         tls_cert: "/c.pem".into(),
         tls_key: "k.pem".into(),
         tls_ca: "ca.pem".into(),
@@ -230,7 +232,7 @@ fn flags_override_variables_which_override_the_file() {
 #[test]
 fn a_switch_can_be_turned_off() {
     let file = File::new("switch", "data = 'd'\nleases = true\nbootstrap = true");
-    assert!(settings(&file.flag()).leases);
+    assert!(settings(&file.flag()).leases && settings("--data d --local-reads").leases);
     assert!(!settings_with(&file.flag(), &[("QUORATE_LEASES", "false")]).leases);
     assert!(settings_with(&format!("{} --leases", file.flag()), &[("QUORATE_LEASES", "false")]).leases);
     assert!(!settings(&format!("{} --bootstrap=false", file.flag())).bootstrap);

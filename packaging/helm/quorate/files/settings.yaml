@@ -18,6 +18,7 @@ settings:
   io-threads: 0 to 16
   placement: split or fused
   leases: true or false
+  local-reads: true or false
   tls-certificate-users: true or false
   protected-mode: true or false
   log: any

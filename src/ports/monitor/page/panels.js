@@ -88,6 +88,8 @@ function showNodes(cluster) {
   const { leader, members } = cluster, reported = value => ({ report }) => report && value(report)
   const address = ({ client_address, address }) => make("span", "", client_address ?? NO_DATA,
     make("small", "", address ? "peers: " + address.replace(/^(unix:).{2,}(.{16})$/, "$1…$2") : ""))
+  const lease = ([isHeld, local, remote]) => make("span", "", isHeld ? "held" : "none",
+    make("small", "", local + remote ? Math.floor(100 * local / (local + remote)) + "% local reads" : ""))
   fill(panel("nodes"), table([
     ["node", ({ id }) => make("span", "", swatch(colorOf(cluster, id)), id), "left"],
     ["role", ({ report }) => report?.role ?? "no answer", "left"],
@@ -95,6 +97,7 @@ function showNodes(cluster) {
     ["version", reported(it => it.version), "left"],
     ["entries behind", ({ id }) => number(leader?.lags[id])],
     ["commands/s", reported(it => number(it.commands_per_second))],
+    ...members.some(it => it.report?.lease) ? [["read lease", reported(it => it.lease && lease(it.lease))]] : [],
     ["clients", reported(it => number(it.clients)
       + (it.clients_limit ? " of " + compact(it.clients_limit) : ""))],
     ["keys", reported(it => number(it.keys))],

@@ -1,0 +1,160 @@
+//! Followers that hold read leases (`local-reads`).
+
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::client::Reply;
+use super::etcd;
+use super::nodes::{Nodes, wait_until};
+use super::relay::Relay;
+
+/// Starts three holders, of which node 1 leads.
+fn start(nodes: Nodes, election_timeout: u32) -> Nodes {
+    let nodes = nodes.with(&["--local-reads"]).with_election_timeout(election_timeout).started();
+    lead(&nodes, 1);
+    nodes
+}
+
+/// Waits until this node leads, and all hold leases.
+fn lead(nodes: &Nodes, leader: u16) {
+    wait_until("all nodes hold leases", || {
+        nodes.client(leader).run_once(&["RAFT.TRANSFER", &leader.to_string()]);
+        nodes.leader() == leader && (1..=3).all(|id| nodes.info(id, "read_lease") == "1")
+    });
+}
+
+fn local_reads(nodes: &Nodes, id: u16) -> u64 {
+    nodes.info(id, "local_reads").parse().expect("a number")
+}
+
+/// The time of a write, in milliseconds.
+fn time_of_write(nodes: &Nodes, id: u16) -> u128 {
+    let start = Instant::now();
+    assert_eq!(nodes.client(id).run(&["SET", "key", "value"]), Reply::ok());
+    start.elapsed().as_millis()
+}
+
+#[test]
+fn a_holder_answers_at_both_ports_without_the_others_and_reports_its_reads() {
+    let options = ["--maxmemory=50m", "--maxmemory-policy=allkeys-lfu", "--heartbeat", "1000"];
+    let mut nodes = start(etcd::nodes("local-reads", 3).with(&options), 10_000);
+    assert_eq!(nodes.info(1, "read_lease_holders"), "1,2,3");
+    let (mut redis, mut etcd) = (nodes.client(3), etcd::connect(&nodes, 3));
+    etcd.done("/v3/kv/put", &json!({"key": "YQ==", "value": "Yg=="}));
+    assert_eq!(redis.run(&["SET", "key", "value"]), Reply::ok());
+    let frequency = |nodes: &Nodes| match nodes.client(3).run(&["OBJECT", "FREQ", "key"]) {
+        Reply::Integer(frequency) => frequency,
+        other => panic!("{other:?}"),
+    };
+    // Plain INFO waits until the node has executed the writes.
+    redis.run(&["INFO"]);
+    let (first_frequency, before) = (frequency(&nodes), local_reads(&nodes, 3));
+    (1..=2).for_each(|id| nodes.signal(id, "STOP"));
+    (0..300).for_each(|_| assert_eq!(redis.run_once(&["GET", "key"]), Reply::bulk("value")));
+    assert_eq!(etcd.done("/v3/kv/range", &json!({"key": "YQ=="}))["kvs"][0]["value"], "Yg==");
+    (1..=2).for_each(|id| nodes.signal(id, "CONT"));
+    assert_eq!(local_reads(&nodes, 3), before + 301);
+    assert!(frequency(&nodes) > first_frequency);
+}
+
+#[test]
+fn a_holder_that_fails_delays_writes_once() {
+    for signal in ["STOP", "KILL"] {
+        let mut nodes = start(Nodes::new("failed-holder", 3), 3_000);
+        nodes.signal(3, signal);
+        let times = [(); 3].map(|()| time_of_write(&nodes, 2));
+        assert!((1_000..4_500).contains(&times[0]) && times[1] + times[2] < times[0], "{times:?}");
+        nodes.await_log(1, "node 3 delays writes; it gets no read lease for 30000 ms");
+        if signal == "STOP" {
+            nodes.signal(3, "CONT")
+        } else {
+            nodes.restart(3)
+        }
+        assert_eq!(nodes.client(3).run(&["GET", "key"]), Reply::bulk("value"));
+        assert_eq!((nodes.info(3, "read_lease"), local_reads(&nodes, 3)), ("0".to_owned(), 0));
+    }
+}
+
+#[test]
+fn a_clean_stop_waits_for_no_lease() {
+    for (id, by_command) in [(3, false), (3, true), (1, false)] {
+        let mut nodes = start(Nodes::new("stopped-holder", 3), 10_000);
+        if by_command {
+            nodes.client(id).send(b"SHUTDOWN\r\n").expect("the node reads");
+        } else {
+            nodes.signal(id, "TERM");
+        }
+        assert_eq!(nodes.wait_for_exit(id).0, Some(0));
+        let time = time_of_write(&nodes, 2);
+        assert!(time < 10_000 / 3, "node {id}: {time} ms");
+    }
+}
+
+/// Increments and reads a counter at all nodes during `faults`. Returns the number of replies that lack an
+/// increment which a client had seen before their requests were sent.
+fn stale_replies(nodes: &mut Nodes, faults: impl FnOnce(&mut Nodes) + Send) -> usize {
+    nodes.client(1).run(&["INCR", "counter"]);
+    let clients: Vec<_> = (1..=3).flat_map(|id| ["GET", "INCR"].map(|it| (it, nodes.client(id)))).collect();
+    let seen = &AtomicI64::new(0);
+    thread::scope(|outer| {
+        let faults = &outer.spawn(|| faults(nodes));
+        thread::scope(|scope| {
+            let spawn = |(command, mut client): (&'static str, super::client::Client)| {
+                scope.spawn(move || {
+                    let mut stale = 0;
+                    while !faults.is_finished() {
+                        thread::sleep(Duration::from_millis(if command == "GET" { 1 } else { 10 }));
+                        let known = seen.load(Ordering::SeqCst);
+                        let value = match client.request(&[command, "counter"]) {
+                            Ok(Reply::Integer(value)) => value,
+                            Ok(reply @ Reply::Bulk(_)) => reply.text().parse().expect("a number"),
+                            _ => continue,
+                        };
+                        stale += usize::from(value < known + i64::from(command == "INCR"));
+                        seen.fetch_max(value, Ordering::SeqCst);
+                    }
+                    stale
+                })
+            };
+            let threads: Vec<_> = clients.into_iter().map(spawn).collect();
+            threads.into_iter().map(|thread| thread.join().expect("the client ends")).sum()
+        })
+    })
+}
+
+/// Longer than an election timeout, and shorter than the time after which a node closes its clients.
+const FAULT: Duration = Duration::from_millis(2_000);
+
+#[test]
+fn no_reply_is_stale_despite_partitions_and_pauses() {
+    let (nodes, relay) = Relay::before(Nodes::new("partitioned-holder", 3), 3, u64::MAX);
+    let mut nodes = start(nodes, 1_000);
+    let stale = stale_replies(&mut nodes, |nodes| {
+        for (leader, is_paused) in [(1, false), (3, false), (2, true), (3, true)] {
+            lead(nodes, leader);
+            if is_paused {
+                nodes.signal(3, "STOP");
+                thread::sleep(FAULT);
+                nodes.signal(3, "CONT");
+            } else {
+                relay.cut(FAULT);
+            }
+        }
+        lead(nodes, 1);
+    });
+    assert_eq!(stale, 0);
+    assert!((1..=3).all(|id| local_reads(&nodes, id) > 0));
+}
+
+/// The control for the test above. Only a build with debug assertions can slow its clock.
+#[cfg(debug_assertions)]
+#[test]
+fn a_clock_beyond_the_permitted_rate_gives_stale_replies() {
+    let (mut nodes, relay) = Relay::before(Nodes::new("slow-holder-clock", 3), 3, u64::MAX);
+    nodes.set_prelude("export TEST_SLOW_CLOCK=$(($5 == 3 ? 4 : 1))");
+    let mut nodes = start(nodes, 1_000);
+    wait_until("a reply is stale", || stale_replies(&mut nodes, |_| relay.cut(FAULT)) > 0);
+}

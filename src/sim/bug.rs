@@ -456,6 +456,24 @@ named! {
     AskOnlyKnownMembers = "ask-only-known-members",
     /// A damaged node does not vote if it has lost the entry that added it.
     AbstainInRepair = "abstain-in-repair",
+    /// The clock of a holder of a lease is slower than permitted.
+    SlowHolderClock = "slow-holder-clock",
+    /// The lease of a follower lasts longer than that of its leader.
+    OutlastLeaderLease = "outlast-leader-lease",
+    /// A leader commits entries that a holder has not received.
+    CommitWithoutReceipt = "commit-without-receipt",
+    /// A leader stops waiting for a slow holder as soon as it has revoked the lease.
+    TakeRevocationForRelease = "take-revocation-for-release",
+    /// A holder reads keys that its unapplied entries name.
+    IgnoreKeyConflicts = "ignore-key-conflicts",
+    /// A holder reads while a script is not applied.
+    IgnoreScriptConflicts = "ignore-script-conflicts",
+    /// A holder reads while a change of permissions is not applied.
+    IgnoreUserConflicts = "ignore-user-conflicts",
+    /// A holder takes the time only from its log.
+    IgnoreLeaderTime = "ignore-leader-time",
+    /// The leader does not learn which keys the holders have read.
+    HideLocalReads = "hide-local-reads",
     /// A transaction continues after one of its commands has reached a limit.
     SplitTransactions = "split-transactions",
     /// The estimated capacity of the disks evicts keys, like a lower `maxmemory`.

@@ -15,7 +15,11 @@ impl Bug {
     /// The number of nodes.
     pub(crate) fn nodes(self) -> u16 {
         // Two nodes must be a minority.
-        if matches!(self, UnconfirmedReadIndex | CountVoteTwice | SkipWithoutAllVoters) { 5 } else { 3 }
+        if matches!(self, UnconfirmedReadIndex | CountVoteTwice | SkipWithoutAllVoters | OutlastLeaderLease) {
+            5
+        } else {
+            3
+        }
     }
 
     /// The random faults; see also `aimed_faults.rs`. One that is listed twice is twice as frequent.

@@ -82,6 +82,7 @@ impl World {
     pub(super) fn inject_bugs_before_turn(&mut self, at: usize) {
         let Some(bug) = self.bug else { return };
         self.inject_latency_bugs_before_turn(bug, at);
+        self.inject_lease_bugs_before_turn(bug, at);
         let (now, memory_limit) = (self.local_time(at), self.settings.memory_limit);
         let Machine { process, bug_state, .. } = &mut self.machines[at];
         let Some(process) = process else { return };
@@ -349,6 +350,7 @@ impl World {
                 continue;
             };
             self.inject_bugs_into_failover(at, &message);
+            self.inject_lease_bugs(bug, at, from, &mut message);
             latency_bugs::alter_received(bug, &mut message);
             for _ in 0..self.alter_message(bug, at, from, &mut message) {
                 append_frame(&mut altered, cluster, |buffer| codec::encode_into(&message, buffer));

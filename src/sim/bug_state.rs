@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_base::time::Instant;
 use quorate_group::ConnectionId;
-use quorate_raft::{MessageStamp, WriteAck};
+use quorate_raft::{LeaseMessage, MessageStamp, NodeId, WriteAck};
 
 /// The state of the injected bugs for one machine.
 #[derive(Default)]
@@ -25,6 +25,8 @@ pub(super) struct BugState {
     pub(super) sent_before_commands: Vec<(ConnectionId, Vec<u8>)>,
     /// For `ReuseReadIndex`: the first read index.
     pub(super) read_index: Option<i64>,
+    /// For `TakeRevocationForRelease`: what each holder would reply.
+    pub(super) releases: BTreeMap<NodeId, LeaseMessage>,
     /// For `WriteWhenIdle`: when the last unnecessary entry was written.
     pub(super) unnecessary_write_at: Instant,
 }

@@ -25,6 +25,7 @@ impl World {
         let features = [
             (Feature::Shards, u64::from(settings.shard.is_some())),
             (Feature::Leases, u64::from(settings.config.reads == ReadMode::Lease)),
+            (Feature::LocalReads, counted.local_reads),
             (Feature::SnapshotTransfer, counted.snapshots_received),
             (Feature::Jobs, counted.jobs),
             (Feature::Users, replies_if(settings.clients.has_users)),

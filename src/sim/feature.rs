@@ -15,6 +15,8 @@ named! {
     Recovery = "recovery",
     /// The leader answers reads with a lease.
     Leases = "leases",
+    /// A follower has answered a read with a lease.
+    LocalReads = "local-reads",
     /// A follower has received a snapshot.
     SnapshotTransfer = "snapshot-transfer",
     /// Damage has cut a file short.

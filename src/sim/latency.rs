@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use quorate_base::limits::LOG_REQUESTS_MAX;
 use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Span};
-use quorate_raft::{Config, NodeId, Replication, Transport};
+use quorate_raft::{Config, NodeId, ReadMode, Replication, Transport};
 use quorate_store::MemoryLimit;
 
 use crate::events::OutsideEvent;
@@ -74,8 +74,20 @@ fn like_server(settings: &mut Settings) {
 impl TimedCluster {
     /// A cluster that node 0 leads.
     pub fn start(profile: Profile) -> TimedCluster {
+        TimedCluster::with_settings(profile, like_server)
+    }
+
+    /// The same with read leases on all nodes.
+    pub fn start_with_leases(profile: Profile) -> TimedCluster {
+        TimedCluster::with_settings(profile, |settings| {
+            like_server(settings);
+            (settings.config.reads, settings.holders) = (ReadMode::Lease, u64::MAX);
+        })
+    }
+
+    fn with_settings(profile: Profile, adjust: fn(&mut Settings)) -> TimedCluster {
         let options = RunOptions { nodes: Some(3), faults: Some(Vec::new()), ..RunOptions::default() };
-        let mut cluster = TimedCluster { world: World::adjusted(&options, Trace::new(None), like_server) };
+        let mut cluster = TimedCluster { world: World::adjusted(&options, Trace::new(None), adjust) };
         for at in 0..3 {
             cluster.set_disk(at, profile.sync, Span(0));
             cluster

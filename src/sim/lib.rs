@@ -78,6 +78,7 @@ mod jobs;
 mod latecomers;
 pub mod latency;
 mod latency_bugs;
+mod leases;
 mod lineage;
 mod log_image;
 mod long_commands;

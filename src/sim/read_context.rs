@@ -1,5 +1,9 @@
 //! What a client notes with a new read, for the checks of its reply.
 
+use std::collections::VecDeque;
+
+use quorate_base::time::Instant;
+use quorate_commands::Batch;
 use quorate_raft::Term;
 use quorate_store::{ClusterTime, Value};
 
@@ -20,3 +24,6 @@ pub(super) struct LearningLeader {
     /// The timestamp of the last committed command at this time.
     pub(super) clock: ClusterTime,
 }
+
+/// Reads with their replies, and when the leader must know of them.
+pub(super) type UnreportedReads = VecDeque<(Instant, LearningLeader, Batch, Value)>;

@@ -23,6 +23,7 @@ pub fn planned_factors(seed: u64) -> BTreeSet<Factor> {
             Feature::Import => settings.origin == Origin::Import,
             Feature::Recovery => settings.has_auto_membership(),
             Feature::Leases => settings.config.reads == ReadMode::Lease,
+            Feature::LocalReads => settings.holders != 0 && settings.nodes > 1,
             Feature::SnapshotTransfer => settings.snapshot_bytes < 1 << 20,
             Feature::CutFile | Feature::DeletedFile => settings.has_damage(),
             Feature::VeryLongCommand => faults.contains(&Fault::LongScript),

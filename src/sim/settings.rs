@@ -111,6 +111,8 @@ pub(super) struct Settings {
     pub(super) tested_bug: Option<Bug>,
     /// The configuration of the consensus core. Equal on all nodes except for the id.
     pub(super) config: Config,
+    /// A bit for each machine whose node asks for read leases.
+    pub(super) holders: u64,
     /// The sizes of the log's files and batches.
     pub(super) options: LogSizes,
     /// The minimum growth of the log between two snapshots.
@@ -278,6 +280,7 @@ impl Settings {
             shard: None,
             origin: Origin::Empty,
             tested_bug: bug,
+            holders: 0,
             nodes,
             options: random_options(prng),
             snapshot_bytes: prng.pick(&[600, 3_000, 20_000, 1 << 30]),
@@ -354,6 +357,7 @@ impl Settings {
         }
         settings.choose_random_scripts(options);
         settings.choose_generated_requests(options);
+        settings.choose_holders(options);
         settings
     }
 

@@ -116,6 +116,8 @@ counters! {
     invalid_inputs = "invalid requests after a pipeline",
     jobs = "large commands and long replies that another thread has handled",
     follower_reads = "turns in which a read waited for its read index on a follower",
+    local_reads = "turns in which a read used the lease of a follower",
+    slow_holders = "leases revoked, because their holders delayed a commit",
     transactions_aborted = "transactions aborted because a watched key has changed",
     unnecessary_writes = "writes answered without a log entry, because they changed nothing",
     elements_taken = "blocking commands that returned an element",

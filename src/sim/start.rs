@@ -235,6 +235,9 @@ impl World {
             seed: if self.bug == Some(Bug::ReuseRequestNumbers) { 0 } else { seed },
         };
         let mut node = Node::new(setup, self.local_time(at));
+        if self.settings.is_holder(at) {
+            node.group.enable_local_reads(seed);
+        }
         node.auto_membership.is_enabled = self.settings.has_auto_membership();
         if let Ok(Some(address)) = NodeFiles::new(self.machines[at].data.file_disk.fork()).read_successor() {
             node.group.start_superseded(&address, &mut node.peers);

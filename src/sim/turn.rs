@@ -96,6 +96,8 @@ impl SimulatedMachine<'_> {
         let SimulatedMachine { world, at, stamped, was_write_blocked, held_write, .. } = self;
         let replica = world.running(*at).replica();
         let (status, reads) = (replica.status(), replica.awaited_reads.len());
+        let local_reads = replica.pending_reads.iter().filter(|read| read.is_local).count();
+        world.sometimes.local_reads += local_reads as u64;
         world.sometimes.follower_reads += reads as u64;
         // A write that still waits for the log worker was checked in an earlier turn.
         if !*was_write_blocked {
@@ -231,6 +233,10 @@ impl Surroundings for SimulatedMachine<'_> {
         world.note_notice(*at, &notice);
         // A disk that cannot keep up with the clients justifies another leader (R36).
         world.must_keep_leader &= !matches!(notice, Notice::TransferBecauseDiskSlow { .. });
+        if let Notice::SlowLeaseHolder { node, .. } = notice {
+            world.sometimes.slow_holders += 1;
+            world.inject_bugs_into_revocation(*at, node);
+        }
         world.upgrade_if_rejected(*at, &notice);
         world.trace_line(|| format!("node {at} reports: {notice}"));
     }

@@ -7,6 +7,7 @@ use quorate_store::{Database, EvictionPolicy, Key, Value};
 
 use super::oracle::{Checked, fail};
 use super::read_context::LearningLeader;
+use super::settings::ELECTION_TIMEOUT;
 use super::world::World;
 
 /// The unit in which a store measures how long a key was not used, in milliseconds.
@@ -34,15 +35,34 @@ impl World {
         Some((leader, latest))
     }
 
-    /// C18: after the reply to a `GET` or `MGET`, checks that the leader counts the keys as used since the
-    /// read was created. `leader` is from that time. Does nothing if the leader has changed, since a later
-    /// one does not know of the read.
+    /// C18, after a reply. Holders report their reads a moment later, and a fault can lose such a report.
     pub(super) fn check_used_keys(
         &mut self,
         leader: &LearningLeader,
         read: &Batch,
         reply: &Value,
     ) -> Checked {
+        if self.settings.holders == 0 {
+            return self.check_leader_knows(leader, read, reply);
+        }
+        if !self.faults_stopped && self.settings.faults().is_empty() {
+            self.unreported_reads.push_back((
+                self.now + ELECTION_TIMEOUT,
+                *leader,
+                read.clone(),
+                reply.clone(),
+            ));
+        }
+        while let Some((_, leader, read, reply)) = self.unreported_reads.pop_front_if(|it| it.0 <= self.now) {
+            self.check_leader_knows(&leader, &read, &reply)?;
+        }
+        Ok(())
+    }
+
+    /// After the reply to a `GET` or `MGET`, checks that the leader counts the keys as used since the
+    /// read was created. `leader` is from that time. Does nothing if the leader has changed, since a later
+    /// one does not know of the read.
+    fn check_leader_knows(&mut self, leader: &LearningLeader, read: &Batch, reply: &Value) -> Checked {
         let Some(present) = self.learning_leader() else { return Ok(()) };
         if (LearningLeader { clock: leader.clock, ..present }) != *leader {
             return Ok(());

@@ -34,6 +34,7 @@ use crate::machine::Machine;
 use crate::options::RunOptions;
 use crate::oracle::{Checked, Oracle, fail};
 use crate::pacing::Pacing;
+use crate::read_context::UnreportedReads;
 use crate::settings::{ELECTION_TIMEOUT, Settings, up_to};
 use crate::sometimes::Sometimes;
 use crate::subscriber::Subscriber;
@@ -94,6 +95,7 @@ pub(super) struct World {
     pub(super) pacing: Pacing,
     /// Whether the leader must not change until the faults stop (L10).
     pub(super) must_keep_leader: bool,
+    pub(super) unreported_reads: UnreportedReads,
     /// From when on no client may get an error about the cluster (C20).
     pub(super) hides_failures_from: Option<Instant>,
     pub(super) broken: BrokenCommands,
@@ -213,6 +215,7 @@ impl World {
             faults_stopped: false,
             pacing: Pacing::default(),
             must_keep_leader: false,
+            unreported_reads: UnreportedReads::new(),
             hides_failures_from: None,
             broken: BrokenCommands::default(),
             deaths: Deaths::default(),

@@ -103,3 +103,23 @@ fn a_read_needs_two_messages_and_a_write_four() {
     let expected = 2 * times.reads.len() + 4 * times.writes.len() + heartbeats;
     assert!(times.messages <= expected as u64, "{} > {expected}", times.messages);
 }
+
+#[test]
+fn holders_read_at_once_and_do_not_delay_writes() {
+    for (profile, node) in [(CLOUD, 0), (CLOUD, 1), (ZONES, 2)] {
+        let times = TimedCluster::start_with_leases(profile).run(Load { node, rate: 100, ..LIGHT });
+        check("GET", &times.reads, 80, 0.01, profile.round_trip);
+        check("GET of a key that is being written", &times.reads, 100, 1.3, profile.round_trip);
+        let round_trips = if node == 0 { 1 } else { 2 };
+        check("SET", &times.writes, 50, 1.01, profile.sync + profile.round_trip.times(round_trips));
+    }
+}
+
+#[test]
+fn a_holder_whose_disk_hangs_delays_writes_only_once() {
+    let mut cluster = TimedCluster::start_with_leases(CLOUD);
+    cluster.set_disk(2, CLOUD.sync, LIGHT.duration.times(2));
+    let times = cluster.run(Load { rate: 1_000, writes: 1_000, ..LIGHT });
+    check("SET", &times.writes, 85, 2.0, CLOUD.sync + CLOUD.round_trip);
+    check("SET, in heartbeat intervals", &times.writes, 100, 1.1, Span::milliseconds(100));
+}

@@ -11,8 +11,11 @@ use super::{reply, xml};
 /// The size of the parts is a multiple of this.
 const PART_BYTES_MIN: usize = 8 << 20;
 
-/// The size of the parts if that of the object is not known. Then 335 GB fit.
+/// The size of the parts if that of the object is not known.
 const PART_BYTES_DEFAULT: usize = 32 << 20;
+
+/// The same for the second half of the permitted parts, so that 920 GB fit.
+const PART_BYTES_LATE: usize = 144 << 20;
 
 /// The limits of S3.
 const PARTS_MAX: usize = 10_000;
@@ -23,10 +26,16 @@ fn part_bytes_for(object_bytes: usize) -> usize {
     object_bytes.div_ceil(PARTS_MAX).next_multiple_of(PART_BYTES_MIN).clamp(PART_BYTES_MIN, PART_BYTES_MAX)
 }
 
+/// The size of the part after this many, if that of the object is not known.
+fn unplanned_part_bytes(sent: usize) -> usize {
+    if sent < PARTS_MAX / 2 { PART_BYTES_DEFAULT } else { PART_BYTES_LATE }
+}
+
 pub(crate) struct Upload {
     object: Object,
     /// The size of all parts but the last, which R2 demands to be equal. It is also the memory of the upload.
-    part_bytes: usize,
+    /// `None` if the size of the object is not known.
+    part_bytes: Option<usize>,
     /// The bytes that were not sent yet.
     buffer: Vec<u8>,
     /// The server's id for the parts. `None` until the first one is full.
@@ -40,18 +49,18 @@ impl Upload {
         if object.is_prefix() {
             return Err(io::Error::other("this is a prefix; append the name of the object"));
         }
-        Ok(Upload { object, part_bytes: PART_BYTES_DEFAULT, buffer: Vec::new(), id: None, tags: Vec::new() })
+        Ok(Upload { object, part_bytes: None, buffer: Vec::new(), id: None, tags: Vec::new() })
     }
 
     /// Chooses the parts for an object of this size.
     pub(crate) fn plan_for(&mut self, object_bytes: usize) {
         assert!(self.buffer.is_empty() && self.tags.is_empty(), "nothing was written yet");
-        self.part_bytes = part_bytes_for(object_bytes);
+        self.part_bytes = Some(part_bytes_for(object_bytes));
     }
 
     pub(crate) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        let part_bytes = self.part_bytes;
         while !bytes.is_empty() {
+            let part_bytes = self.part_bytes.unwrap_or(unplanned_part_bytes(self.tags.len()));
             let (now, later) = bytes.split_at(bytes.len().min(part_bytes - self.buffer.len()));
             self.buffer.reserve_exact(part_bytes - self.buffer.len());
             self.buffer.extend_from_slice(now);
@@ -117,6 +126,11 @@ impl Upload {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_object_of_unknown_size_can_have_920_gigabytes() {
+        assert!((0..PARTS_MAX).map(unplanned_part_bytes).sum::<usize>() >= 920_000_000_000);
+    }
 
     #[test]
     fn parts_are_only_larger_if_there_would_be_too_many() {

@@ -52,7 +52,7 @@ fn find_node_with_data(settings: &Settings) -> Result<Option<NodeId>, Failure> {
     if others.is_empty() {
         return Ok(None);
     }
-    let key = &ClusterKey::new(INQUIRIES, &read_peer_secret(settings)?);
+    let key = &ClusterKey::from_lines(INQUIRIES, &read_peer_secret(settings)?);
     let tls = &load_certificates(settings)?.map(|it| it.loaded.connector.clone()).unwrap_or_default();
     let (incarnation, mut reported) = (Incarnation(arbitrary_seed()), Vec::new());
     loop {

@@ -67,7 +67,7 @@ impl Waiter for Joining<'_> {
 
     fn read(&mut self, input: &[u8]) -> Result<Option<Vec<u8>>, NotForUs> {
         if cluster_of(input) == Some(INQUIRIES) {
-            if is_probe(input, &ClusterKey::new(INQUIRIES, self.secret)) {
+            if is_probe(input, &ClusterKey::from_lines(INQUIRIES, self.secret)) {
                 return Ok(Some(Vec::new()));
             }
             let reason = "the other node has the setting auto-membership, and this one has join".to_owned();

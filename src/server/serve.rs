@@ -134,7 +134,7 @@ fn serve_in(
     let options =
         Options { roles, for_sentinel, http_url, declared, replacement, ..Options::of(settings, &secret) };
     let peers = PeerSettings {
-        key: ClusterKey::new(identity.cluster, &secret),
+        key: ClusterKey::from_lines(identity.cluster, &secret),
         cluster_name: settings.cluster.as_str().into(),
         id,
         client_addresses: clients,

@@ -49,14 +49,19 @@ impl Mac {
 }
 
 impl ClusterKey {
-    /// The key for a cluster with this secret, or with two secrets on two lines.
+    /// The key for a cluster with this secret.
     pub fn new(cluster: ClusterId, secret: &[u8]) -> ClusterKey {
-        let key = |bytes| hmac::Key::new(hmac::HMAC_SHA256, bytes);
-        match secret.split(|byte| *byte == b'\n').collect::<Vec<_>>()[..] {
+        ClusterKey { cluster, key: hmac::Key::new(hmac::HMAC_SHA256, secret), second: None }
+    }
+
+    /// The key for one secret, or for two secrets on two lines.
+    pub fn from_lines(cluster: ClusterId, secrets: &[u8]) -> ClusterKey {
+        let new = |secret| ClusterKey::new(cluster, secret);
+        match secrets.split(|byte| *byte == b'\n').collect::<Vec<_>>()[..] {
             [first, second] if first.len().min(second.len()) >= LINE_BYTES_MIN => {
-                ClusterKey { cluster, key: key(first), second: Some(Arc::new(key(second))) }
+                ClusterKey { second: Some(Arc::new(new(second).key)), ..new(first) }
             }
-            _ => ClusterKey { cluster, key: key(secret), second: None },
+            _ => new(secrets),
         }
     }
 
@@ -77,6 +82,14 @@ impl ClusterKey {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_line_break_separates_secrets_only_on_request() {
+        let (cluster, lines) = (ClusterId(7), b"the present secret\nthe following secret");
+        let mac = ClusterKey::new(cluster, b"the following secret").sign(&1u64);
+        assert!(ClusterKey::from_lines(cluster, lines).verify(&1u64, mac));
+        assert!(!ClusterKey::new(cluster, lines).verify(&1u64, mac));
+    }
 
     #[test]
     fn a_mac_is_valid_for_one_statement_one_secret_and_one_cluster() {

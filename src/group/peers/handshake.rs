@@ -293,7 +293,7 @@ pub fn hello_of_caller(
         return Err(NotForUs { reason, reply: Vec::new() });
     };
     let (NodeId(from), NodeId(to), NodeId(id)) = (greeting.hello.from, greeting.hello.to, id);
-    let reason = if !greeting.is_genuine(&ClusterKey::new(cluster, secret)) {
+    let reason = if !greeting.is_genuine(&ClusterKey::from_lines(cluster, secret)) {
         OTHER_SECRET.to_owned()
     } else if to != id {
         format!("node {from} expects node {to} at this address, and this is node {id} (setting id)")
@@ -325,7 +325,7 @@ mod tests {
     const LATEST: ClusterVersion = ClusterVersion::V3;
 
     fn key(secret: &str) -> ClusterKey {
-        ClusterKey::new(CLUSTER, secret.as_bytes())
+        ClusterKey::from_lines(CLUSTER, secret.as_bytes())
     }
 
     fn greeting(nonce: u64, key: &ClusterKey) -> Greeting {

@@ -51,7 +51,7 @@ pub(super) fn format_directory(
         incarnation,
         name: settings.cluster.as_str().into(),
         peers: settings.peers.clone(),
-        key: ClusterKey::new(INQUIRIES, secret),
+        key: ClusterKey::from_lines(INQUIRIES, secret),
         election_timeout: settings.election_timeout,
     };
     info!("{} is empty; asking the other nodes whether there is a cluster", data.display());

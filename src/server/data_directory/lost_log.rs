@@ -46,7 +46,7 @@ pub(super) fn give_up_identity(
     let node = files.read_identity(id).map_err(|error| file_failure(data, &error))?.ok_or_else(changed)?;
     check_cluster(settings, &node)?;
     notify(ServiceState::Inquiring);
-    let (key, mut reported) = (ClusterKey::new(INQUIRIES, secret), BTreeMap::new());
+    let (key, mut reported) = (ClusterKey::from_lines(INQUIRIES, secret), BTreeMap::new());
     let mut others = settings.peers.iter().filter(|(other, _)| *other != id).cycle();
     loop {
         let (other, address) = others.next().expect("peers has several nodes");

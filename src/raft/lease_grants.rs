@@ -171,3 +171,28 @@ impl Raft {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_penalty_of_a_slow_holder_doubles_until_it_is_forgotten() {
+        let (config, mut holder) = (Config::new(NodeId(1), Vec::new()), Applicant::new(NodeId(2), 1));
+        let mut now = Instant(0);
+        let penalties = [0, 0, 600, 0, 0, 0, 0, 0, 640].map(|quiet| {
+            now = now + config.election_timeout.times(quiet);
+            (holder.latest, holder.is_asking, holder.grant) = (Some(now), true, None);
+            assert!(holder.grant(now, Instant(u64::MAX), Index(0)).is_some());
+            holder.grant.as_mut().unwrap().awaited = Some((Index(1), now));
+            let Some(LeaseStep::Revoke { penalty: Some(penalty) }) = holder.revoke(now, false, &config)
+            else {
+                panic!("the holder is slow");
+            };
+            now = now + penalty;
+            assert_eq!(holder.grant(Instant(now.0 - 1), Instant(u64::MAX), Index(0)), None);
+            penalty.0 / config.election_timeout.0
+        });
+        assert_eq!(penalties, [10, 20, 40, 80, 160, 320, 640, 640, 10]);
+    }
+}

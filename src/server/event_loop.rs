@@ -28,7 +28,6 @@ use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{MemberIdentity, NodeFiles};
 
 use super::allocator::Pages;
-use super::confirmation_wait::ConfirmationWait;
 use super::declared::Declarations;
 use super::handshakes::Handshakes;
 use super::heartbeat_thread::HeartbeatThread;
@@ -133,7 +132,6 @@ pub(super) struct LoopState {
     /// Whether the loop ends after this turn, without a shutdown.
     is_halted: bool,
     spin: SpinPolicy,
-    confirmation_wait: ConfirmationWait,
     test_steps: Option<TestSteps>,
     /// The buffer for every read from a socket.
     scratch: Vec<u8>,
@@ -190,7 +188,6 @@ impl LoopState {
             is_ready: false,
             is_halted: false,
             spin: SpinPolicy::default(),
-            confirmation_wait: ConfirmationWait::default(),
             test_steps: TestSteps::from_environment(),
             scratch: vec![0; SCRATCH_BYTES],
         }
@@ -232,7 +229,6 @@ impl EventLoop {
             self.take_departures()?;
             self.continue_handshakes(now);
             self.turn(now)?;
-            self.await_confirmation()?;
             if self.node.take_shutdown_request() {
                 self.shut_down(now);
             }
@@ -269,28 +265,6 @@ impl EventLoop {
         let reports = self.log.work(self.clock)?;
         self.state.has_log_reports = !reports.is_empty();
         reports.into_iter().for_each(|report| self.node.log_report(self.clock.present(), report));
-        Ok(())
-    }
-
-    /// Waits only for other nodes, and runs a turn for their messages, if [`ConfirmationWait`] says so.
-    fn await_confirmation(&mut self) -> io::Result<()> {
-        let (now, group) = (self.clock.now(), &self.node.group);
-        let reads = group.pending.active_count();
-        let Some(end) = self.state.confirmation_wait.end(now, reads) else { return Ok(()) };
-        let status = group.status();
-        let has_only_reads = group.leads() && status.applied == status.last.index;
-        // I/O threads pass on their requests in batches anyway.
-        let needs_all_events = self.io.open_count() > 0 || self.node.is_resuming();
-        if !has_only_reads || needs_all_events || self.state.is_halted || self.deadline(now) <= now {
-            return Ok(());
-        }
-        let socket = |id| Some((id, self.state.connections.get(&id)?.socket.as_fd()));
-        let readable = await_readable(self.node.peer_inputs().filter_map(socket), self.clock.until(end))?;
-        if !readable.is_empty() {
-            readable.into_iter().for_each(|id| self.node.mark_readable(id));
-            self.turn(self.clock.present())?;
-        }
-        self.state.confirmation_wait.record(now, reads, self.node.group.pending.active_count());
         Ok(())
     }
 

@@ -21,7 +21,6 @@ mod announced;
 mod binding;
 mod certificates;
 mod cluster;
-mod confirmation_wait;
 mod control_group;
 pub mod data_directory;
 mod declared;

@@ -161,6 +161,10 @@ impl Disk for Directory {
 
     fn write(&mut self, file: &OpenFile, offset: u64, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
         let mut file = &file.file;
+        if let [slice] = slices {
+            // This saves a system call for each sync mark.
+            return file.write_all_at(slice, offset);
+        }
         file.seek(SeekFrom::Start(offset))?;
         write_all(&mut file, slices)
     }

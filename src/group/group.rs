@@ -200,6 +200,7 @@ impl Group {
     }
 
     /// Whether this node leads.
+    #[inline]
     pub fn leads(&self) -> bool {
         self.replica.status().leader == Some(self.id)
     }

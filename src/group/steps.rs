@@ -17,6 +17,7 @@ use crate::{ConnectionId, Duty, Group, JobResult, Notice, Phase, Shared};
 /// The state of the replica.
 impl Group {
     /// The leader, the term and the positions in the log.
+    #[inline]
     pub fn status(&self) -> Status {
         self.replica.status()
     }

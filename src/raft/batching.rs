@@ -6,7 +6,7 @@
 //! same entries. So a follower receives a batch as soon as the batch interval has passed since its last
 //! message. With few writes this means that every follower receives each write immediately. A follower also
 //! receives entries at once if its clients wait for them or, with low latency, while a disk of the majority
-//! is late.
+//! is late. Under a heavy load, batches are less frequent as long as nothing waits for them.
 //!
 //! Only followers in the `Replicate` state count towards the majority here, in order of their priority. A
 //! follower that stores entries much faster than the slowest one in the majority exchanges priorities with
@@ -27,6 +27,10 @@ const PROMOTION_FACTOR: u64 = 4;
 
 /// A follower also confirms reads if it replies this much sooner than one of the majority.
 const NEARER_BY: Span = Span(500);
+
+/// With low latency, a batch with this many entries grows for [`LONG_BATCH_INTERVALS`] instead of one.
+const LONG_BATCH_ENTRIES_MIN: u64 = 24;
+const LONG_BATCH_INTERVALS: u64 = 4;
 
 /// When the leader may send entries to a follower, and ask it to confirm reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,14 +62,28 @@ impl Raft {
             Replication::All { batch_interval }
                 if batch_interval > Span(0) && self.can_batch(leader, priority) =>
             {
-                let follower = &leader.followers[priority];
-                let interval = if follower.clients_need_entries() { Span(0) } else { batch_interval };
-                SendPolicy::NotBefore(
-                    if self.is_low_latency { follower.batch_at } else { follower.sent_at } + interval,
-                )
+                SendPolicy::NotBefore(self.batch_due_at(leader, priority, batch_interval))
             }
             Replication::All { .. } => SendPolicy::EveryFlush,
         }
+    }
+
+    /// When the follower with this priority gets its next batch.
+    fn batch_due_at(&self, leader: &Leader, priority: usize, interval: Span) -> Instant {
+        let follower = &leader.followers[priority];
+        let began = if self.is_low_latency { follower.batch_at } else { follower.sent_at };
+        if follower.clients_need_entries() {
+            return began;
+        }
+        let is_long = self.is_low_latency
+            && follower.state == ProgressState::Replicate
+            && follower.next.0 + LONG_BATCH_ENTRIES_MIN <= self.log.last().index.next().0
+            && leader.announced_commit < follower.next;
+        if !is_long {
+            return began + interval;
+        }
+        let latest = began + interval.times(LONG_BATCH_INTERVALS);
+        self.disk_late_at(priority).map_or(latest, |at| at.clamp(began + interval, latest))
     }
 
     /// Whether a majority exists without the follower with this priority, and no leadership transfer waits
@@ -82,16 +100,18 @@ impl Raft {
     pub(super) fn is_batch_due(&self, now: Instant, priority: usize) -> bool {
         match self.send_policy(priority) {
             SendPolicy::EveryFlush => true,
-            SendPolicy::NotBefore(at) => at <= now || self.is_low_latency && self.is_disk_late(now, priority),
+            SendPolicy::NotBefore(at) => {
+                at <= now || self.is_low_latency && self.disk_late_at(priority).is_some_and(|at| at <= now)
+            }
             SendPolicy::WithHeartbeats => false,
         }
     }
 
-    /// Whether the leader, or a follower before this priority, needs more than a batch interval for a write.
-    fn is_disk_late(&self, now: Instant, priority: usize) -> bool {
-        let Role::Leader(leader) = &self.role else { return false };
-        self.log.oldest_write_expected_by().is_some_and(|at| at + self.config.batch_interval() <= now)
-            || leader.followers[..priority].iter().any(|follower| follower.is_late(now, &self.config))
+    /// When a write of the leader, or of a follower before this priority, has taken a batch interval.
+    fn disk_late_at(&self, priority: usize) -> Option<Instant> {
+        let Role::Leader(leader) = &self.role else { return None };
+        let appends = leader.followers[..priority].iter().filter_map(Progress::oldest_append_at);
+        Some(appends.chain(self.log.oldest_write_expected_by()).min()? + self.config.batch_interval())
     }
 
     /// When to ask the follower with this priority to confirm reads. With low latency, one that the majority

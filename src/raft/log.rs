@@ -84,6 +84,7 @@ impl Log {
         self.start
     }
 
+    #[inline]
     pub(super) fn last(&self) -> Position {
         let index = Index(self.start.index.0 + self.entries.len() as u64);
         Position { index, term: self.entries.back().map_or(self.start.term, |entry| entry.term) }

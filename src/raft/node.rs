@@ -236,6 +236,7 @@ impl Raft {
     }
 
     /// The leader of the current term, if known. It can be this node.
+    #[inline]
     pub fn leader(&self) -> Option<NodeId> {
         match &self.role {
             Role::Leader(_) => Some(self.config.id),
@@ -304,6 +305,7 @@ impl Raft {
     }
 
     /// The current state, for monitoring.
+    #[inline]
     pub fn status(&self) -> Status {
         Status {
             term: self.hard_state.term,

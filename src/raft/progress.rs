@@ -239,13 +239,18 @@ impl Progress {
 
     /// Whether an append has not been acknowledged within the batch interval.
     pub(super) fn is_late(&self, now: Instant, config: &Config) -> bool {
-        self.inflight.front().is_some_and(|oldest| oldest.sent_at + config.batch_interval() <= now)
+        self.oldest_append_at().is_some_and(|at| at + config.batch_interval() <= now)
+    }
+
+    /// When the oldest append without an acknowledgement was sent.
+    pub(super) fn oldest_append_at(&self) -> Option<Instant> {
+        self.inflight.front().map(|oldest| oldest.sent_at)
     }
 
     /// Whether the follower acknowledges appends within a heartbeat interval, and lacks at most one.
     pub(super) fn keeps_up(&self, now: Instant, log: &Log, config: &Config) -> bool {
         self.state == ProgressState::Replicate
-            && self.inflight.front().is_none_or(|oldest| now < oldest.sent_at + config.heartbeat)
+            && self.oldest_append_at().is_none_or(|at| now < at + config.heartbeat)
             && self.next > log.start().index
             && log.fits_one_append(self.next, config.append_bytes_max)
     }

@@ -247,7 +247,7 @@ impl Replica {
         for (id, event) in self.store.blocked_mut().take_events() {
             is_blocked |= event == BlockingEvent::Blocked;
             if id.node != self.raft.id().0 {
-                self.has_blocking_news = true;
+                self.followers_need_commit = true;
                 continue;
             }
             let event = match event {

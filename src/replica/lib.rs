@@ -185,9 +185,9 @@ pub struct Replica {
     blocking: Vec<(RequestNumber, BlockingEvent)>,
     /// See [`Output::has_blocking_gap`].
     has_blocking_gap: bool,
-    /// Whether the entries of this turn have changed blocked requests of other nodes' clients. These nodes
-    /// then need the commit index soon.
-    has_blocking_news: bool,
+    /// Whether the followers need the committed entries soon: this turn has changed blocked requests of
+    /// their clients, or has executed WAIT.
+    followers_need_commit: bool,
 }
 
 impl Replica {
@@ -210,7 +210,7 @@ impl Replica {
             has_message_gap: false,
             blocking: Vec::new(),
             has_blocking_gap: true,
-            has_blocking_news: false,
+            followers_need_commit: false,
             raft,
             store,
             effects: Effects::default(),
@@ -486,10 +486,10 @@ impl Replica {
         output.has_message_gap |= std::mem::take(&mut self.has_message_gap) | self.store.take_message_gap();
         output.blocking.append(&mut self.blocking);
         output.has_blocking_gap |= std::mem::take(&mut self.has_blocking_gap);
-        let has_blocking_news = std::mem::take(&mut self.has_blocking_news);
+        let followers_need_commit = std::mem::take(&mut self.followers_need_commit);
         output.outdated.append(&mut self.outdated);
         let caches_need_commit = self.announces_commits && has_committed || is_awaited;
-        if self.store.take_messages(&mut output.messages) || caches_need_commit || has_blocking_news {
+        if self.store.take_messages(&mut output.messages) || caches_need_commit || followers_need_commit {
             // The clients of the followers should not wait for the next heartbeat.
             self.raft.announce_commit(now.monotonic);
         }
@@ -535,6 +535,7 @@ impl Replica {
     }
 
     /// The state of the consensus core.
+    #[inline]
     pub fn status(&self) -> Status {
         self.raft.status()
     }

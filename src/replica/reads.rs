@@ -177,7 +177,10 @@ impl Replica {
             }
             self.large.turn_steps += steps;
             let value = match invocation.command.run {
-                Run::CountReplicas => self.count_replicas(&invocation),
+                Run::CountReplicas => {
+                    self.followers_need_commit = true;
+                    self.count_replicas(&invocation)
+                }
                 Run::Lease => {
                     let mut states = self.leader_states.iter_mut();
                     let Some(value) = states.find_map(|state| state.execute(&self.store, &invocation)) else {

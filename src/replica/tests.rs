@@ -209,7 +209,8 @@ fn a_write_that_needs_a_log_entry_after_all_is_sent_again() {
     batch.append(&Batch::one(&["set", "free", "b", "nx"]));
     batch.append(&Batch::one(&["set", "held", "b", "nx"]));
     let reply_to = ReplyTo::Local(RequestNumber(1));
-    let request = PendingRead { id: ReadId(1), reply_to, request: Request::new(batch), time: None };
+    let request =
+        PendingRead { is_local: false, id: ReadId(1), reply_to, request: Request::new(batch), time: None };
     replica.pending_reads.push_back(request);
     replica.execute_read(Instant(0), ReadId(1));
     let response = replica.replies.pop().expect("a reply").response;
@@ -264,7 +265,7 @@ fn assert_spread_over_turns(words: &[&str]) {
     }
     for id in (1..6).map(ReadId) {
         let (reply_to, batch) = (ReplyTo::Local(RequestNumber(id.0)), Batch::one(words));
-        let read = PendingRead { id, reply_to, request: Request::new(batch), time: None };
+        let read = PendingRead { is_local: false, id, reply_to, request: Request::new(batch), time: None };
         replica.pending_reads.push_back(read);
         replica.postponed_reads.push_back(id);
     }

@@ -69,9 +69,9 @@ fn a_holder_that_fails_delays_writes_once() {
         assert!((1_000..4_500).contains(&times[0]) && times[1] + times[2] < times[0], "{times:?}");
         nodes.await_log(1, "node 3 delays writes; it gets no read lease for 30000 ms");
         if signal == "STOP" {
-            nodes.signal(3, "CONT")
+            nodes.signal(3, "CONT");
         } else {
-            nodes.restart(3)
+            nodes.restart(3);
         }
         assert_eq!(nodes.client(3).run(&["GET", "key"]), Reply::bulk("value"));
         assert_eq!((nodes.info(3, "read_lease"), local_reads(&nodes, 3)), ("0".to_owned(), 0));

@@ -94,7 +94,7 @@ impl Node {
                 self.raft.delegate_commit(now, NodeId(follower));
             }
             Local::Read => self.read(Read { node: self.id(), must_see: applied }, output)?,
-            Local::LocalRead => {
+            Local::LeaseRead => {
                 (!self.raft.is_leader() && self.raft.has_lease(now)).then_some(())?;
                 // The caller only answers if the reply would be the same after all entries of the log.
                 let read = Read { node: self.id(), must_see: applied };
@@ -102,7 +102,7 @@ impl Node {
             }
             Local::Release => self.send_lease_messages(now, false, output),
             Local::StepDown => {
-                [true, false].into_iter().for_each(|abstains| self.raft.abstain(now, abstains))
+                [true, false].into_iter().for_each(|abstains| self.raft.abstain(now, abstains));
             }
             Local::TransferTo(to) => self.raft.transfer_leadership(now, Some(NodeId(to))).map(drop)?,
             Local::ForgetLeader => {

@@ -57,7 +57,7 @@ pub(crate) enum Local {
     /// A client reads. A follower asks its leader for the read index.
     Read,
     /// A client reads at a follower that has a lease.
-    LocalRead,
+    LeaseRead,
     /// A holder gives up its lease, as before a shutdown.
     Release,
     /// The leader steps down, as for a stalled disk.

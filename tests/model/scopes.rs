@@ -112,7 +112,7 @@ pub(crate) const SMALL: &[Scope] = &[
         name: "holder",
         holders: &[2],
         slow_disks: &[2],
-        events: &[&[At(0, Write)], &[At(2, LocalRead)]],
+        events: &[&[At(0, Write)], &[At(2, LeaseRead)]],
         goals: &[READ_AFTER_WRITE],
         ..DEFAULT
     },
@@ -121,7 +121,7 @@ pub(crate) const SMALL: &[Scope] = &[
         modes: SERVER,
         holders: &[2],
         setup: &[ELECT, Cut(0, 2), At(0, Write), Run(700)],
-        events: &[&[Timeout(0), Timeout(0)], &[At(2, LocalRead)]],
+        events: &[&[Timeout(0), Timeout(0)], &[At(2, LeaseRead)]],
         goals: &[READ_ANSWERED, WRITE_COMMITTED],
         ..DEFAULT
     },
@@ -129,7 +129,7 @@ pub(crate) const SMALL: &[Scope] = &[
         name: "late-grant",
         holders: &[2],
         setup: &[ELECT, Wait(300), At(2, Release)],
-        events: &[&[At(0, Write)], &[At(2, LocalRead)], &[At(2, Release)]],
+        events: &[&[At(0, Write)], &[At(2, LeaseRead)], &[At(2, Release)]],
         goals: &[READ_AFTER_WRITE],
         ..DEFAULT
     },
@@ -139,7 +139,7 @@ pub(crate) const SMALL: &[Scope] = &[
         holders: &[2],
         slow_disks: &[2],
         setup: &[ELECT, At(0, Write)],
-        events: &[&[Wait(1), At(2, PowerCut), Repeat(0, 2)], &[At(2, LocalRead)]],
+        events: &[&[Wait(1), At(2, PowerCut), Repeat(0, 2)], &[At(2, LeaseRead)]],
         goals: &[UNSYNCED_LOST, WRITE_COMMITTED],
         ..DEFAULT
     },
@@ -148,7 +148,7 @@ pub(crate) const SMALL: &[Scope] = &[
         modes: SERVER,
         holders: &[2],
         setup: &[ELECT, Cut(1, 2)],
-        events: &[&[At(0, TransferTo(1))], &[At(2, LocalRead)]],
+        events: &[&[At(0, TransferTo(1))], &[At(2, LeaseRead)]],
         goals: &[READ_ANSWERED, LATER_COMMIT],
         ..DEFAULT
     },
@@ -157,7 +157,7 @@ pub(crate) const SMALL: &[Scope] = &[
         modes: SERVER,
         holders: &[2],
         setup: &[ELECT, Cut(0, 1), Cut(1, 2), Run(1_000), At(0, StepDown), Cut(0, 2), Connect(0, 1)],
-        events: &[&[Timeout(1), Timeout(1)], &[At(2, LocalRead)]],
+        events: &[&[Timeout(1), Timeout(1)], &[At(2, LeaseRead)]],
         goals: &[READ_ANSWERED],
         ..DEFAULT
     },
@@ -167,7 +167,7 @@ pub(crate) const SMALL: &[Scope] = &[
         holders: &[3],
         logs: FOUR_NODES,
         setup: &[ELECT, At(0, AddLearner(3)), Run(600), Cut(0, 1), Cut(0, 2), Cut(1, 3), Cut(2, 3), Run(600)],
-        events: &[&[Timeout(1)], &[At(3, LocalRead)]],
+        events: &[&[Timeout(1)], &[At(3, LeaseRead)]],
         goals: &[READ_ANSWERED, TWO_LEADERS, LATER_COMMIT],
         ..DEFAULT
     },
@@ -175,7 +175,7 @@ pub(crate) const SMALL: &[Scope] = &[
         name: "removed-holder",
         modes: SERVER,
         holders: &[2],
-        events: &[&[At(0, Remove(2))], &[At(2, LocalRead)]],
+        events: &[&[At(0, Remove(2))], &[At(2, LeaseRead)]],
         goals: &[READ_AFTER_WRITE, VOTER_REMOVED],
         ..DEFAULT
     },

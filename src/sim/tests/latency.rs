@@ -123,3 +123,16 @@ fn a_holder_whose_disk_hangs_delays_writes_only_once() {
     check("SET", &times.writes, 85, 2.0, CLOUD.sync + CLOUD.round_trip);
     check("SET, in heartbeat intervals", &times.writes, 100, 1.1, Span::milliseconds(100));
 }
+
+#[test]
+fn long_batches_do_not_prolong_the_stall_of_a_disk() {
+    for disk in [0, 1] {
+        let mut cluster = TimedCluster::start(CLOUD);
+        let heavy = Load { rate: 10_000, writes: 1_000, duration: Span::milliseconds(25), ..MIXED };
+        cluster.run(heavy);
+        cluster.set_disk(disk, CLOUD.sync, Span::milliseconds(100));
+        // No further request wakes the leader when the disk becomes late.
+        let times = cluster.run(Load { duration: Span::milliseconds(3), ..heavy });
+        check("SET", &times.writes, 100, 1.1, Span::milliseconds(5) + CLOUD.sync + CLOUD.round_trip);
+    }
+}

@@ -5,15 +5,9 @@ use std::sync::LazyLock;
 use std::{env, time};
 
 use quorate_base::time::{Instant, Now, Span, WallClock};
-use rustix::time::{ClockId, clock_gettime};
 
-/// A monotonic clock that continues while the machine is suspended, because leases end meanwhile.
-#[cfg(target_os = "linux")]
-const MONOTONIC: ClockId = ClockId::Boottime;
-#[cfg(not(target_os = "linux"))]
-const MONOTONIC: ClockId = ClockId::Monotonic;
-
-/// The monotonic clock, which counts from the call of `Clock::start`.
+/// The monotonic clock, which counts from the call of `Clock::start`. It includes the time in which the
+/// machine was suspended, because leases end meanwhile.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     origin: u64,
@@ -25,8 +19,7 @@ static SLOWDOWN: LazyLock<NonZeroU64> = LazyLock::new(|| {
 });
 
 fn monotonic_nanoseconds() -> u64 {
-    let time = clock_gettime(MONOTONIC);
-    let nanoseconds = (time.tv_sec * 1_000_000_000 + time.tv_nsec).unsigned_abs();
+    let nanoseconds = quorate_system::clock::nanoseconds();
     if cfg!(debug_assertions) { nanoseconds / *SLOWDOWN } else { nanoseconds }
 }
 

@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
 #![cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "only Linux needs some arguments"))]
 
+pub mod clock;
 pub mod file;
 pub mod process;
 pub mod socket;

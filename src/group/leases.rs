@@ -19,6 +19,8 @@ pub(crate) struct LeaseUse {
     /// The number of requests that only read, and how many of them have needed another node.
     reads: u64,
     remote_reads: u64,
+    /// Whether a failed transfer has ended the leases of this leader.
+    is_suspended: bool,
     /// When the leader gets the keys that were read here.
     pub(crate) report_at: Option<Instant>,
 }
@@ -59,8 +61,10 @@ impl Group {
 
     /// Sends the messages about leases that this turn has caused, and updates the statistics.
     pub fn maintain_leases(&mut self, now: Instant, peers: &mut Peers, shared: &mut Shared) {
-        if self.replica.leases().is_none() {
-            return;
+        let Some(leases) = self.replica.leases() else { return };
+        let is_suspended = leases.has_asked_successor() && !leases.is_transferring_leadership();
+        if !std::mem::replace(&mut self.lease_use.is_suspended, is_suspended) && is_suspended {
+            shared.notices.push(Notice::LeasesSuspended);
         }
         let (is_able, time) = (self.has_flushed && self.may(Duty::ShareLease, peers), self.replica.time(now));
         self.replica.take_lease_messages(now, is_able, |to, message| {

@@ -21,6 +21,7 @@ pub enum Notice {
     TransferBecauseDiskFull { to: NodeId },
     TransferBecauseDiskSlow { to: NodeId },
     SlowLeaseHolder { node: NodeId, penalty: Span },
+    LeasesSuspended,
     ShuttingDown { successor: Option<NodeId> },
     Removed,
     AddedAgain,
@@ -138,6 +139,7 @@ impl Notice {
                 | Notice::NotAdded(_)
                 | Notice::TransferBecauseDiskSlow { .. }
                 | Notice::SlowLeaseHolder { .. }
+                | Notice::LeasesSuspended
                 | Notice::Rejected { .. }
                 | Notice::SlowClient { .. }
                 | Notice::OutputLimit { .. }
@@ -246,6 +248,9 @@ impl Notice {
             }
             Notice::SlowLeaseHolder { node, penalty } => {
                 format!("node {} delays writes; it gets no read lease for {} ms", node.0, penalty.0 / 1_000)
+            }
+            Notice::LeasesSuspended => {
+                "a failed transfer has ended all read leases; run RAFT.TRANSFER".into()
             }
             Notice::ShuttingDown { successor: Some(to) } => {
                 format!("shutting down; transferring the leadership to node {}", to.0)

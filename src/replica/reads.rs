@@ -122,15 +122,19 @@ impl Replica {
     }
 
     /// Executes and answers a read. Returns the size of its values, or `None` if it has found an overdue key
-    /// or lease.
-    fn try_read(&mut self, PendingRead { reply_to, request, time, .. }: &PendingRead) -> Option<usize> {
+    /// or lease, or if a local read has used the time: a follower's is behind by the delay of a message.
+    fn try_read(&mut self, read: &PendingRead) -> Option<usize> {
+        let PendingRead { reply_to, request, time, is_local, .. } = read;
+        let time_readings = is_local.then(|| self.store.databases().time_readings());
         self.store.databases_mut().take_seen_expiry();
         let (mut response, bytes) = self.read_batch(&request.batch, request.reply_bytes_max);
         let expiry = self.store.databases_mut().take_seen_expiry();
         if self.store.take_entry_request() {
             let logged = Request::new(commands::with_logged_scripts(&request.batch));
             response = Some(Response::Partial(Vec::new(), logged));
-        } else if expiry.is_some_and(|expiry| time.is_none_or(|time| expiry <= time)) {
+        } else if expiry.is_some_and(|expiry| time.is_none_or(|time| expiry <= time))
+            || time_readings.is_some_and(|before| before != self.store.databases().time_readings())
+        {
             return None;
         } else if response == Some(Response::Busy) && !self.expiry.is_log_full {
             // A lease has ended since the request arrived. Like an overdue key, the next entry deletes it.

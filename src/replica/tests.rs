@@ -233,6 +233,7 @@ fn reads_that_exceed_the_limit_of_the_reply_are_returned() {
             reply_to,
             request: Request { reply_bytes_max, ..Request::new(batch.clone()) },
             time: None,
+            is_local: false,
         };
         replica.pending_reads.push_back(read);
         replica.execute_read(Instant(0), ReadId(1));

@@ -309,6 +309,11 @@ impl Databases {
         self.spaces.iter_mut().filter_map(Keyspace::take_seen_expiry).min()
     }
 
+    /// Grows with each command whose reply depends on the present time, such as TTL.
+    pub fn time_readings(&self) -> u64 {
+        self.spaces.iter().chain([&*self.unused]).map(Keyspace::time_readings).sum()
+    }
+
     /// Sets the clock without a log entry. After its reads, the caller must set the earlier value again.
     pub fn set_clock_for_reads(&mut self, clock: ClusterTime) {
         self.spaces.iter_mut().for_each(|space| space.set_clock(clock));

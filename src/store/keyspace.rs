@@ -88,6 +88,8 @@ pub struct Keyspace {
     lookups: [Count; 2],
     /// See [`Keyspace::take_seen_expiry`]; 0 stands for `None`.
     seen_expiry: Count,
+    /// How often [`Keyspace::now`] was called.
+    time_readings: Count,
     /// The number of keys that were deleted because they had expired.
     expired: u64,
     /// The same for fields of hashes.
@@ -183,7 +185,12 @@ impl Keyspace {
     /// Cluster time for replies that contain the remaining time, such as that of TTL. While a log entry is
     /// executed, it is [`Keyspace::clock`]. For a read, it includes the time since the latest log entry.
     pub fn now(&self) -> ClusterTime {
+        self.time_readings.add(1);
         self.now
+    }
+
+    pub(super) fn time_readings(&self) -> u64 {
+        self.time_readings.get()
     }
 
     /// Sets the time that `now` returns for the next reads. It does not advance the clock, so no key expires.

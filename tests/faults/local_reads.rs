@@ -57,6 +57,15 @@ fn a_holder_answers_at_both_ports_without_the_others_and_reports_its_reads() {
     assert_eq!(etcd.done("/v3/kv/range", &json!({"key": "YQ=="}))["kvs"][0]["value"], "Yg==");
     (1..=2).for_each(|id| nodes.signal(id, "CONT"));
     assert_eq!(local_reads(&nodes, 3), before + 301);
+    // The time of a follower is behind.
+    redis.run(&["EXPIRE", "key", "1000"]);
+    redis.run(&["INFO"]);
+    let remote_reads = || nodes.info(3, "remote_reads");
+    for words in [&["PTTL", "key"][..], &["EVAL_RO", "return redis.call('time')", "0"]] {
+        let before = remote_reads();
+        assert!(!redis.run(words).is_error(""));
+        assert_ne!(remote_reads(), before, "{words:?}");
+    }
     assert!(frequency(&nodes) > first_frequency);
 }
 

@@ -89,7 +89,7 @@ function showNodes(cluster) {
   const address = ({ client_address, address }) => make("span", "", client_address ?? NO_DATA,
     make("small", "", address ? "peers: " + address.replace(/^(unix:).{2,}(.{16})$/, "$1…$2") : ""))
   const lease = ([isHeld, local, remote]) => make("span", "", isHeld ? "held" : "none",
-    make("small", "", local + remote ? Math.floor(100 * local / (local + remote)) + "% local reads" : ""))
+    make("small", "", local + remote ? Math.floor(100 * local / (local + remote)) + "% local" : ""))
   fill(panel("nodes"), table([
     ["node", ({ id }) => make("span", "", swatch(colorOf(cluster, id)), id), "left"],
     ["role", ({ report }) => report?.role ?? "no answer", "left"],

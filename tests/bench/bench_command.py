@@ -216,8 +216,8 @@ def run_instructions(options: argparse.Namespace) -> bool:
     except rounds.FAILURES as error:
         print("cannot count the instructions: %s" % error, file=sys.stderr)
         return False
-    notes = [("%s %s" % (method(options, None), options.other_build)).strip()]
-    pages.publish("instructions", [table], notes, options)
+    pages.publish("instructions", [table], [method(options, None)], options)
+    print(options.other_build)
     return True
 
 
@@ -231,8 +231,7 @@ def run_compare(options: argparse.Namespace) -> bool:
     if results.binary:
         notes.append("Size of the stripped binary: %s MiB." % mebibytes(results.binary["stripped"]))
     judged, missed = targets.judge(results)
-    for table in tables:
-        print("\n%s" % table.text())
+    pages.show(tables, costs.notes(results, loads.LOADS))
     save(results, options)
     pages.publish("comparison", pages.comparison(results),
                   ["\n".join([pages.versions(results), *notes])], options)
@@ -253,8 +252,8 @@ def run_commands(options: argparse.Namespace) -> bool:
     results = in_temporary_directory(
         options, lambda home, progress: commands.measure(options, home, progress))
     details, notes = commands.report(results)
-    print("\n%s" % details.text())
-    tables = [commands.summary(results), costs.table(results, commands.ROWS)]
+    pages.show([details, costs.table(results, commands.ROWS)], commands.cost_notes(results))
+    tables = [commands.summary(results)]
     is_complete = show("commands", tables, notes, results, commands.pace_of(options), options)
     # The last release may lack an option of the nodes, so it has to start only if it was named.
     is_named = options.against and not options.wants_last_release
@@ -282,8 +281,7 @@ def run_small(options: argparse.Namespace) -> bool:
     else:
         results, how = in_temporary_directory(options, work)
     tables, notes = comparison.tables(results), [how, *comparison.notes(results)]
-    for table in [*tables, build_size.table(results.binary)]:
-        print("\n%s" % table.text())
+    pages.show([*tables, build_size.table(results.binary)], costs.notes(results, loads.LOADS))
     save(results, options)
     pages.publish("small", pages.comparison(results),
                   ["\n".join([pages.versions(results), *notes])], options)

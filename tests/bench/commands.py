@@ -18,7 +18,7 @@ from .drivers.outcome import LoadFailed
 from .loads import GET, VALUE_BYTES, Load
 from .progress import Progress
 from .report import costs
-from .report.table import Table, figure, rate
+from .report.table import Table, figure, rate, spread
 from .results import Results
 from .systems.quorate import Quorate
 from .systems.redis import PROGRAM, Redis
@@ -174,7 +174,8 @@ def summary(results: Results) -> Table:
         both = [with_pipeline(load, pipeline) for pipeline in PIPELINES]
         if (both[0].name, QUORATE.name) in results.cells:
             table.add(load.title, *(cell for each in both for cell in (
-                rate(results.median(each.name, QUORATE.name, "rate")),
+                rate(results.median(each.name, QUORATE.name, "rate"))
+                + spread(results.values(each.name, QUORATE.name, "rate")),
                 figure(speedup(results, each)))))
     return table
 
@@ -195,8 +196,14 @@ def report(results: Results) -> Tuple[Table, List[str]]:
     if len(known) == len(found):
         notes.append("Geometric mean of all rows: %.2f. Worst row: %.2f." % (
             statistics.geometric_mean(known), min(known)))
+    return table, notes
+
+
+def cost_notes(results: Results) -> List[str]:
+    """The comparison with the other build, and what could not be counted."""
+    notes = []
     beside_other = [ratio for load in ROWS if (ratio := costs.speedup(results, load))]
     if len(beside_other) == len(ROWS):
         notes.append("Divided by the other build: geometric mean %.2f, worst row %.2f." % (
             statistics.geometric_mean(beside_other), min(beside_other)))
-    return table, notes + costs.notes(results, ROWS)
+    return notes + costs.notes(results, ROWS)

@@ -15,7 +15,7 @@ from developer import build
 from . import compare, rounds
 from .loads import GET, SET, Load
 from .progress import Progress
-from .report.table import Table, figure, rate
+from .report.table import Table, figure, rate, spread
 from .results import Results
 from .systems.quorate import Quorate
 from .systems.system import Route, System
@@ -63,9 +63,13 @@ def row(results: Results, load: Load, threads: int, route: Route) -> List[str]:
     def median(count: int, name: str) -> Optional[float]:
         return results.median(load.name, variant(count, route).name, name)
 
+    def spread_of(name: str) -> str:
+        return spread(results.values(load.name, variant(threads, route).name, name))
+
     node, total = median(threads, "main_cpu"), median(threads, "leader_cpu")
-    return ["%d (%d cores)" % (threads, CORES[threads]), rate(median(threads, "rate")),
-            figure(node, 1), figure(total, 1),
+    return ["%d (%d cores)" % (threads, CORES[threads]),
+            rate(median(threads, "rate")) + spread_of("rate"),
+            figure(node, 1) + spread_of("main_cpu"), figure(total, 1) + spread_of("leader_cpu"),
             rate(limit(threads, node, total) if node and total else None)]
 
 

@@ -55,15 +55,15 @@ class Measurement:
 
     def median(self, figure: str) -> Optional[float]:
         """The median of a value; None if this machine cannot measure it."""
-        found = self._all(figure)
+        found = self.values(figure)
         return median(found) if found else None
 
     def spread(self, figure: str) -> "tuple[float, float]":
         """The minimum and the maximum."""
-        found = self._all(figure)
+        found = self.values(figure)
         return min(found), max(found)
 
-    def _all(self, figure: str) -> List[float]:
+    def values(self, figure: str) -> List[float]:
         found = [getattr(sample, figure) for sample in self.samples]
         return [number for number in found if number is not None]
 

@@ -44,6 +44,11 @@ class Results:
         cell = self.cells.get((load, variant))
         return cell.median(figure) if cell else None
 
+    def values(self, load: str, variant: str, figure: str) -> List[float]:
+        """The figure of each round."""
+        cell = self.cells.get((load, variant))
+        return cell.values(figure) if cell else []
+
     def bare_disk_p50(self) -> Optional[float]:
         return median(self.bare_disk) if self.bare_disk else None
 

@@ -15,7 +15,7 @@ from . import rounds
 from .compare import prepare_generator
 from .loads import SET_64, Load
 from .progress import Progress
-from .report.table import Table, figure, mebibytes, milliseconds, rate
+from .report.table import Table, figure, mebibytes, milliseconds, rate, spread
 from .results import Results
 from .systems.quorate import NODES, Quorate
 from .systems.system import System
@@ -118,6 +118,8 @@ def show(dimension: Dimension, results: Results) -> "tuple[Table, List[str]]":
             too_much.append("%s: costs %.2f times as much as the first row, over its limit" % (
                 step.title, cost / first))
         memory = results.footprints[step.system].loaded_bytes
-        table.add(step.title, rate(cell.median("rate")), milliseconds(cell.median("p99")),
-                  figure(cpu), figure(cost / first), mebibytes(max(memory)))
+        table.add(step.title, rate(cell.median("rate")) + spread(cell.values("rate")),
+                  milliseconds(cell.median("p99")) + spread(cell.values("p99")),
+                  figure(cpu) + spread(cell.values("cpu")),
+                  figure(cost / first), mebibytes(max(memory)))
     return table, too_much

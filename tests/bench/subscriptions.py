@@ -17,6 +17,8 @@ from typing import Callable, Dict, List
 from cluster.cluster import Demo
 from cluster.resp import Connection
 
+from .report.table import spread
+
 ROUNDS = 3
 TIMEOUT = 60.0
 SCRIPT = "for i = 1, ARGV[1] do redis.call('publish', 'news:1', 'm') end"
@@ -137,7 +139,9 @@ def main() -> None:
                     results[folder].append(measure(trial))
             new, old = map(statistics.median, results.values())
             ratio = f"{new / old:.2f}" if old >= 1 else ""
-            print(f"| {name} | {new:,.0f} | {old:,.0f} | {ratio} |", flush=True)
+            new_spread, old_spread = map(spread, results.values())
+            print(f"| {name} | {new:,.0f}{new_spread} | {old:,.0f}{old_spread} | {ratio} |",
+                  flush=True)
 
 
 if __name__ == "__main__":

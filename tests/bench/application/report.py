@@ -10,7 +10,7 @@ from ..latency.plan import Cell, Contender
 from ..latency.report import notes
 from ..latency.results import LatencyResults
 from ..report import pages
-from ..report.table import Table, figure
+from ..report.table import Table, figure, spread
 from . import plan
 from .plan import DEFAULTS, HOLDERS, LEARNER, VALKEY
 
@@ -64,6 +64,7 @@ def details(results: LatencyResults, profiles: List[Profile]) -> Table:
     for name, heading in HEADINGS.items():
         rows = [[f"{contender.title}: {load.title}",
                  *(figure(results.median(Cell(profile, load, contender), name))
+                   + spread(results.values(Cell(profile, load, contender), name))
                    for profile in profiles)]
                 for contender, loads in plan.LOADS.items() for load in loads
                 if name != "set_p50" or load == SET_ONE]
@@ -79,6 +80,7 @@ def publish(results: LatencyResults, options: argparse.Namespace) -> bool:
         results.write(options.json)
     profiles = [profile for name, profile in PROFILES.items() if name in results.round_trip_ms]
     summary, meets_goals = judge(results, profiles)
-    tables = [table for table in (details(results, profiles), summary) if table.rows]
-    pages.publish("application", tables, notes(results), options)
+    pages.publish("application", [details(results, profiles)], notes(results), options)
+    if summary.rows:
+        pages.show([summary])
     return not results.failures and (meets_goals or not options.gate)

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Dict, List, Optional, Tuple
 
 from ..report import documents, pages, picture
-from ..report.table import Table, figure, rate
+from ..report.table import Table, figure, rate, spread
 from . import goals, loads
 from .hardware import CLOUD, PROFILES, Profile
 from .loads import MixedLoad
@@ -13,6 +13,8 @@ from .plan import CONTENDERS, Cell
 from .results import LatencyResults
 
 LIMIT = "physical limit"
+MEDIANS = "median GET / SET, ms"
+THROUGHPUT = "50 clients, per second"
 # Below this share of a fixed rate, a queue grows, and latencies only show the length of the run.
 RATE_SHARE_MIN = 0.8
 
@@ -25,13 +27,13 @@ def get_and_set(load: MixedLoad, percentile: str) -> Column:
 
 
 TABLES: Dict[str, Dict[str, Column]] = {
-    "median GET / SET, ms": {
+    MEDIANS: {
         "one client": [(loads.GET_ONE, "get_p50"), (loads.SET_ONE, "set_p50")],
         **{load.title: get_and_set(load, "p50")
            for load in (loads.MIXED, loads.MIXED_FOLLOWER, loads.MIXED_SHARED)}},
     "p99 of GET / SET, ms": {
         load.title: get_and_set(load, "p99") for load in (loads.MIXED, *loads.STALLS)},
-    "50 clients, per second": {
+    THROUGHPUT: {
         load.title: [(load, "rate")]
         for load in (loads.FULL_SET, loads.FULL_MIXED, loads.FULL_FOLLOWER, loads.FULL_SHARED)},
     "cost": {
@@ -69,7 +71,7 @@ def shown(results: LatencyResults, cell: Cell, name: str) -> str:
     reached = results.median(cell, "rate")
     if cell.load.rate and reached and reached < RATE_SHARE_MIN * cell.load.rate:
         return "overloaded"
-    return number(results.median(cell, name))
+    return number(results.median(cell, name)) + spread(results.values(cell, name))
 
 
 def joined(parts: List[str]) -> str:
@@ -130,8 +132,11 @@ def publish(results: LatencyResults, options: argparse.Namespace) -> bool:
     summary, meets_goals = goals.judge(results)
     others = [profile for profile in profiles if profile != CLOUD]
     pages.publish("cloud", tables(results, [CLOUD]), [], options)
-    pages.publish("profiles", tables(results, others), [], options)
-    pages.publish("goals", [summary], notes(results), options)
+    other_tables = tables(results, others)
+    main_tables = [table for table in other_tables if table.head[0] in (MEDIANS, THROUGHPUT)]
+    pages.publish("profiles", main_tables, [], options)
+    pages.show([*(table for table in other_tables if table not in main_tables), summary])
+    pages.publish("conditions", [], notes(results), options)
     if options.picture:
         Path(options.picture).write_text(chart(results, profiles[0]), encoding="utf-8")
     if options.write_docs:

@@ -24,8 +24,12 @@ class LatencyResults:
     samples: Dict[str, List[Sample]] = field(default_factory=dict)
     failures: Dict[str, str] = field(default_factory=dict)
 
+    def values(self, cell: Cell, figure: str) -> List[float]:
+        """The figure of each round."""
+        return [sample[figure] for sample in self.samples.get(cell.name, []) if figure in sample]
+
     def median(self, cell: Cell, figure: str) -> Optional[float]:
-        values = [sample[figure] for sample in self.samples.get(cell.name, []) if figure in sample]
+        values = self.values(cell, figure)
         return statistics.median(values) if values else None
 
     def fail(self, cell: Cell, reason: str) -> None:

@@ -14,6 +14,7 @@ from .table import Table, figure, mebibytes, milliseconds, rate, ratio
 REASON_MAX = 150
 # If other processes use more than this fraction of the cores, the results are marked.
 BUSY_MAX = 0.1
+SPREAD_NOTE = "± is the largest distance of a round from the median."
 
 
 def loads(results: Results) -> Table:
@@ -91,10 +92,12 @@ def notes(results: Results) -> List[str]:
     """Notes about the conditions of the measurement."""
     machine, settings = results.machine, results.settings
     lines = [
-        "%s, cores: %s, %s; medians of %s interleaved rounds of %s s; other programs used %.0f %% "
+        "%s, cores: %s; medians of %s interleaved rounds of %s s; other programs used %.0f %% "
         "of the CPU before." % (
-            machine["cpu"], machine["cores"], machine["kernel"], settings["rounds"],
+            machine["cpu"], machine["cores"], settings["rounds"],
             settings["seconds"], 100.0 * machine["busy_before"])]
+    if settings["rounds"] > 1:
+        lines.append(SPREAD_NOTE)
     if machine["busy_before"] > BUSY_MAX:
         lines.append("Other programs were using the CPU, so these results are unreliable.")
     bare = results.bare_disk_p50()
@@ -103,7 +106,7 @@ def notes(results: Results) -> List[str]:
                      " %.3f ms while three processes do this at the same time." % (
                          RECORD_BYTES, bare, median(results.bare_disk_three)))
     lines += ["Skipped: %s" % _in_short(what) for what in results.left_out]
-    return lines + costs.notes(results, LOADS) + _failures(results)
+    return lines + _failures(results)
 
 
 def _failures(results: Results) -> List[str]:

@@ -10,7 +10,7 @@ SWEEP_PICTURE = os.path.join(FOLDER, "memory.svg")
 # The page of each part.
 PAGES = {"comparison": "benchmarks.md", "small": "small-machines.md", "scaling": "scaling.md",
          "pauses": "scaling.md", "commands": "benchmarks.md", "threads": "benchmarks.md",
-         "cloud": "latency.md", "profiles": "latency.md", "goals": "latency.md",
+         "cloud": "latency.md", "profiles": "latency.md", "conditions": "latency.md",
          "memory": "scaling.md", "sweep": "scaling.md", "eviction": "eviction.md",
          "application": "page-and-job.md", "instructions": "benchmarks.md"}
 

@@ -18,7 +18,7 @@ PANELS: Sequence[Tuple[Load, str, str]] = (
     (GET_ONE, "p50", "p50 in ms, less is better"),
 )
 BARS: Sequence[Variant] = (QUORATE, QUORATE_LEASES, REDIS_ALWAYS, REDIS, ETCD)
-WIDTH, MARGIN, LABEL, VALUE = 860, 20, 175, 70
+WIDTH, MARGIN, LABEL, VALUE = 860, 20, 175, 90
 BAR, GAP, HEAD = 16, 6, 46
 COLUMNS = 2
 

@@ -1,5 +1,6 @@
 """Tables as text for a terminal or as Markdown."""
 
+import statistics
 from typing import List, Optional, Sequence
 
 
@@ -26,6 +27,13 @@ def figure(value: Optional[float], places: int = 2) -> str:
 def ratio(ours: Optional[float], theirs: Optional[float]) -> str:
     """The ratio of two values."""
     return "-" if not ours or not theirs else "%.2f" % (ours / theirs)
+
+
+def spread(rounds: Sequence[float]) -> str:
+    """A suffix for the median of these rounds: their largest distance from it."""
+    if len(rounds) < 2 or not (median := statistics.median(rounds)):
+        return ""
+    return f" ±{max(abs(value / median - 1) for value in rounds):.0%}"
 
 
 def mebibytes(value: Optional[float]) -> str:

@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 
 from bench import bench_command, compare, loads, scaling, variants
 from bench.measurement import Measurement, Sample
-from bench.report import comparison, documents, picture, targets
+from bench.report import comparison, documents, pages, picture, targets
 from bench.results import Footprint, Results
 from developer.command_options import UsageError
 
@@ -155,6 +155,12 @@ class Pages(unittest.TestCase):
                          "a\n<!-- x -->\nnew\n<!-- end of x -->\nb\n")
         with self.assertRaises(documents.NoMarks):
             documents.between_marks(page, "y", "new")
+
+    def test_a_median_has_the_spread_of_its_rounds(self):
+        found = results()
+        found.cells[loads.SET.name, "quorate"] = measurement(sample(210), sample(150), sample(200))
+        found.cells[loads.GET.name, "quorate"] = measurement(sample(300))
+        self.assertEqual(pages.comparison(found)[0].rows[0][1:3], ("200 ±25%", "300"))
 
     def test_the_documentation_contains_the_marks(self):
         for name, page in documents.PAGES.items():

@@ -20,9 +20,13 @@ fn start(nodes: Nodes, election_timeout: u32) -> Nodes {
 
 /// Waits until this node leads, and all hold leases.
 fn lead(nodes: &Nodes, leader: u16) {
+    let mut attempts = 0;
     wait_until("all nodes hold leases", || {
-        nodes.client(leader).run_once(&["RAFT.TRANSFER", &leader.to_string()]);
-        nodes.leader() == leader && (1..=3).all(|id| nodes.info(id, "read_lease") == "1")
+        // A holder that was slow gets no lease for a long time, unless the term ends.
+        attempts += 1;
+        let next = if attempts % 150 == 0 { leader % 3 + 1 } else { leader };
+        nodes.client(leader).run_once(&["RAFT.TRANSFER", &next.to_string()]);
+        next == leader && nodes.leader() == leader && (1..=3).all(|id| nodes.info(id, "read_lease") == "1")
     });
 }
 
@@ -72,7 +76,7 @@ fn a_holder_answers_at_both_ports_without_the_others_and_reports_its_reads() {
 #[test]
 fn a_holder_that_fails_delays_writes_once() {
     for signal in ["STOP", "KILL"] {
-        let mut nodes = start(Nodes::new("failed-holder", 3), 3_000);
+        let mut nodes = start(Nodes::new("failed-holder", 3).with(&["--heartbeat", "300"]), 3_000);
         nodes.signal(3, signal);
         let times = [(); 3].map(|()| time_of_write(&nodes, 2));
         assert!((1_000..4_500).contains(&times[0]) && times[1] + times[2] < times[0], "{times:?}");
@@ -105,7 +109,9 @@ fn a_clean_stop_waits_for_no_lease() {
 /// Increments and reads a counter at all nodes during `faults`. Returns the number of replies that lack an
 /// increment which a client had seen before their requests were sent.
 fn stale_replies(nodes: &mut Nodes, faults: impl FnOnce(&mut Nodes) + Send) -> usize {
+    // A holder that does not know of this commit would ask the leader for the counter.
     nodes.client(1).run(&["INCR", "counter"]);
+    nodes.client(3).run(&["INFO"]);
     let clients: Vec<_> = (1..=3).flat_map(|id| ["GET", "INCR"].map(|it| (it, nodes.client(id)))).collect();
     let seen = &AtomicI64::new(0);
     thread::scope(|outer| {
@@ -165,5 +171,8 @@ fn a_clock_beyond_the_permitted_rate_gives_stale_replies() {
     let (mut nodes, relay) = Relay::before(Nodes::new("slow-holder-clock", 3), 3, u64::MAX);
     nodes.set_prelude("export TEST_SLOW_CLOCK=$(($5 == 3 ? 4 : 1))");
     let mut nodes = start(nodes, 1_000);
-    wait_until("a reply is stale", || stale_replies(&mut nodes, |_| relay.cut(FAULT)) > 0);
+    wait_until("a reply is stale", || {
+        lead(&nodes, 1);
+        stale_replies(&mut nodes, |_| relay.cut(FAULT)) > 0
+    });
 }

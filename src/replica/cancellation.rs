@@ -53,7 +53,7 @@ impl Replica {
             for requests in requests.chunks(CLIENT_BATCH_OPERATIONS_MAX) {
                 let batch = unblocking(node.0, requests);
                 if batch.version() <= self.version()
-                    && !matches!(self.propose(now, None, &batch), ProposalOutcome::Appended(_))
+                    && !matches!(self.propose(now, &batch), ProposalOutcome::Appended(_))
                 {
                     self.record_cancellations(now.monotonic, node, requests);
                 }

@@ -3,9 +3,11 @@
 use quorate_base::budget::Budget;
 use quorate_base::time::Span;
 use quorate_commands::etcd::{self, EtcdRequest, EtcdResponse};
+use quorate_store::Value;
 use quorate_store::etcd::LeaseId;
 
 use super::*;
+use crate::administration::done;
 
 const LEASE: LeaseId = LeaseId(7);
 

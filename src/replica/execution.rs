@@ -13,7 +13,8 @@ use quorate_store::{BlockingEvent, Value};
 use crate::attempts::OwnEntry;
 use crate::events::{ReplyTo, Request, RequestNumber, Response};
 use crate::health::{Decision, execute_entry};
-use crate::{PendingWrite, Pressure, Replica};
+use crate::pending_writes::PendingWrite;
+use crate::{Pressure, Replica};
 
 /// Size of the log entries whose keys are prefetched together. Short commands have about 50 bytes, and each
 /// key needs about 200 bytes of cache. So the keys are still in the L1 cache when the commands are executed.
@@ -269,15 +270,12 @@ impl Replica {
     pub(super) fn complete(&mut self, index: Index, term: Term) -> Option<PendingWrite> {
         // Terms never decrease in a log, so later entries of earlier terms are lost, too. A client without a
         // connection has repeated its request meanwhile, and needs no early answer.
-        let is_decided = |write: &mut PendingWrite| {
+        let is_decided = |write: &PendingWrite| {
             write.position.0 <= index
                 || write.position.1 < term && !matches!(write.reply_to, ReplyTo::ByRequestId(_))
         };
         let mut waiting = None;
-        while let Some(first) = self.pending_writes.pop_front_if(is_decided) {
-            if let ReplyTo::ByRequestId(id) = &first.reply_to {
-                self.pending_ids.remove(id);
-            }
+        while let Some(first) = self.pending_writes.pop_if(is_decided) {
             if first.position.1 == term {
                 waiting = Some(first);
             } else {
@@ -286,14 +284,5 @@ impl Replica {
             }
         }
         waiting
-    }
-}
-
-impl PendingWrite {
-    /// The request, to send it to the next leader. `None` unless its client is one of this node.
-    fn request(&self) -> Option<Request> {
-        let Update { once, commands, .. } = Update::decode(self.content.as_ref()?).ok()?;
-        let batch = self.whole.as_deref().cloned().unwrap_or_else(|| commands.into());
-        Some(Request { once, ..Request::new(batch) })
     }
 }

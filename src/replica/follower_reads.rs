@@ -32,21 +32,12 @@ impl Replica {
         number: RequestNumber,
         request: Request,
     ) {
-        self.last_read.0 += 1;
-        let (id, LocalRead { index, time_max }) = (self.last_read, permit);
-        let read = PendingRead {
-            id,
-            reply_to: ReplyTo::Local(number),
-            request,
-            time: Some(time_max),
-            is_local: true,
-        };
-        if index <= self.raft.status().applied {
-            self.pending_reads.push_front(read);
-            self.awaited_reads.push_front(AwaitedRead { index, until, id });
-        } else {
-            self.pending_reads.push_back(read);
-            self.awaited_reads.push_back(AwaitedRead { index, until, id });
+        self.read_at(permit.index, until, number, request);
+        let read = self.pending_reads.back_mut().expect("the read was just added");
+        (read.time, read.is_local) = (Some(permit.time_max), true);
+        if permit.index <= self.raft.status().applied {
+            self.pending_reads.rotate_right(1);
+            self.awaited_reads.rotate_right(1);
         }
     }
 

@@ -394,7 +394,7 @@ impl Replica {
         delayed.extend(self.large.write.iter().map(|(reply_to, _)| reply_to));
         delayed.extend(self.resources.queue.recipients());
         if self.is_execution_stalled() {
-            delayed.extend(self.pending_writes.iter().map(|write| &write.reply_to));
+            delayed.extend(self.pending_writes.recipients());
             delayed.extend(self.pending_reads.iter().map(|read| &read.reply_to));
         }
         delayed

@@ -3,6 +3,7 @@
 use quorate_base::limits::READ_REPLY_BYTES;
 use quorate_base::lower_limits;
 use quorate_base::prng::Prng;
+use quorate_store::Value;
 
 use super::*;
 

@@ -3,11 +3,13 @@
 use quorate_base::limits::STEPS_PER_TURN;
 use quorate_base::time::Span;
 use quorate_commands::etcd::{self, EtcdRequest};
-use quorate_raft::ChangeRejection;
+use quorate_commands::large;
+use quorate_raft::{Change, ChangeRejection};
 use quorate_store::etcd::LeaseId;
-use quorate_store::{ClientId, MemoryLimit, RequestId, SupportedVersions, Token};
+use quorate_store::{ClientId, MemoryLimit, RequestId, SupportedVersions, Token, Value};
 
 use super::*;
+use crate::administration::done;
 
 const CLIENT: ReplyTo = ReplyTo::Local(RequestNumber(1));
 

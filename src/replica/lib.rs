@@ -45,8 +45,10 @@ mod latency;
 mod leader_tests;
 mod leadership;
 mod local_reads;
+mod pending_writes;
 mod reads;
 mod repair;
+mod requests;
 mod resources;
 mod skips;
 pub mod test_faults;
@@ -54,7 +56,7 @@ pub mod test_faults;
 mod tests;
 mod upgrade;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub use attempts::{Attempts, OwnEntry};
@@ -65,45 +67,32 @@ pub use events::{
 };
 pub use execution::EntryTime;
 pub use health::{Health, Incident, describe, execute_entry, skipped_by};
-use quorate_base::contain::contain;
-use quorate_base::limits::{PENDING_REQUESTS_MAX, SNAPSHOT_BLOCK_BYTES};
+use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
 use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Now, WallClock};
 use quorate_commands as commands;
-use quorate_commands::{Attempt, Batch, Invocation, LeaderState, Update, large, leader_states};
+use quorate_commands::{Batch, LeaderState, Update, leader_states};
 use quorate_raft::{
-    Change, Config, Effects, EntryRange, Index, Membership, NodeId, Payload, Position, ProposalOutcome, Raft,
-    ReadId, Recovered, SnapshotId, Status, Term, WriteAck,
+    Config, Effects, EntryRange, Index, Membership, NodeId, Payload, Position, ProposalOutcome, Raft, ReadId,
+    Recovered, SnapshotId, Status, WriteAck,
 };
-use quorate_store::{BlockingEvent, ClusterTime, ClusterVersion, OutdatedKey, RequestId, Rule, Store, Value};
-use quorate_wire::resp::number::parse_i64;
+use quorate_store::{BlockingEvent, ClusterTime, ClusterVersion, OutdatedKey, Rule, Store};
 pub use resources::{
     Bottleneck, MemoryReport, NodeReport, Pressure, ReplicationLimits, Resource, hold_store,
 };
 pub use skips::{Skip, Skips};
 pub use upgrade::UpgradeNote;
 
+use crate::administration::AdminRequests;
 use crate::checkpoints::Checkpoints;
 use crate::clock::ClusterClock;
 use crate::expiry::ExpiryState;
 use crate::follower_reads::AwaitedRead;
 use crate::large_commands::LargeCommands;
 use crate::leadership::{Leadership, Proposal};
+use crate::pending_writes::PendingWrites;
 use crate::reads::PendingRead;
-use crate::resources::{Admission, Resources, WaitReason};
-
-/// An uncommitted log entry, and where to send its result.
-#[derive(Clone, Debug)]
-struct PendingWrite {
-    /// Not a [`Position`], which sorts by term first: entries are committed in the order of their indexes.
-    position: (Index, Term),
-    reply_to: ReplyTo,
-    /// All commands of the request, if the entry has only the first ones.
-    whole: Option<Box<Batch>>,
-    /// The content of the entry, for a client of this node. If the entry is lost, the request is made from
-    /// it.
-    content: Option<Arc<[u8]>>,
-}
+use crate::resources::Resources;
 
 /// One replica.
 #[derive(Debug)]
@@ -113,21 +102,10 @@ pub struct Replica {
     pub store: Store,
     /// The output of the consensus core in this turn.
     effects: Effects,
-    /// Uncommitted entries that this replica has proposed as leader, by index and term. There can be entries
-    /// of several terms for the same index: an entry that was overwritten here may still be committed by
-    /// another replica.
-    pending_writes: VecDeque<PendingWrite>,
-    /// The ids of pending requests without a connection ([`ReplyTo::ByRequestId`]). If a client repeats such
-    /// a request, it needs no second entry.
-    pending_ids: BTreeSet<RequestId>,
-    /// Where to reply when the second step of a membership change is committed.
-    pending_change: Option<ReplyTo>,
-    /// Membership changes that wait for the end of the current one.
-    waiting_changes: Vec<(ReplyTo, Change)>,
+    pending_writes: PendingWrites,
+    admin_requests: AdminRequests,
     /// The keys that log entries have changed in this turn; see [`Output::outdated`].
     outdated: Vec<(Index, Vec<OutdatedKey>)>,
-    /// Where to reply when the leadership transfer has ended, and the node that is to lead.
-    pending_transfer: Option<(ReplyTo, NodeId)>,
     /// Reads in the order of their arrival.
     pub pending_reads: VecDeque<PendingRead>,
     /// Confirmed reads that wait for the entry at this index, because earlier entries take long.
@@ -214,12 +192,9 @@ impl Replica {
             raft,
             store,
             effects: Effects::default(),
-            pending_writes: VecDeque::new(),
-            pending_ids: BTreeSet::new(),
-            pending_change: None,
-            waiting_changes: Vec::new(),
+            pending_writes: PendingWrites::default(),
+            admin_requests: AdminRequests::default(),
             outdated: Vec::new(),
-            pending_transfer: None,
             pending_reads: VecDeque::new(),
             postponed_reads: VecDeque::new(),
             awaited_reads: VecDeque::new(),
@@ -332,13 +307,7 @@ impl Replica {
             self.has_message_gap = true;
             self.has_blocking_gap = true;
             self.attempts.has_gap = true;
-            while let Some(first) =
-                self.pending_writes.pop_front_if(|first| first.position.0 <= id.last.index)
-            {
-                if let ReplyTo::ByRequestId(request) = first.reply_to {
-                    self.pending_ids.remove(&request);
-                }
-            }
+            while self.pending_writes.pop_if(|first| first.position.0 <= id.last.index).is_some() {}
         }
     }
 
@@ -380,12 +349,6 @@ impl Replica {
         self.raft.took_snapshot(id, keep_after);
     }
 
-    /// Starts to transfer the leadership to the most up-to-date follower, and returns that follower. `None`:
-    /// this replica does not lead, or no follower can take over. Used at shutdown and when the disk is full.
-    pub fn transfer_leadership(&mut self, now: Now) -> Option<NodeId> {
-        self.raft.transfer_leadership(now.monotonic, None)
-    }
-
     /// Ends a turn, which is one iteration of the owner's event loop: calls `flush` and then `apply`. An
     /// owner that sends messages between the two calls them separately.
     ///
@@ -404,10 +367,7 @@ impl Replica {
     /// entries that no client has requested, such as the deletion of expired keys.
     pub fn flush(&mut self, now: Now, output: &mut Output) {
         self.update_clock(now);
-        if !self.raft.is_changing_members() {
-            let waiting = std::mem::take(&mut self.waiting_changes);
-            waiting.into_iter().for_each(|(reply_to, change)| self.request_change(now, reply_to, change));
-        }
+        self.start_waiting_changes(now);
         self.continue_large_write(now);
         self.propose_expiry(now);
         self.propose_eviction(now);
@@ -516,7 +476,7 @@ impl Replica {
 
     /// Whether requests wait until their log entries are committed.
     pub fn has_waiting_writes(&self) -> bool {
-        !self.pending_writes.is_empty() || self.large.has_write() || !self.resources.queue.is_empty()
+        self.pending_writes.count() > 0 || self.large.has_write() || !self.resources.queue.is_empty()
     }
 
     /// The latest membership in the log, committed or not.
@@ -588,105 +548,6 @@ impl Replica {
         !self.health.is_store_broken && progress.step(self.store.databases_mut())
     }
 
-    /// Handles a request of a client: proposes a log entry, or starts a read. Only the leader does this.
-    fn request(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
-        self.request_after(now, reply_to, request, None);
-    }
-
-    /// Like [`Replica::request`], for a request that may have waited in the queue.
-    fn request_after(&mut self, now: Now, reply_to: ReplyTo, request: Request, waited: Option<WaitReason>) {
-        if let ReplyTo::ByRequestId(id) = &reply_to
-            && self.pending_ids.contains(id)
-        {
-            // The request is pending already: one reply is enough.
-            return;
-        }
-        if !self.raft.is_leader() || !self.is_serving() {
-            return self.reply(reply_to, Response::NotLeader(request));
-        }
-        // If an earlier attempt of the same request has taken effect, its reply is sent again.
-        if let Some(values) = commands::stored_replies(&self.store, request.once.as_ref(), &request.batch) {
-            return self.reply(reply_to.without_entry(), Response::Done(values));
-        }
-        if let Some(errors) = self.refusal(now, &request.batch) {
-            return self.reply(reply_to.without_entry(), Response::Done(errors));
-        }
-        let delayed = self.large.request_count() + self.resources.queue.len();
-        if self.pending_writes.len() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {
-            return self.reply(reply_to, Response::Busy);
-        }
-        // The first writes of a new cluster must not follow the rules of the oldest version.
-        let is_early = self.supports_later_version && self.version() == ClusterVersion::default();
-        if request.batch.version() > self.version() || is_early && !request.batch.is_read_only() {
-            // A new leader may not have applied the entry that activated the version. With `NotLeader`, the
-            // request is sent again.
-            let response = if !is_early && self.has_applied_term() && self.can_propose_writes(now) {
-                Response::TooNew(self.version())
-            } else {
-                Response::NotLeader(request)
-            };
-            return self.reply(reply_to, response);
-        }
-        self.read_or_write(now, reply_to, request, waited);
-    }
-
-    /// Starts a read for a valid request, proposes a log entry, or lets the request wait.
-    fn read_or_write(
-        &mut self,
-        now: Now,
-        reply_to: ReplyTo,
-        mut request: Request,
-        waited: Option<WaitReason>,
-    ) {
-        let is_write = !request.batch.is_read_only();
-        let admission = is_write.then(|| self.admit(&mut request.batch, waited));
-        if let Some(Admission::Wait(reason @ WaitReason::Log)) = admission {
-            return self.wait(now, reason, reply_to, request);
-        }
-        if is_write {
-            self.propose_cancellations(now);
-            self.return_cancelled(&request.batch);
-        }
-        let Request { once, batch, .. } = &request;
-        // With a request id, a write goes through the log even if the memory limit has turned it into an
-        // error: if an earlier attempt is in the log, the client must get the reply to that attempt.
-        let is_read = !is_write || once.is_none() && admission == Some(Admission::Refuse)
-            // After a panic here, the entry shows whether the other nodes can execute the command.
-            || once.is_none() && contain(|| self.changes_nothing(now, batch)) == Ok(true);
-        let time = self.clock.time(now.monotonic);
-        let is_stale =
-            is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
-        if batch.is_empty() || is_read && !is_stale {
-            let id = self.add_read(reply_to.without_entry(), request);
-            self.raft.read(id);
-        } else if let Admission::Wait(reason) =
-            admission.unwrap_or_else(|| self.admit(&mut request.batch, waited))
-        {
-            self.wait(now, reason, reply_to, request);
-        } else if self.can_propose_writes(now) {
-            // Replies are stored under the request id only for writes. A read can be executed again.
-            request.once.take_if(|_| !is_write);
-            self.write_or_prepare(now, reply_to, request);
-        } else {
-            self.reply(reply_to, Response::NotLeader(request));
-        }
-    }
-
-    /// Whether writes can be answered like reads, because they are scripts that only read, or change nothing.
-    /// Not if this leader confirms reads with a lease: after a pause of this process, another node may lead
-    /// already, and the reply to a write must not depend on outdated state.
-    fn changes_nothing(&mut self, now: Now, batch: &Batch) -> bool {
-        // A key, such as a lock, may have expired since the latest log entry.
-        self.store.set_now(self.clock.time(now.monotonic));
-        if batch.usually_changes_data() {
-            return false;
-        }
-        let changes_nothing = || !self.raft.uses_leases() && commands::change_nothing(&self.store, batch);
-        // Reads between writes are only executed by another thread if they are in the log.
-        let is_small = || large::first_part(&self.store, batch) == large::FirstPart::whole(batch);
-        commands::may_only_read(&self.store, batch) && is_small() || changes_nothing()
-    }
-
     /// Whether this replica leads and may propose writes of clients. That needs cluster time for their
     /// timestamps, which a new leader may have to determine first (see `clock`).
     fn can_propose_writes(&mut self, now: Now) -> bool {
@@ -707,9 +568,9 @@ impl Replica {
     }
 
     /// Proposes a log entry with these commands.
-    fn propose(&mut self, now: Now, once: Option<&RequestId>, batch: &Batch) -> ProposalOutcome {
+    fn propose(&mut self, now: Now, batch: &Batch) -> ProposalOutcome {
         let time = self.clock.time(now.monotonic);
-        self.propose_encoded(time, Update::encode(time, once, batch))
+        self.propose_encoded(time, Update::encode(time, None, batch))
     }
 
     /// Proposes a log entry with this timestamp and content. If a [`LeaderState`] needs an entry before it,
@@ -729,67 +590,6 @@ impl Replica {
             }
         }
         self.raft.propose(Payload::Command(content))
-    }
-
-    /// Proposes the first `count` commands of a client, or fewer if they need much memory, or all if the
-    /// request has an id. The reply follows when they are committed, and returns the other commands. Returns
-    /// the index of the entry, or `None` if the proposal was rejected; that is replied at once.
-    fn write(&mut self, now: Now, reply_to: ReplyTo, request: Request, count: usize) -> Option<Index> {
-        if !self.may_append(&reply_to) {
-            self.reply(reply_to, Response::Overwritten);
-            return None;
-        }
-        let (count, growth) = self.part_within_window(&request, count);
-        let first =
-            (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));
-        let (time, once) = (self.clock.time(now.monotonic), request.once.as_ref());
-        let batch = first.as_ref().unwrap_or(&request.batch);
-        let attempt = match reply_to {
-            ReplyTo::Tracked(node, number, _) => Some(Attempt { node: node.0, number: number.0 }),
-            _ => None,
-        };
-        let content = Update::encode_with(time, attempt, once, self.room_for(batch, &request), batch);
-        let kept = matches!(reply_to, ReplyTo::Local(_)).then(|| Arc::clone(&content));
-        match self.propose_encoded(time, content) {
-            ProposalOutcome::Appended(position) => {
-                if let ReplyTo::ByRequestId(id) = &reply_to {
-                    self.pending_ids.insert(id.clone());
-                }
-                if let ReplyTo::Tracked(follower, ..) = reply_to {
-                    self.delegate_commit(now.monotonic, follower, position.index, &request.batch);
-                }
-                self.resources.window.record_appended(position.index, growth);
-                let whole = first.map(|_| Box::new(request.batch));
-                let position = (position.index, position.term);
-                self.wait_for(PendingWrite { position, reply_to, whole, content: kept });
-                return Some(position.0);
-            }
-            ProposalOutcome::NotLeader => self.reply(reply_to, Response::NotLeader(request)),
-            ProposalOutcome::Full => self.reply(reply_to, Response::Busy),
-        }
-        None
-    }
-
-    /// Records where to send the result of an entry.
-    fn wait_for(&mut self, write: PendingWrite) {
-        // Search from the end: the entry is almost always later than all pending ones.
-        let earlier = self.pending_writes.iter().rposition(|other| other.position < write.position);
-        self.pending_writes.insert(earlier.map_or(0, |last| last + 1), write);
-    }
-
-    /// The internal command `_replicas [index]`, which nodes send for WAIT. Returns the index, and the number
-    /// of other nodes that have the log up to it. Without an argument, uses the index of the last applied
-    /// entry.
-    fn count_replicas(&self, invocation: &Invocation<'_>) -> Value {
-        let requested = invocation.arguments().first().and_then(|index| parse_i64(index));
-        let requested = requested.and_then(|index| u64::try_from(index).ok()).map(Index);
-        let index = requested.unwrap_or(self.raft.status().applied);
-        let others = self.raft.membership().members().iter().filter(|member| member.id != self.raft.id());
-        let count = others.filter(|member| self.raft.matched(member.id) >= Some(index)).count();
-        // Clients add one for the leader. Until it has synced the entry, a follower stands in for it.
-        let count = count.saturating_sub(usize::from(self.raft.status().durable < index));
-        let number = i64::try_from(index.0).unwrap_or(i64::MAX);
-        Value::Array(vec![Value::Integer(number), Value::count(count)])
     }
 
     /// On a leader, compares the wall clocks from time to time, and stores their offset if it has changed. On
@@ -826,7 +626,7 @@ impl Replica {
 
     /// Proposes an entry of the leader itself. Returns whether it was appended.
     fn propose_as(&mut self, now: Now, kind: Proposal, batch: &Batch) -> bool {
-        let ProposalOutcome::Appended(position) = self.propose(now, None, batch) else { return false };
+        let ProposalOutcome::Appended(position) = self.propose(now, batch) else { return false };
         self.leadership.iter_mut().for_each(|it| it.record(kind, position.index));
         true
     }
@@ -838,9 +638,4 @@ impl Replica {
     fn reply(&mut self, reply_to: ReplyTo, response: Response) {
         self.replies.push(Reply { reply_to, response });
     }
-}
-
-/// The reply to a request of an administrator that was executed.
-fn done() -> Response {
-    Response::Done(vec![Value::Okay])
 }

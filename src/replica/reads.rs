@@ -4,9 +4,10 @@ use quorate_base::contain::contain;
 use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_MAX, REPLY_BYTES_PER_TURN, STEPS_PER_TURN};
 use quorate_base::time::{Instant, Now};
 use quorate_commands as commands;
-use quorate_commands::{Batch, Run, large};
-use quorate_raft::ReadId;
+use quorate_commands::{Batch, Invocation, Run, large};
+use quorate_raft::{Index, ReadId};
 use quorate_store::{ClusterTime, Value};
+use quorate_wire::resp::number::parse_i64;
 
 use crate::events::{ReplyTo, Request, Response};
 use crate::{Replica, test_faults};
@@ -150,6 +151,21 @@ impl Replica {
             }
         }
         Some(bytes)
+    }
+
+    /// The internal command `_replicas [index]`, which nodes send for WAIT. Returns the index, and the number
+    /// of other nodes that have the log up to it. Without an argument, uses the index of the last applied
+    /// entry.
+    fn count_replicas(&self, invocation: &Invocation<'_>) -> Value {
+        let requested = invocation.arguments().first().and_then(|index| parse_i64(index));
+        let requested = requested.and_then(|index| u64::try_from(index).ok()).map(Index);
+        let index = requested.unwrap_or(self.raft.status().applied);
+        let others = self.raft.membership().members().iter().filter(|member| member.id != self.raft.id());
+        let count = others.filter(|member| self.raft.matched(member.id) >= Some(index)).count();
+        // Clients add one for the leader. Until it has synced the entry, a follower stands in for it.
+        let count = count.saturating_sub(usize::from(self.raft.status().durable < index));
+        let number = i64::try_from(index.0).unwrap_or(i64::MAX);
+        Value::Array(vec![Value::Integer(number), Value::count(count)])
     }
 
     /// Executes commands. Returns the response, unless the first one is large, and the size of the values.

@@ -2,10 +2,12 @@
 
 use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN};
 use quorate_commands as commands;
-use quorate_raft::{AppendOutcome, ChangeRejection, Envelope, Message};
-use quorate_store::ClusterTime;
+use quorate_raft::{AppendOutcome, Change, ChangeRejection, Envelope, Message, Term};
+use quorate_store::{ClusterTime, Value};
 
 use super::*;
+use crate::administration::done;
+use crate::pending_writes::PendingWrite;
 
 /// A replica that is the only member of its cluster.
 fn replica() -> Replica {
@@ -23,7 +25,7 @@ fn a_pending_write_is_found_although_a_later_term_begins_at_a_lower_index() {
     let reply_to = |index, term| ReplyTo::Local(RequestNumber(index * 10 + term));
     for (index, term) in [(5, 1), (7, 1), (5, 3), (6, 3)] {
         let (position, reply_to) = ((Index(index), Term(term)), reply_to(index, term));
-        replica.wait_for(PendingWrite { position, reply_to, whole: None, content: None });
+        replica.pending_writes.insert(PendingWrite { position, reply_to, whole: None, content: None });
     }
     assert_eq!(replica.complete(Index(5), Term(3)).map(|write| write.reply_to), Some(reply_to(5, 3)));
     let replaced = Reply { reply_to: reply_to(5, 1), response: Response::Overwritten };
@@ -89,7 +91,7 @@ fn a_failed_transfer_of_the_leadership_is_explained() {
         assert_eq!(execute(AdminRequest::TransferLeadership(Some(NodeId(id))), at), [reply]);
     }
     // A transfer has ended at its deadline, before node 2 had the whole log.
-    replica.pending_transfer = Some((reply_to(), NodeId(2)));
+    replica.admin_requests.transfer = Some((reply_to(), NodeId(2)));
     let reply = Response::Rejected(ChangeRejection::NotCaughtUp(NodeId(2)));
     assert_eq!(work(&mut replica, 1_030..1_040), [reply]);
 }

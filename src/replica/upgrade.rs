@@ -81,7 +81,7 @@ impl Replica {
 
     /// Appends the entry that activates a version. Returns the new `maxmemory`, if it was raised.
     fn propose_version(&mut self, now: Now, version: ClusterVersion) -> Option<u64> {
-        let ProposalOutcome::Appended(_) = self.propose(now, None, &commands::new_version(version)) else {
+        let ProposalOutcome::Appended(_) = self.propose(now, &commands::new_version(version)) else {
             return None;
         };
         self.leadership.as_mut()?.record_version(version);

@@ -245,6 +245,11 @@ impl Group {
         successor
     }
 
+    /// Whether this node leads, and no transfer is in progress.
+    pub fn keeps_leading(&self) -> bool {
+        self.leads() && !self.replica.is_transferring_leadership()
+    }
+
     /// Records that no log entry is the reason why the process ends, although a job may be executing one.
     pub fn end_process(&mut self) {
         self.replica.health.journal.cancel_entry();

@@ -64,8 +64,14 @@ impl Node {
         }
     }
 
-    /// If this node leads, transfers the leadership before the node ends. If the successor ends, too, this is
-    /// called again.
+    /// Chooses another successor if the first one has not taken over in time. It may be frozen.
+    pub(super) fn check_successor(&mut self, now: Now) {
+        if self.shutdown.is_some_and(|shutdown| shutdown.successor.is_some()) && self.group.keeps_leading() {
+            self.choose_successor(now);
+        }
+    }
+
+    /// If this node leads, transfers the leadership before the node ends.
     pub(super) fn choose_successor(&mut self, now: Now) {
         let successor = self.group.hand_over_for_shutdown(now, &mut self.shared.notices);
         self.shutdown = self.shutdown.map(|shutdown| Shutdown { successor, ..shutdown });

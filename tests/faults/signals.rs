@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::client::Reply;
 use super::load::Load;
-use super::nodes::Nodes;
+use super::nodes::{Nodes, wait_until};
 
 #[test]
 fn a_rolling_restart_does_not_interrupt_clients() {
@@ -62,6 +62,24 @@ fn a_leader_without_a_possible_successor_ends_immediately() {
     followers.iter().for_each(|follower| nodes.kill(*follower));
     let (code, log) = nodes.wait_for_exit(leader);
     assert!(code == Some(0) && log.lines().any(|line| line.ends_with("shutting down")), "{code:?}: {log}");
+}
+
+#[test]
+fn a_leader_chooses_another_successor_if_the_first_one_is_frozen() {
+    let mut attempts = 0;
+    wait_until("the leader has chosen the frozen node, and then the other one", || {
+        attempts += 1;
+        let mut nodes = Nodes::new("frozen-successor", 3).with_election_timeout(1_000).started();
+        let (leader, followers) = nodes.roles();
+        for words in [["SET", "k", "v"], ["WAIT", "2", "0"]] {
+            nodes.client(leader).run(&words);
+        }
+        nodes.signal(followers[attempts % 2], "STOP");
+        nodes.signal(leader, "TERM");
+        let (code, log) = nodes.wait_for_exit(leader);
+        assert_eq!(code, Some(0), "{log}");
+        followers.iter().all(|id| log.contains(&format!("transferring the leadership to node {id}")))
+    });
 }
 
 #[test]

@@ -18,6 +18,7 @@ impl Node {
             .open_connections(now.monotonic, &mut || self.shared.connection_ids.next(ConnectionKind::Peer));
         self.receive_from_peers(now);
         self.check_leader(now.monotonic);
+        self.check_successor(now);
         self.check_returned_requests();
         if self.may(Duty::HandOver) {
             self.group.transfer_leadership_if_disk_full(now, &mut self.shared.notices);
@@ -96,7 +97,7 @@ impl Node {
             }
             PeerMessage::Report(text) => self.ports.monitor.receive_report(now, from, &text),
             PeerMessage::ClientAddress(address) => {
-                // `members` contains the address, so `configure` has to update it.
+                // `members` contains the address, so it must be built again.
                 self.group.output.members_changed |= self.peers.set_client_address(from, address);
             }
             PeerMessage::ClientAddresses(addresses) => {

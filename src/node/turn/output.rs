@@ -42,15 +42,7 @@ impl Node {
     /// The last part of a turn: produces replies, messages and all other output.
     pub(super) fn deliver(&mut self, now: Now) {
         self.group.begin_output(now.monotonic, &mut self.peers, &mut self.shared);
-        self.group.check_capacity(now.monotonic, self.shared.process.info, &mut self.shared.notices);
-        self.group.check_disk(now.monotonic, &mut self.peers, &mut self.shared.notices);
-        self.group.report_refusals(now.monotonic, &mut self.shared.clients.statistics.borrow_mut());
-        self.group.check_integrity(now, &mut self.peers, &mut self.shared.notices);
-        let files = self.group.report_repairs(now.monotonic, &mut self.peers, &mut self.shared.notices);
-        self.shared.clients.statistics.borrow_mut().files = files;
-        self.shared.clients.statistics.borrow_mut().members = self.group.member_health(&self.peers);
-        let stalled_disks = self.group.report_stalled_disks(now.monotonic, &mut self.peers);
-        self.shared.clients.statistics.borrow_mut().stalled_disks = stalled_disks;
+        self.check_health(now);
         let has_leader = self.group.reachable_leader(&self.peers).is_some_and(|it| self.group.is_serving(it));
         let CutOff { is_cut_off, has_given_up } = self.isolation.turn(now.monotonic, has_leader);
         self.shared.cut_off_since = self.isolation.cut_off_since(now.monotonic);
@@ -97,6 +89,19 @@ impl Node {
         if !self.peers.storing.is_empty() {
             self.storage.identities = Some(self.peers.identities.recorded().clone());
         }
+    }
+
+    /// Checks memory, disks, data and members, and records the results for INFO.
+    fn check_health(&mut self, now: Now) {
+        let Node { group, peers, shared, .. } = self;
+        let mut statistics = shared.clients.statistics.borrow_mut();
+        group.check_capacity(now.monotonic, shared.process.info, &mut shared.notices);
+        group.check_disk(now.monotonic, peers, &mut shared.notices);
+        group.report_refusals(now.monotonic, &mut statistics);
+        group.check_integrity(now, peers, &mut shared.notices);
+        statistics.files = group.report_repairs(now.monotonic, peers, &mut shared.notices);
+        statistics.members = group.member_health(peers);
+        statistics.stalled_disks = group.report_stalled_disks(now.monotonic, peers);
     }
 
     /// Adds the cause to the refusals among these replies. The Redis port counts its errors itself.

@@ -109,7 +109,7 @@ impl Raft {
 
     /// When a write of the leader, or of a follower before this priority, has taken a batch interval.
     fn disk_late_at(&self, priority: usize) -> Option<Instant> {
-        let Role::Leader(leader) = &self.role else { return None };
+        let leader = self.as_leader()?;
         let appends = leader.followers[..priority].iter().filter_map(Progress::oldest_append_at);
         Some(appends.chain(self.log.oldest_write_expected_by()).min()? + self.config.batch_interval())
     }
@@ -118,7 +118,7 @@ impl Raft {
     /// does not need is only asked if the others have not replied within a batch interval, or are further
     /// away.
     pub(super) fn confirmation_at(&self, priority: usize) -> Option<Instant> {
-        let Role::Leader(leader) = &self.role else { return None };
+        let leader = self.as_leader()?;
         let follower = &leader.followers[priority];
         let asked =
             if self.is_low_latency { follower.round_requested } else { follower.reply_requested.round };
@@ -138,7 +138,7 @@ impl Raft {
 
     /// When the next batch must be sent.
     pub(super) fn next_batch_at(&self) -> Option<Instant> {
-        let Role::Leader(leader) = &self.role else { return None };
+        let leader = self.as_leader()?;
         let last = self.log.last().index;
         let needs_batch = |follower: &Progress| {
             let needs_entries = (follower.next <= last || follower.needs_first_append())

@@ -35,8 +35,7 @@ impl Raft {
 
     /// When this leader has sent the latest message to which a follower has replied.
     pub fn last_acknowledged_at(&self, follower: NodeId) -> Option<Instant> {
-        let Role::Leader(leader) = &self.role else { return None };
-        Some(leader.followers.iter().find(|known| known.id == follower)?.last_acked?.sent)
+        Some(self.progress(follower)?.last_acked?.sent)
     }
 
     /// Reports that this node was running, but could not receive messages for this time since the last flush.

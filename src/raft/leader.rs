@@ -93,9 +93,9 @@ impl Leader {
         self.followers.iter_mut().find(|follower| follower.id == id)
     }
 
-    /// The last entry that a follower is known to have on disk.
-    pub(super) fn matched(&self, id: NodeId) -> Option<Index> {
-        self.followers.iter().find(|follower| follower.id == id).map(|follower| follower.matched)
+    /// Like [`Leader::follower`], for reading.
+    pub(super) fn progress(&self, id: NodeId) -> Option<&Progress> {
+        self.followers.iter().find(|follower| follower.id == id)
     }
 
     /// The highest value that a majority of `voters` has reached. This node has the id `me` and the value
@@ -106,9 +106,8 @@ impl Leader {
         (me, own): (NodeId, T),
         value: impl Fn(&Progress) -> T,
     ) -> T {
-        let follower_value = |id| self.followers.iter().find(|follower| follower.id == id).map(&value);
         voters.quorum_value(|id| {
-            if id == me { own } else { follower_value(id).expect("every other voter is a follower") }
+            if id == me { own } else { value(self.progress(id).expect("every other voter is a follower")) }
         })
     }
 
@@ -185,6 +184,16 @@ pub(super) fn sort_by_priority(followers: &mut [Progress]) {
 }
 
 impl Raft {
+    /// The state of this node as a leader.
+    pub(super) fn as_leader(&self) -> Option<&Leader> {
+        if let Role::Leader(leader) = &self.role { Some(leader) } else { None }
+    }
+
+    /// What this node knows about a follower, if it leads.
+    pub(super) fn progress(&self, follower: NodeId) -> Option<&Progress> {
+        self.as_leader()?.progress(follower)
+    }
+
     /// Starts a term as leader with an empty entry. When it is committed, so are all earlier entries
     /// (sections 5.4.2 and 8).
     pub(super) fn become_leader(&mut self, now: Instant, commit: Index) {

@@ -6,7 +6,7 @@
 
 use quorate_base::time::Instant;
 
-use super::leader::{Leader, LeadershipTransfer};
+use super::leader::LeadershipTransfer;
 use super::message::Message;
 use super::node::{Raft, Role};
 use super::types::{Index, NodeId};
@@ -34,9 +34,8 @@ impl Raft {
     /// Whether this leader has been removed from the cluster and has asked another node to take over. It must
     /// then step down by itself, because the new leader does not send it any messages.
     pub(super) fn has_left_cluster(&self) -> bool {
-        let timeout_now_sent =
-            |leader: &Leader| leader.transfer.is_some_and(|transfer| transfer.timeout_now_sent);
-        matches!(&self.role, Role::Leader(leader) if timeout_now_sent(leader)) && self.is_removed()
+        let transfer = self.as_leader().and_then(|leader| leader.transfer);
+        transfer.is_some_and(|transfer| transfer.timeout_now_sent) && self.is_removed()
     }
 
     /// Whether this node is a leader that transfers its leadership.

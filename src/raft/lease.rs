@@ -107,7 +107,7 @@ impl Raft {
 
     /// The end of this leader's own lease.
     pub(super) fn leader_lease(&self) -> Option<Instant> {
-        let Role::Leader(leader) = &self.role else { return None };
+        let leader = self.as_leader()?;
         let is_possible = self.uses_leases() && !leader.lease_disabled && leader.term_start <= self.commit;
         is_possible.then(|| leader.lease_expires(&self.config, self.memberships.voters()))?
     }

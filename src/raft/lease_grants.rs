@@ -31,8 +31,24 @@ struct Applicant {
     /// The last entry that this process has received.
     received: Index,
     grant: Option<Grant>,
-    /// The latest penalty, and its end.
-    penalty: (Span, Instant),
+    penalty: Penalty,
+}
+
+/// The latest time for which a slow holder has got no lease.
+#[derive(Clone, Copy, Debug, Default)]
+struct Penalty {
+    duration: Span,
+    end: Instant,
+}
+
+impl Penalty {
+    /// The penalty after this one.
+    fn next(self, now: Instant, config: &Config) -> Penalty {
+        let [shortest, longest] = [PENALTY_MIN, PENALTY_MAX].map(|it| config.election_timeout.times(it));
+        let is_repeated = now < self.end + longest;
+        let duration = if is_repeated { self.duration.times(2).clamp(shortest, longest) } else { shortest };
+        Penalty { duration, end: now + duration }
+    }
 }
 
 /// A lease that may be in use.
@@ -108,7 +124,7 @@ impl Grants {
 
 impl Applicant {
     fn new(id: NodeId, process: u64) -> Applicant {
-        let penalty = (Span(0), Instant(0));
+        let penalty = Penalty::default();
         Applicant { id, process, latest: None, is_asking: false, received: Index(0), grant: None, penalty }
     }
 
@@ -117,19 +133,16 @@ impl Applicant {
         let grant = self.grant.as_mut()?;
         let is_slow = grant.awaited.take_if(|(_, at)| *at <= now).is_some_and(|it| self.received < it.0);
         if is_slow {
-            let [shortest, longest] = [PENALTY_MIN, PENALTY_MAX].map(|it| config.election_timeout.times(it));
-            let (last, end) = self.penalty;
-            let penalty = if now < end + longest { last.times(2).clamp(shortest, longest) } else { shortest };
-            self.penalty = (penalty, now + penalty);
+            self.penalty = self.penalty.next(now, config);
         }
         let is_due = is_slow || if grant.is_revoked { self.is_asking } else { must_end };
         grant.is_revoked |= is_due;
-        is_due.then_some(LeaseStep::Revoke { penalty: is_slow.then_some(self.penalty.0) })
+        is_due.then_some(LeaseStep::Revoke { penalty: is_slow.then_some(self.penalty.duration) })
     }
 
     /// Answers the request with a lease that ends before `end`, even if the holder's clock is slow.
     fn grant(&mut self, now: Instant, end: Instant, commit: Index) -> Option<LeaseStep> {
-        let requested_at = self.latest.filter(|_| self.is_asking && self.penalty.1 <= now && now < end)?;
+        let requested_at = self.latest.filter(|_| self.is_asking && self.penalty.end <= now && now < end)?;
         let grant = self.grant.get_or_insert_default();
         grant.end = grant.end.max(end);
         Some(LeaseStep::Grant { requested_at, duration: allow_for_drift(end - now), commit })
@@ -139,8 +152,7 @@ impl Applicant {
 impl Raft {
     /// The followers to which this leader has granted a lease.
     pub fn lease_holders(&self) -> impl Iterator<Item = NodeId> {
-        let leader = if let Role::Leader(leader) = &self.role { Some(leader) } else { None };
-        leader.into_iter().flat_map(|leader| leader.grants.holders())
+        self.as_leader().into_iter().flat_map(|leader| leader.grants.holders())
     }
 
     /// Grants and revokes leases, if this node leads.

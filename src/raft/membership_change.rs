@@ -51,7 +51,7 @@ pub(super) struct MembersVersion {
 impl Raft {
     /// Whether members or peers may have changed since the last call.
     pub(super) fn take_members_changed(&mut self) -> bool {
-        let follower_count = if let Role::Leader(leader) = &self.role { leader.followers.len() } else { 0 };
+        let follower_count = self.as_leader().map_or(0, |leader| leader.followers.len());
         let index = self.memberships.index();
         let current = MembersVersion {
             index,
@@ -91,7 +91,11 @@ impl Raft {
     /// entry: then another node has reported it.
     pub fn is_removed(&self) -> bool {
         let is_reported = self.reported_removal > Some(self.memberships.index());
-        self.removed_at(self.config.id).is_some() || is_reported && self.leader().is_none()
+        let is_absent = |it: &Membership| it.get(self.config.id).is_none() && !it.members().is_empty();
+        // Another change can follow the removal. The leader does not tell this node of that commit.
+        let is_committed =
+            is_absent(self.memberships.active()) && is_absent(self.memberships.at(self.commit));
+        is_committed || is_reported && self.leader().is_none()
     }
 
     /// The index of the latest membership, if it is committed and does not contain the node `id`. A removed
@@ -159,12 +163,12 @@ impl Raft {
     /// Checks that the promoted learners, and enough voters to complete the change, reply and are up to date.
     fn check_quorum(&self, leader: &Leader, now: Instant, change: &Change) -> Option<ChangeRejection> {
         let Change::PromoteAndRemove { promote, .. } = change else { return None };
-        let follower = |id: NodeId| leader.followers.iter().find(|follower| follower.id == id);
+        let follower = |id: NodeId| leader.progress(id);
         let is_responsive =
             |id: NodeId| follower(id).is_some_and(|follower| follower.is_responsive(now, &self.config));
         let last = self.log.last().index;
         // Other nodes reject a voter that lacks the entry that added it, because such a voter seems to have
-        // lost its disk (see `node::peers::identities`).
+        // lost its disk (see `group::peers::identities`).
         let is_caught_up = |id: NodeId| {
             let with_own_entry = follower(id).filter(|follower| follower.matched >= follower.since);
             with_own_entry.is_some_and(|follower| {

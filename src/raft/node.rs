@@ -19,7 +19,6 @@ use super::log::Log;
 use super::membership_change::MembersVersion;
 use super::membership_history::MembershipHistory;
 use super::message::{AppendOutcome, Envelope, LeaderHeader, Message, MessageStamp, SnapshotOutcome};
-use super::quorum::Voters;
 use super::types::{
     Entry, HardState, Index, NodeId, Payload, Position, ReadId, Recovered, SnapshotId, Term, WriteSequence,
 };
@@ -248,15 +247,14 @@ impl Raft {
     /// The last entry that a follower is known to have on disk. `None`: this node is not the leader, or the
     /// other node is not its follower.
     pub fn matched(&self, follower: NodeId) -> Option<Index> {
-        if let Role::Leader(leader) = &self.role { leader.matched(follower) } else { None }
+        self.progress(follower).map(|follower| follower.matched)
     }
 
     /// Whether this node leads and the follower has not replied for two election timeouts. Monitoring then
     /// shows the follower as disconnected, even if its connection is still open.
     pub fn has_stopped_replying(&self, now: Instant, follower: NodeId) -> bool {
-        let Role::Leader(leader) = &self.role else { return false };
         let limit = self.config.election_timeout.times(2);
-        leader.followers.iter().any(|known| known.id == follower && now - known.last_reply_at >= limit)
+        self.progress(follower).is_some_and(|follower| now - follower.last_reply_at >= limit)
     }
 
     /// Reports that another node has detected that this node has lost its data (R18).
@@ -298,10 +296,7 @@ impl Raft {
     /// up to this index. They may have failed before they replied to later ones, so this leader may have to
     /// reply. `None`: this node is not the leader.
     pub fn commit_at_election(&self) -> Option<Index> {
-        match &self.role {
-            Role::Leader(leader) => Some(leader.commit_at_election),
-            _ => None,
-        }
+        self.as_leader().map(|leader| leader.commit_at_election)
     }
 
     /// The current state, for monitoring.
@@ -346,27 +341,20 @@ impl Raft {
     /// other leader can have been elected by then, so the read needs no confirmation round. The follower
     /// must answer from its own state, which includes the entries that it has committed by itself.
     pub fn read_for(&mut self, read: ReadId, from: NodeId, term: Term) {
-        let is_majority = |voters: &Voters| voters.has_quorum(|id| id == from || id == self.config.id);
-        if let Role::Leader(leader) = &mut self.role
-            && let Some(follower) = leader.follower(from)
-        {
+        let Role::Leader(leader) = &mut self.role else { return self.reads_failed.push(read) };
+        if let Some(follower) = leader.follower(from) {
             // The follower gets a message at least once per heartbeat interval.
             follower.delegation.reads_until = follower.sent_at + self.config.heartbeat.times(2);
         }
-        match &mut self.role {
-            Role::Leader(leader)
-                if term == self.hard_state.term
-                    && self.commit >= leader.term_start
-                    && leader
-                        .followers
-                        .iter()
-                        .all(|it| it.id == from || it.delegation.granted <= self.commit)
-                    && (leader.delegated <= self.commit || self.memberships.index() <= self.commit)
-                    && is_majority(self.memberships.voters()) =>
-            {
-                leader.reads.push_confirmed(read, self.commit);
-            }
-            _ => self.read(read),
+        let is_majority = self.memberships.voters().has_quorum(|id| id == from || id == self.config.id);
+        // During a change, a follower with delegated entries may have left the list.
+        let knows_other_commits = self.commit >= leader.term_start
+            && leader.followers.iter().all(|it| it.id == from || it.delegation.granted <= self.commit)
+            && (leader.delegated <= self.commit || self.memberships.index() <= self.commit);
+        if term == self.hard_state.term && is_majority && knows_other_commits {
+            leader.reads.push_confirmed(read, self.commit);
+        } else {
+            leader.reads.push(read);
         }
     }
 

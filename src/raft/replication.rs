@@ -347,7 +347,7 @@ impl Raft {
                 self.update_memberships(first);
             }
             // Entries after `matched_to` may conflict with the leader's (S13).
-            self.commit_to(self.commit.max(commit.min(matched_to)));
+            self.commit_to(commit.min(matched_to));
             AppendOutcome::Matched(matched_to)
         } else {
             assert!(

@@ -99,7 +99,7 @@ impl Raft {
         now: Instant,
         is_suitable: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
-        let Role::Leader(leader) = &self.role else { return None };
+        let leader = self.as_leader()?;
         let is_due = leader.slow_disk.total >= self.config.election_timeout
             || self.log.pending_writes() >= LOG_REQUESTS_MAX / 2;
         if !is_due || leader.transfer.is_some() {

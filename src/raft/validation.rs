@@ -176,10 +176,9 @@ impl Raft {
 
     /// Checks that the next chunk that a follower asks for is within the snapshot that it receives.
     fn validate_offset(&self, from: NodeId, last: Position, offset: u64) -> Checked {
-        let Role::Leader(leader) = &self.role else { return Ok(()) };
-        let is_beyond = leader.followers.iter().any(|follower| {
+        let is_beyond = self.progress(from).is_some_and(|follower| {
             matches!(follower.state, ProgressState::Snapshot(SnapshotTransfer { id, .. })
-                if follower.id == from && id.last == last && id.bytes < offset)
+                if id.last == last && id.bytes < offset)
         });
         check(!is_beyond, InvalidMessage::SnapshotChunk(offset))
     }

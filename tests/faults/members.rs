@@ -222,17 +222,19 @@ fn a_node_that_was_added_again_and_one_that_was_cut_off_meanwhile_accept_each_ot
 }
 
 #[test]
-fn a_leader_can_be_removed_through_a_follower() {
-    let mut nodes = three("leader-removed");
-    let leader = nodes.leader();
-    let follower = if leader == 1 { 2 } else { 1 };
-    retry_command(&nodes, follower, &["RAFT.REMOVE", &leader.to_string()]);
-    nodes.await_log(leader, "this node was removed from its cluster");
-    let answer = nodes.client(leader).run_once(&["GET", "before"]);
-    assert!(answer.is_error("CLUSTERDOWN nothing was done: this node was removed"), "{answer:?}");
-    assert_eq!(nodes.client(follower).run(&["GET", "before"]), Reply::bulk("it"));
-    nodes.signal(leader, "TERM");
-    assert_eq!(nodes.wait_for_exit(leader).0, Some(0));
+fn a_leader_and_a_follower_learn_of_their_removal() {
+    for is_leader in [true, false] {
+        let mut nodes = three("removed");
+        let (leader, followers) = nodes.roles();
+        let (removed, other) = (if is_leader { leader } else { followers[0] }, followers[1]);
+        retry_command(&nodes, other, &["RAFT.REMOVE", &removed.to_string()]);
+        nodes.await_log(removed, "this node was removed from its cluster");
+        let answer = nodes.client(removed).run_once(&["GET", "before"]);
+        assert!(answer.is_error("CLUSTERDOWN nothing was done: this node was removed"), "{answer:?}");
+        assert_eq!(nodes.client(other).run(&["GET", "before"]), Reply::bulk("it"));
+        nodes.signal(removed, "TERM");
+        assert_eq!(nodes.wait_for_exit(removed).0, Some(0));
+    }
 }
 
 #[test]

@@ -447,6 +447,24 @@ fn r12_a_removed_follower_learns_about_its_removal() {
 }
 
 #[test]
+fn r12_a_node_stays_removed_unless_a_later_change_adds_it() {
+    in_each_mode(|| {
+        for (added, is_removed) in [(3, true), (0, false)] {
+            let mut node = Node::with_log(3, 1, &[1]);
+            let others = Membership::of_voters(&[NodeId(1), NodeId(2)]);
+            node.receive(1, 1, appends_membership(at(1, 1), 1, &others, 1));
+            assert!(!node.raft.is_removed(), "the entry may not be committed");
+            node.receive(
+                1,
+                1,
+                appends_membership(at(2, 1), 1, &others.with_change(&add(added), Index(3)), 2),
+            );
+            assert_eq!(node.raft.is_removed(), is_removed);
+        }
+    });
+}
+
+#[test]
 fn r12_replies_of_non_members_do_not_count() {
     in_each_mode(|| {
         let mut node = Node::with_log(3, 2, &[1, 2]);

@@ -9,8 +9,7 @@
 #   image/                                      the build context for the container image
 #   redis-image/                                the same for the image that replaces Redis and Valkey
 #
-# The Debian package contains another program, which uses shared libraries: a static program can crash when
-# it looks up a host name, if /etc/nsswitch.conf names modules of another version of glibc.
+# The Debian package contains another program, which uses shared libraries, and so gets their updates.
 set -eu
 cd "$(dirname "$0")/.."
 machine=${1:-$(uname -m)}
@@ -39,7 +38,7 @@ static=$stage/quorate-static
 built=${CARGO_TARGET_DIR:-target}/$triple/$profile/quorate
 only_quorate="--profile $profile ${triple:+--target $triple} --locked --package quorate --no-default-features
     --bin quorate"
-cargo rustc $only_quorate -- -C target-feature=+crt-static
+cargo rustc $only_quorate -- -C target-feature=+crt-static -C "link-arg=$PWD/packaging/static_hosts.c"
 install "$built" "$static"
 cargo build $only_quorate
 install "$built" "$program"

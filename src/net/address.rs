@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::{
     IoSlice, Read, Write, {self},
 };
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -157,7 +157,7 @@ pub fn look_up_all(host_and_port: &str) -> Result<Vec<SocketAddr>, String> {
         return Ok(vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]);
     }
     let mut found = Vec::new();
-    for address in host_and_port.to_socket_addrs().map_err(|error| error.to_string())? {
+    for address in quorate_system::hosts::look_up(host_and_port).map_err(|error| error.to_string())? {
         if found.len() < HOST_ADDRESSES_MAX && !found.contains(&address) {
             found.push(address);
         }

@@ -8,6 +8,7 @@
 
 pub mod clock;
 pub mod file;
+pub mod hosts;
 pub mod process;
 pub mod socket;
 pub mod timer;

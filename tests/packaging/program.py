@@ -5,6 +5,7 @@ import os
 import pty
 import select
 import subprocess
+import tempfile
 
 from clients.install import system_package
 from clients.results import expect, expect_true
@@ -33,9 +34,26 @@ def check_archive(folder: str) -> None:
                 "INTERP" not in headers and "(NEEDED)" not in headers)
     # Nothing else is in this root directory.
     run("chroot", os.path.dirname(program), "/quorate", "version")
+    check_host_names(program)
     share = os.path.join(folder, "share")
     check_completions(share, folder)
     check_manual_page(share + "/man/man1/quorate.1.gz")
+
+
+def check_host_names(program: str) -> None:
+    """It loads no module of glibc, and asks getent instead. The test has no network."""
+    script = """
+        echo '__attribute__((constructor)) void crash(void) { __builtin_trap(); }' > module.c
+        cc -shared -o libnss_crash.so.2 module.c
+        printf '#!/bin/sh\\n[ $3 = other ] && echo 127.0.0.3 STREAM' > getent && chmod +x getent
+        echo 'hosts: crash files' > nsswitch.conf && mount --bind nsswitch.conf /etc/nsswitch.conf
+        echo '127.0.0.2 listed' > hosts && mount --bind hosts /etc/hosts
+        LD_LIBRARY_PATH=$PWD PATH=$PWD "$0" cli --connect "tcp:$1:1" ping || true
+    """
+    for host, error in (("listed", "unreachable"), ("other", "unreachable"), ("none", "lookup")):
+        with tempfile.TemporaryDirectory() as folder:
+            text = run("unshare", "--mount", "--net", "sh", "-ec", script, program, host, cwd=folder)
+        expect_true(f"{host}: {text}", error in text)
 
 
 def check_completions(share: str, folder: str) -> None:

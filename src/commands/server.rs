@@ -141,7 +141,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         tips: &[tips::ALL_SHARDS, tips::ALL_SUCCEEDED];
     "flushall" -1 [WRITE DELETES_ALL_KEYS SHORT_REPLY] [KEYSPACE DANGEROUS] Keys::None,
         "server" "1.0.0" "O(N) with N keys in all databases"
-        "Deletes all keys of all databases."
+        "Deletes all keys of all databases, except those of the etcd API."
         syntax "[ASYNC | SYNC]"
         => Run::WriteDatabases(flush_all),
         databases: DatabaseUse::All,
@@ -167,9 +167,9 @@ fn flush_database(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 }
 
 /// `FLUSHALL [ASYNC | SYNC]`
-fn flush_all(databases: &mut Databases, _: Database, args: &Arguments<'_>) -> Outcome {
+fn flush_all(databases: &mut Databases, selected: Database, args: &Arguments<'_>) -> Outcome {
     check_flush_mode(args)?;
-    databases.clear();
+    databases.flush_all(selected);
     Ok(Value::Okay)
 }
 

@@ -253,7 +253,16 @@ impl Databases {
 
     /// Deletes the keys of all databases.
     pub fn clear(&mut self) {
-        for database in Database::all() {
+        self.flush_all(Database::ETCD);
+    }
+
+    /// FLUSHALL of a client that has selected this database. An application that empties its cache must not
+    /// delete the data of Kubernetes or Patroni.
+    pub fn flush_all(&mut self, selected: Database) {
+        let spares_etcd = self.version.has(Rule::FlushSparesEtcd)
+            && self.is_extended(Database::ETCD)
+            && selected != Database::ETCD;
+        for database in Database::all().filter(|it| !spares_etcd || *it != Database::ETCD) {
             // Clearing a database increases the revision, which must be equal on all nodes. So empty
             // databases are skipped: only database 0 exists on every node.
             if database == Database::default() || self.get(database).entries() > 0 {

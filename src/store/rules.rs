@@ -274,5 +274,13 @@ rules! {
         LongEtcdMemberIds,
         /// Followers hold read leases, and tell the leader which keys they have read.
         FollowerLeases,
+        /// FLUSHALL leaves the database of the etcd API alone, unless its client has selected that database.
+        FlushSparesEtcd,
+        /// A log entry stores the text of EVAL_RO, so that EVALSHA_RO finds it.
+        StoredReadScripts,
+        /// A batch names the commands that `rename-command` has renamed for a script.
+        RenamedInScripts,
+        /// A shard refuses to delete more items than it can remember for a shard that is down.
+        KeptTombstones,
     }
 }

@@ -603,3 +603,20 @@ fn a_page_at_an_old_revision_does_not_visit_all_keys_or_later_changes() {
     });
     assert!((0..2).all(|kind| visits[1][kind] * 2 <= visits[0][kind] * 3), "{visits:?}");
 }
+
+#[test]
+fn flushall_in_another_database_leaves_the_keys() {
+    let script = Batch::one(&["eval", "redis.call('flushall')", "0"]);
+    for (version, left) in [(ClusterVersion::V7, 0), (ClusterVersion::V8, 1)] {
+        for flush in [&Batch::one(&["flushall"]), &script] {
+            let mut cluster = Cluster::with_version(version);
+            cluster.redis(&["set", "before the first request", "1"]);
+            cluster.apply(flush);
+            cluster.put("a", "1", None).expect("it has no lease");
+            cluster.apply(flush);
+            assert_eq!(cluster.keys().len(), left);
+            cluster.redis(&["flushall"]);
+            assert_eq!(cluster.keys(), []);
+        }
+    }
+}

@@ -20,12 +20,24 @@ pub(super) fn check_joined(store: &Store) -> Result<(), CommandError> {
     if store.versions().is_joining { Err(CommandError(text.into())) } else { Ok(()) }
 }
 
+/// Refuses to delete these users or libraries if a shard that is down could then bring back earlier ones.
+pub(super) fn check_deletions<'a>(
+    store: &Store,
+    names: impl Iterator<Item = &'a str>,
+) -> Result<(), CommandError> {
+    let text = "TRYAGAIN nothing was done: a shard has missed too many deletions of users and functions; \
+                see 'quorate status'";
+    if store.has_room_for_tombstones(names) { Ok(()) } else { Err(CommandError(text.into())) }
+}
+
 /// Executes a command that changes libraries of functions.
 pub(super) fn change_libraries(store: &mut Store, change: impl FnOnce(&mut Store) -> Outcome) -> Outcome {
     if store.shard().is_none() {
         return change(store);
     }
     check_joined(store)?;
+    // Which libraries the command deletes is only known afterwards.
+    check_deletions(store, store.scripts().libraries().keys().map(|name| &**name))?;
     let hashes = |store: &Store| -> BTreeMap<Box<str>, ScriptHash> {
         store.scripts().libraries().iter().map(|(name, library)| (name.clone(), library.hash)).collect()
     };

@@ -272,6 +272,9 @@ fn roles_apply_to_their_users_at_both_ports() {
         ("", "auth/disable", json!({}), 400),
         ("root", "auth/user/add", json!({"name": "app", "password": "x"}), 200),
         ("root", "auth/user/add", json!({"name": "role:r", "password": "x"}), 412),
+        ("root", "auth/user/add", json!({"name": "pod", "options": {"no_password": true}}), 200),
+        ("root", "auth/user/changepw", json!({"name": "pod", "password": "x"}), 412),
+        ("root", "auth/user/changepw", json!({"name": "app", "password": "x"}), 200),
         ("root", "auth/user/add", json!({"name": "a b", "password": "x"}), 412),
         ("root", "auth/user/delete", json!({"name": "default"}), 400),
         ("root", "auth/role/add", json!({"name": "r"}), 200),
@@ -292,6 +295,14 @@ fn roles_apply_to_their_users_at_both_ports() {
     assert_eq!(call("root", "auth/role/delete", json!({"role": "r"})), 200);
     assert_eq!(call("app", "kv/range", json!({"key": "YWE="})), 403);
     assert_eq!(client.run(&["AUTH", "root", "x"]), Reply::ok());
+    assert_eq!(call("root", "auth/role/add", json!({"name": "r"})), 200);
+    assert_eq!(call("root", "auth/user/grant", json!({"user": "app", "role": "r"})), 200);
+    for revocation in [&["ACL", "SETUSER", "role:r", "resetkeys"][..], &["ACL", "DELUSER", "role:r"]] {
+        assert_eq!(client.run(&["ACL", "SETUSER", "role:r", "~a*"]), Reply::ok());
+        assert_eq!(call("app", "kv/range", json!({"key": "YWE="})), 200);
+        assert!(!client.run(revocation).is_error(""));
+        assert_eq!(call("app", "kv/range", json!({"key": "YWE="})), 403, "{revocation:?}");
+    }
     assert_eq!(client.run(&["ACL", "SETUSER", "default", "on", ">x"]), Reply::ok());
     assert_eq!(call("root", "auth/disable", json!({})), 412, "it would open the Redis port");
 }

@@ -17,7 +17,7 @@ use super::{changed_user, put, rules};
 use crate::arguments::Arguments;
 use crate::batch::Batch;
 use crate::error::CommandError;
-use crate::sharing::check_joined;
+use crate::sharing::{check_deletions, check_joined};
 use crate::spec::{Command, Keys, Outcome, Run, commands};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
@@ -171,6 +171,7 @@ fn declare(
     }
     let (before, mut after) = (Users::clone(store.users()), Users::clone(store.users()));
     change(&mut after)?;
+    check_deletions(store, before.iter().map(|(name, _)| name).filter(|name| after.get(name).is_none()))?;
     *store.users_mut() = after.clone();
     store.change_settings(settings);
     let names: BTreeSet<&str> = before.iter().chain(after.iter()).map(|(name, _)| name).collect();

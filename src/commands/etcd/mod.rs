@@ -46,6 +46,7 @@ pub use requests::{
     PutRequest, RangeRequest, SortTarget, Txn,
 };
 pub use roles::{AuthChange, Roles};
+pub(crate) use roles::{follow_role, role_of_user};
 pub use selection::{Selection, estimate_old_values, estimate_response};
 
 use super::acl::{UserRules, remember_user};
@@ -125,13 +126,18 @@ fn change_users(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     };
     let mut users = Users::clone(store.users());
     change.apply(&mut users, name).map_err(|text| CommandError::new(&format!("etcdserver: {text}")))?;
+    replace_users(store, users);
+    Ok(Value::Okay)
+}
+
+/// Replaces all users, and remembers what they have lost.
+pub(crate) fn replace_users(store: &mut Store, users: Users) {
     let before = std::mem::replace(store.users_mut(), users);
     for (name, user) in before.iter() {
         if store.users().get(name) != Some(user) {
             remember_user(store, name, UserRules::digests(name, user));
         }
     }
-    Ok(Value::Okay)
 }
 
 /// `_etcd_read request`: executes a request that only reads.

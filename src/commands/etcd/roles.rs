@@ -77,6 +77,9 @@ impl AuthChange {
                 users.remove([name].into_iter());
                 Ok(())
             }
+            AuthChange::ChangePassword(_) if needs_certificate(Roles(users).user(name)?) => {
+                Err("this user cannot log in with a password; allow that with 'quorate cli acl setuser'")
+            }
             AuthChange::ChangePassword(hash) => change_user(users, name, |user| {
                 (user.needs_no_password, user.passwords) = (false, vec![hash]);
             }),
@@ -166,6 +169,23 @@ impl<'a> Roles<'a> {
     }
 }
 
+/// Whether a user was added with `--no-password`.
+fn needs_certificate(user: &User) -> bool {
+    user.passwords.is_empty() && !user.needs_no_password
+}
+
+/// The role that the user with this name stands for.
+pub(crate) fn role_of_user<'a>(users: &Users, name: &'a str) -> Option<&'a str> {
+    stored_role(name, users.get(name)?)
+}
+
+/// Updates the users of a role that ACL SETUSER or ACL DELUSER has changed. The role `root` is built in, so
+/// its users do not depend on a stored role.
+pub(crate) fn follow_role(users: &mut Users, role: &str) -> Result<(), Refusal> {
+    let keys = Roles(users).stored_keys(role).ok().map(<[_]>::to_vec);
+    if role == ROOT { Ok(()) } else { update_holders(users, role, keys.as_deref()) }
+}
+
 /// Locks out clients without a user, if `root` can take over.
 fn enable(users: &mut Users) -> Result<(), Refusal> {
     if !users.needs_no_password() {
@@ -211,12 +231,21 @@ fn set_role(users: &mut Users, role: &str, keys: Option<Vec<KeyPattern>>) -> Res
     } else {
         users.remove([&*stored].into_iter());
     }
+    update_holders(users, role, selector.as_ref().map(|it| &it.keys[..]))
+}
+
+/// Gives all copies of a role these keys, or removes the copies.
+fn update_holders(users: &mut Users, role: &str, keys: Option<&[KeyPattern]>) -> Result<(), Refusal> {
     let is_copy = |selector: &Permissions| role_of(selector) == Some(role);
     let holders = users.iter().filter(|(_, user)| user.selectors.iter().any(is_copy));
     let holders: Vec<_> = holders.map(|(name, user)| (name.to_owned(), user.clone())).collect();
     for (name, mut user) in holders {
-        user.selectors.retain(|it| !is_copy(it));
-        user.selectors.extend(selector.clone());
+        match keys {
+            Some(keys) => {
+                user.selectors.iter_mut().filter(|it| is_copy(it)).for_each(|it| it.keys = keys.into())
+            }
+            None => user.selectors.retain(|it| !is_copy(it)),
+        }
         put(users, &name, user)?;
     }
     Ok(())

@@ -8,9 +8,11 @@ use quorate_store::{ClusterVersion, DEFAULT_USER, Rule, Store, Users};
 use crate::UserRules;
 use crate::acl;
 use crate::arguments::Arguments;
+use crate::error::CommandError;
+use crate::etcd::{follow_role, replace_users, role_of_user};
 use crate::invocation::Invocation;
 use crate::properties::Items;
-use crate::sharing::check_joined;
+use crate::sharing::{check_deletions, check_joined};
 use crate::spec::{Flags, Outcome};
 
 /// Executes a command that changes users.
@@ -39,6 +41,19 @@ pub(super) fn change_users(
     };
     let names = || names.iter().filter_map(|name| std::str::from_utf8(name).ok());
     let existing: BTreeSet<&str> = names().filter(|name| store.users().get(name).is_some()).collect();
+    let roles: Vec<&str> = existing.iter().filter_map(|name| role_of_user(store.users(), name)).collect();
+    // Shards have no etcd API, so a role permits nothing there.
+    if !roles.is_empty() && store.shard().is_none() && version.has(Rule::EtcdRoles) {
+        let mut users = Users::clone(store.users());
+        let reply = change(&mut users, version, args)?;
+        let followed = roles.iter().try_for_each(|role| follow_role(&mut users, role));
+        followed.map_err(|cause| CommandError::new(&format!("nothing was done: {cause}")))?;
+        replace_users(store, users);
+        return Ok(reply);
+    }
+    if let Some(Items::Users) = command.properties.items {
+        check_deletions(store, existing.iter().copied())?;
+    }
     let digests = |name| Some((name, UserRules::digests(name, store.users().get(name)?)));
     let before: Vec<_> = existing.into_iter().filter_map(digests).collect();
     let reply = change(store.users_mut(), version, args)?;

@@ -161,6 +161,38 @@ fn an_item_that_does_not_fit_is_refused_alone() {
     assert!(content(&one) == content(&other));
 }
 
+fn confirm_all(shell: &mut Shell) {
+    let confirmation = Item::confirmation(ShardId(1), shell.store.versions().digest());
+    assert_eq!(send(vec![Items(vec![confirmation])], shell), []);
+}
+
+#[test]
+fn a_shard_that_was_down_brings_back_no_deleted_user() {
+    let [mut up, mut down] = shards();
+    up.run_script(&[("acl setuser gone on", "OK"), ("acl setuser next on", "OK")]);
+    send(requests(&up), &mut down);
+    confirm_all(&mut up);
+    up.execute("acl deluser gone");
+    // These tombstones leave 52 bytes, which that of `gone` needs.
+    for (number, bytes) in [TOMBSTONES_BYTES_MAX / 2, TOMBSTONES_BYTES_MAX / 2 - 52].into_iter().enumerate() {
+        load(&mut up, &number.to_string().repeat(bytes - 48), "f", 1);
+        assert_eq!(up.execute("function flush"), Value::Okay);
+    }
+    load(&mut up, "next", "f", 1);
+    let without_users = UserDeclaration::of_users("").expect("it is valid").batch();
+    for deletion in [Batch::one(&["acl|deluser", "next"]), Batch::one(&["function|flush"]), without_users] {
+        assert!(format_reply(&up.apply(&deletion)).contains("TRYAGAIN"), "{deletion:?}");
+    }
+    assert_eq!(up.execute("acl setuser next off (+get)"), Value::Okay);
+    send(requests(&down), &mut up);
+    send(requests(&up), &mut down);
+    assert!([&up, &down].iter().all(|shell| shell.store.users().get("gone").is_none()));
+    confirm_all(&mut up);
+    assert_eq!(up.execute("acl deluser next"), Value::Integer(1));
+    send(requests(&down), &mut up);
+    assert_eq!(up.execute("function flush"), Value::Okay);
+}
+
 #[test]
 fn only_the_latest_deletions_are_remembered() {
     let [mut shell] = shards();
@@ -168,6 +200,7 @@ fn only_the_latest_deletions_are_remembered() {
     for number in 0..6 {
         load(&mut shell, &name(number), "f", 1);
         assert_eq!(shell.execute("function flush"), Value::Okay);
+        confirm_all(&mut shell);
     }
     let is_known = |number| shell.store.versions().get(&ItemName::Library(name(number).into())).is_some();
     assert_eq!([0, 1, 2, 3, 4, 5].map(is_known), [false, false, false, true, true, true]);

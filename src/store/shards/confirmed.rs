@@ -4,8 +4,10 @@
 //! command that leaves confirmed items as they are needs no other shard. One that repeats an unconfirmed
 //! change does: its reply says that all shards have the change.
 
+use quorate_base::limits::TOMBSTONES_BYTES_MAX;
+
 use super::directory::ShardId;
-use super::items::{Item, ItemName, Version};
+use super::items::{Item, ItemName, TOMBSTONE_BYTES, Version};
 use crate::Rule;
 use crate::settings::Setting;
 use crate::state_machine::Store;
@@ -28,6 +30,18 @@ impl Store {
         self.databases().settings().confirmed_items.unwrap_or(0)
     }
 
+    /// Whether tombstones with these names would displace only confirmed ones, which are the oldest. A shard
+    /// that has missed a forgotten deletion would bring its item back.
+    pub fn has_room_for_tombstones<'a>(&self, names: impl Iterator<Item = &'a str>) -> bool {
+        let size = |name: &str| name.len() + TOMBSTONE_BYTES;
+        let unconfirmed =
+            self.versions.iter().filter(|(_, it)| it.is_deleted && it.counter > self.confirmed_counter());
+        let kept: usize = unconfirmed.map(|(name, _)| size(name.text())).sum();
+        !self.version().has(Rule::KeptTombstones)
+            || kept == 0
+            || kept + names.map(size).sum::<usize>() <= TOMBSTONES_BYTES_MAX
+    }
+
     /// Executes an [`Item::confirmation`]. Returns whether `items` is one.
     pub(super) fn confirm(&mut self, items: &[Item]) -> bool {
         let [Item { name: ItemName::Setting(name), content, .. }] = items else { return false };
@@ -40,11 +54,13 @@ impl Store {
 
     /// Stores new versions. They are not confirmed, even if they arrive late and so have low counters.
     pub(super) fn set_versions(&mut self, changes: Vec<(ItemName, Version)>) {
-        let below = changes.iter().map(|(_, version)| version.counter.saturating_sub(1)).min();
+        self.versions.set(changes.clone());
+        // An old tombstone may have been forgotten again at once.
+        let stored = changes.iter().filter(|(name, _)| self.versions.get(name).is_some());
+        let below = stored.map(|(_, version)| version.counter.saturating_sub(1)).min();
         if let Some(below) = below.filter(|below| *below < self.confirmed_counter()) {
             self.set_confirmed_counter(below);
         }
-        self.versions.set(changes);
     }
 
     fn set_confirmed_counter(&mut self, counter: u64) {

@@ -16,7 +16,7 @@ use crate::bytes::Bytes;
 use crate::scripts::ScriptHash;
 
 /// The size that counts for a tombstone in addition to its name, in bytes.
-const TOMBSTONE_BYTES: usize = 48;
+pub(super) const TOMBSTONE_BYTES: usize = 48;
 
 /// Identifies an item.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

@@ -115,7 +115,10 @@ impl Store {
     pub fn share_receipt(&mut self, receipt: ItemName) {
         let Some(shard) = self.shard().map(|shard| shard.id) else { return };
         let version = Version { counter: self.versions.latest(), shard, is_deleted: true };
-        self.set_versions(vec![(receipt, version)]);
+        // Without the receipt, a repetition can only fail, or add a selector twice.
+        if self.has_room_for_tombstones([receipt.text()].into_iter()) {
+            self.set_versions(vec![(receipt, version)]);
+        }
     }
 
     /// Raises [`User::created`] of a new user to the present time. In other shards, it is then above the

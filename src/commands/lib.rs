@@ -29,7 +29,7 @@
 //! | `memory_limit`, `growth` | what happens when the memory is full; how much memory commands need |
 //! | `fullness` | which writes the leader refuses then |
 //! | `cross_slot` | finds requests that shards would reject |
-//! | `scripts` | the stored scripts and functions |
+//! | `scripts`, `renamed` | the stored scripts and functions; `rename-command` in scripts |
 //! | `table`, `acl`, `introspection`, `monitoring` | all rows, found by name; the commands that search them |
 //! | `batch` | commands as they are forwarded and logged |
 //! | `execute` | log entries and reads, applied to a store; transactions, scripts, and clients that wait |
@@ -68,6 +68,7 @@ mod monitoring;
 pub mod parts;
 mod properties;
 mod pubsub;
+mod renamed;
 mod reply_room;
 mod scripts;
 mod sentinel;
@@ -115,8 +116,8 @@ pub use error::CommandError;
 pub use execute::idle_waits::{unblocked_by, with_fixed_ids, would_wait};
 pub use execute::{
     Conflicts, KeyListing, Slots, apply, apply_some, change_nothing, common_slot, fingerprint, is_remembered,
-    large, leading_reads, may_only_read, must_wait, next_claim, prefetch, read, read_within, redirection,
-    replies_without_change, slots_of, stored_replies, with_logged_scripts,
+    keeping_scripts, large, leading_reads, may_only_read, must_wait, next_claim, prefetch, read, read_within,
+    redirection, replies_without_change, slots_of, stored_replies, with_logged_scripts,
 };
 pub use fullness::{Fullness, refuse_growth, without_growth, without_growth_of, without_growth_on_disk};
 pub use growth::{Growth, copied_bytes, padding_of};
@@ -131,6 +132,7 @@ pub use leader_state::{LeaderState, leader_states};
 pub use mark::Mark;
 pub use migrate::{MigrateRequest, first_migrate_secret};
 pub use pubsub::{end_moved_subscriptions, write_message};
+pub use renamed::RenamedCommands;
 pub use sentinel::switch_master;
 pub use server::{Wait, parse_wait};
 pub use settings::saved_settings;

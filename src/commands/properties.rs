@@ -196,6 +196,8 @@ pub(crate) enum ScriptSource {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Code {
     Script,
+    /// The text of EVAL_RO, which is stored for as long as one of EVAL.
+    CalledScript,
     Library,
     /// The payload of FUNCTION DUMP.
     Dump,

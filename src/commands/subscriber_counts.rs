@@ -175,7 +175,7 @@ fn unlisted_patterns(subscribers: &Subscribers) -> i64 {
 }
 
 fn has_token(invocation: &Invocation<'_>) -> bool {
-    matches!(invocation.mark(), Some(Mark::Token(..)))
+    matches!(invocation.mark().and_then(Mark::without_names), Some(Mark::Token(..)))
 }
 
 fn check_reply(store: &Store, bytes: usize) -> Result<(), CommandError> {

@@ -16,6 +16,25 @@ fn assert_error(reply: &Reply, part: &str) {
 }
 
 #[test]
+fn a_script_that_only_reads_is_stored_once_for_all_nodes() {
+    const HASH: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+    let nodes = cluster("script-read-only");
+    for id in 1..=3 {
+        let mut client = nodes.client(id);
+        assert_eq!(client.run(&["SCRIPT", "FLUSH"]), Reply::ok());
+        assert_eq!(client.run(&["EVAL_RO", "return 1", "0"]), Reply::Integer(1));
+        for other in 1..=3 {
+            assert_eq!(nodes.client(other).run(&["EVALSHA_RO", HASH, "0"]), Reply::Integer(1));
+        }
+        let commit = || nodes.info(id, "commit").parse::<u64>().expect("a number");
+        let before = commit();
+        (0..20).for_each(|_| assert_eq!(client.run(&["EVAL_RO", "return 1", "0"]), Reply::Integer(1)));
+        assert!(commit() < before + 20);
+        assert_error(&client.run(&["EVAL_RO", "return (", "0"]), "Error compiling");
+    }
+}
+
+#[test]
 fn a_script_cannot_change_what_later_scripts_see() {
     let nodes = cluster("script-globals");
     for id in 1..=3 {

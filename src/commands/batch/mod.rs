@@ -22,7 +22,7 @@
 //! * A word of two bytes, a zero and a one, says that the memory limit was exceeded when the leader appended
 //!   the following commands. It is only there before scripts. A zero and a number from 4 to 7 is a
 //!   [`Shortage`]: bit 0 says that the margin is used up, and bit 1 that the disks are full.
-//! * A longer word that begins with 1, 2 or 3 is a [`Mark`], such as a token. It applies only to the next
+//! * A longer word that begins with 1 to 4 is a [`Mark`], such as a token. It applies only to the next
 //!   command.
 //!
 //! Passwords are replaced by their hashes when a command is added to a batch, so no message and no log entry
@@ -62,6 +62,7 @@ use super::keyspace::geo::{
 };
 use super::keyspace::transactions;
 use super::mark::Mark;
+use super::properties::ScriptSource;
 use super::shortage::Shortage;
 use super::spec::{Command, Flags, Run};
 use super::table::find_name;
@@ -96,6 +97,8 @@ pub struct Batch {
     may_change_items: bool,
     /// Whether one of the commands can fill a string with zeros.
     pub(crate) may_pad: bool,
+    /// Whether one of the commands is EVAL or EVAL_RO.
+    pub(crate) has_script_texts: bool,
     /// Whether one of the commands has a token.
     has_tokens: bool,
     /// Whether one of the commands can need much more memory than its size.
@@ -248,6 +251,7 @@ impl Batch {
         self.usually_changes_data = self.usually_changes_data || command.usually_changes_data(arguments);
         self.may_be_large |= command.may_be_large_with(arguments.len());
         self.may_pad |= command.may_pad();
+        self.has_script_texts |= command.properties.script == Some(ScriptSource::Text);
         self.needs_room |= command.needs_room(self.database) || command.delivers();
         self.may_change_items |= command.properties.items.is_some();
         self.version = self.version.max(own_version(command, self.database, arguments));
@@ -266,6 +270,7 @@ impl Batch {
         for (position, inner) in commands.enumerate() {
             self.may_change_items |= inner.command.properties.items.is_some();
             self.version = self.version.max(match position {
+                _ if matches!(inner.mark(), Some(Mark::Renamed(..))) => Rule::RenamedInScripts.since(),
                 _ if inner.mark().is_some() => Rule::TrackedScriptReads.since().max(inner.command.version()),
                 KEYS_PER_COMMAND_MAX.. => ClusterVersion::V6,
                 _ => own_version(inner.command, inner.database, &inner.words),
@@ -302,6 +307,10 @@ impl Batch {
             Mark::Token(..) => (Rule::TimedTokens, command.is_remembered()),
             Mark::Cached(_) => (Rule::TrackedScriptReads, false),
             Mark::CachedInLog(_) => (Rule::TrackedScriptReads, true),
+            Mark::Renamed(..) => {
+                mark.without_names().into_iter().for_each(|other| self.note_mark(other, command));
+                (Rule::RenamedInScripts, false)
+            }
         };
         self.has_tokens |= matches!(mark, Mark::Token(..));
         self.has_writes |= needs_entry;
@@ -337,6 +346,7 @@ impl Batch {
         self.may_be_large |= other.may_be_large;
         self.may_change_items |= other.may_change_items;
         self.may_pad |= other.may_pad;
+        self.has_script_texts |= other.has_script_texts;
         self.has_tokens |= other.has_tokens;
         self.needs_room |= other.needs_room;
         self.version = self.version.max(other.version);

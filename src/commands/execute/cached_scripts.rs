@@ -14,9 +14,9 @@ use crate::mark::Mark;
 /// The connection that may cache the result of this script, or of the script that calls this command.
 #[inline]
 fn reader_of(invocation: &Invocation<'_>) -> Option<Origin> {
-    match invocation.mark()? {
+    match invocation.mark()?.without_names()? {
         Mark::Cached(reader) | Mark::CachedInLog(reader) => Some(reader),
-        Mark::Token(..) => None,
+        Mark::Token(..) | Mark::Renamed(..) => None,
     }
 }
 
@@ -52,7 +52,12 @@ fn undeclared_keys(store: &Store, script: &Invocation<'_>) -> Option<quorate_sto
 pub fn with_logged_scripts(batch: &Batch) -> Batch {
     let mut altered = batch.for_same_client();
     for invocation in batch.commands() {
-        let mark = reader_of(&invocation).map(Mark::CachedInLog).or(invocation.mark());
+        let logged = reader_of(&invocation).map(Mark::CachedInLog);
+        let encoded = logged.map(Mark::encode);
+        let mark = match (invocation.mark(), &encoded) {
+            (Some(Mark::Renamed(names, _)), Some(logged)) => Some(Mark::Renamed(names, logged)),
+            (mark, _) => logged.or(mark),
+        };
         altered.select(invocation.database);
         altered.push_marked(mark, invocation.command, &invocation.words).expect("it was in a batch already");
     }

@@ -59,6 +59,7 @@ use quorate_wire::resp::errors::ErrorKind;
 pub(crate) use room::script_reply_bytes_max;
 pub(crate) use routing::uses_sealed_slot;
 pub use routing::{Slots, common_slot, must_wait, redirection, slots_of};
+pub use scripts::keeping_scripts;
 pub use unchanged::{change_nothing, may_only_read, replies_without_change};
 
 use super::batch::{Commands, Update};

@@ -34,7 +34,7 @@ impl<'a> Once<'a> {
     /// `None` if the command has no token, and its request has no id.
     #[inline]
     pub(super) fn of(invocation: &Invocation<'a>, request: Option<&'a RequestId>) -> Option<Once<'a>> {
-        let (client, token, fingerprint) = match invocation.mark() {
+        let (client, token, fingerprint) = match invocation.mark().and_then(Mark::without_names) {
             Some(Mark::Token(token, fingerprint)) if !invocation.is_in_script => {
                 (ClientId::of_user(invocation.user), token, fingerprint)
             }

@@ -58,6 +58,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
         syntax "function numkeys [key ...] [argument ...]"
         => Run::Script { is_readonly: true },
         script: ScriptSource::Function;
+    "_keep_script" 3 [WRITE INTERNAL VERSION_8] [] Keys::None,
+        "scripting" "1.0.0" "O(N) with the length N of the script"
+        "Stores the script of an EVAL_RO. The arguments are those of a call without keys."
+        => Run::LoadScript,
+        loads: Code::CalledScript,
+        permissions: &["eval_ro"];
     "script" -2 [CONTAINER CHANGES_NO_DATA VERSION_5] [] Keys::None,
         "scripting" "2.6.0" "Depends on the subcommand"
         "Manages the stored scripts."

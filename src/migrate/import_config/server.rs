@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use log::LevelFilter;
-use quorate_commands::{Flags, SavePoint};
+use quorate_commands::SavePoint;
 use quorate_console::{EXIT_USAGE, Failure};
 use quorate_net::is_host_name;
 use quorate_store::Database;
@@ -158,8 +158,8 @@ pub(super) fn convert(
     let has = |name: &&str| source.settings.contains_key(*name);
     let has_addresses = ["bind", "port", "tls-port", "unixsocket"].iter().any(has);
     let (files, process) = (take_files(&mut source)?, take_process(&mut source)?);
-    let mut warnings = take_databases(&mut source)?.into_iter().collect();
-    let (save_points, renamed) = (take_save_points(&mut source), new_names(&source, &mut warnings)?);
+    let warnings = take_databases(&mut source)?.into_iter().collect();
+    let (save_points, renamed) = (take_save_points(&mut source), new_names(&source)?);
     if !machine.is_simulated() {
         keep_existing_addresses(&mut source)?;
     }
@@ -254,23 +254,18 @@ fn take_save_points(source: &mut Source) -> Vec<SavePoint> {
 }
 
 /// The commands that `rename-command` gives another name. No message shows that name, which is a secret.
-fn new_names(source: &Source, warnings: &mut Vec<String>) -> Result<Vec<[Vec<u8>; 2]>, Failure> {
+fn new_names(source: &Source) -> Result<Vec<[Vec<u8>; 2]>, Failure> {
     let mut renamed: Vec<[Vec<u8>; 2]> = Vec::new();
     for directive in &source.renamed_commands {
         let [old, new] = &directive.arguments[..] else { continue };
         let (old, new) = (old.to_ascii_lowercase(), new.to_ascii_lowercase());
-        let command = quorate_commands::find_name(&old).filter(|_| !new.is_empty() && new != old);
-        let Some(command) = command else { continue };
+        if quorate_commands::find_name(&old).is_none() || new.is_empty() || new == old {
+            continue;
+        }
         let is_taken = quorate_commands::find_name(&new).is_some()
             || renamed.iter().any(|[first, second]| *first == old || *second == new);
         if is_taken || old.contains(&b'|') {
             return Err(directive.invalid("rename-command needs a command, and a name that is not in use"));
-        }
-        if !command.flags.has(Flags::NOSCRIPT) && !command.flags.has(Flags::CONTAINER) {
-            let name = command.name;
-            warnings.push(format!(
-                "rename-command: scripts still call {name} by that name; an ACL can forbid it"
-            ));
         }
         renamed.push([old, new]);
     }

@@ -1,13 +1,14 @@
 //! The state of the port, and what the node calls.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use quorate_base::time::{Instant, Now};
 use quorate_commands::{COMMANDS, ClientsInfo, DenialLog, ListenerRole, Rejection};
 use quorate_group::{
-    Action, Caller, Changes, ClientPort, ClientsState, ClusterView, ConnectionId, ConnectionKind, End,
-    Outcome, Port, Read, Received, RequestNumber,
+    Action, Caller, Changes, ClientBatch, ClientPort, ClientsState, ClusterView, ConnectionId,
+    ConnectionKind, End, Outcome, Port, Read, Received, RequestNumber,
 };
 use quorate_raft::{Index, NodeId};
 use quorate_store::shards::Shard;
@@ -57,6 +58,8 @@ pub struct RedisPort {
     pub up_to_date: UpToDateCheck,
     /// The outcomes of this turn for clients that may have to get invalidations or messages first.
     pub(crate) postponed: Vec<(ConnectionId, Outcome)>,
+    /// Reads with EVAL_RO that wait for the log entry which stores their scripts.
+    reads_after_scripts: BTreeMap<ConnectionId, ClientBatch>,
     /// The latest denied requests.
     denials: Arc<DenialLog>,
     pub(crate) known_shard: KnownShard,
@@ -76,6 +79,7 @@ impl RedisPort {
             long_replies: LongReplies::default(),
             up_to_date: UpToDateCheck::default(),
             postponed: Vec::new(),
+            reads_after_scripts: BTreeMap::new(),
             denials: Arc::default(),
             known_shard: KnownShard::default(),
             shard_logins: ShardLogins::default(),
@@ -190,6 +194,12 @@ impl RedisPort {
         self.clients.cut_off_since = cluster.cut_off_since();
         let info = cluster.info(now);
         self.clients.handle_requests(now, &info, &mut |client, batch| {
+            if let Some(write) = quorate_commands::keeping_scripts(cluster.store(), &batch.request.batch)
+                && cluster.reaches_leader()
+            {
+                self.reads_after_scripts.insert(client, batch);
+                return cluster.submit_for_session(now, client, ClientBatch::new(write), true);
+            }
             // MONITOR shows the commands of a script when this node executes it, and later ones must follow.
             let reads_own_node = info.tracking.borrow().contains(client.0 as u64)
                 || batch.is_write() && !info.modes.monitors.borrow().is_empty();
@@ -239,6 +249,7 @@ impl Port for RedisPort {
     }
 
     fn remove(&mut self, id: ConnectionId, cluster: &mut ClusterView<'_>) {
+        self.reads_after_scripts.remove(&id);
         if let Some(number) = self.clients.remove(id) {
             cluster.forget(number);
         }
@@ -332,6 +343,14 @@ impl ClientPort for RedisPort {
         mut outcome: Outcome,
         cluster: &mut ClusterView<'_>,
     ) {
+        if let Some(reads) = self.reads_after_scripts.remove(&client)
+            && let Some(reader) = self.clients.get_mut(client)
+        {
+            // The outcome is ignored, so that EVAL_RO also works while writes are refused.
+            let reads_own_node = reader.state().is_tracking;
+            reader.in_progress = Some(cluster.submit_for_session(now, client, reads, reads_own_node));
+            return;
+        }
         if let Some(shard) = cluster.store().shard()
             && self.clients.get(client).is_some_and(|client| client.state().is_tls)
         {

@@ -359,7 +359,14 @@ impl Session {
         output: &mut Vec<u8>,
     ) {
         let count_before = batch.request.batch.len();
-        self.add_marked(mark, command, arguments, batch, output);
+        if let Run::Script { .. } = command.run
+            && let Some(stand_in) = node.modes.stand_in.get()
+            && let Some(renamed) = commands::RenamedCommands::new(&stand_in.renamed, mark)
+        {
+            self.add_marked(Some(renamed.mark()), command, arguments, batch, output);
+        } else {
+            self.add_marked(mark, command, arguments, batch, output);
+        }
         // The batch has not grown if the command was rejected or added to a transaction.
         if self.state.is_tracking && batch.request.batch.len() > count_before {
             node.tracking.borrow_mut().record_reads(self.state.id, command, arguments);

@@ -117,7 +117,10 @@ pub(super) fn refuse_oversized(batch: &mut Batch, limits: &Limits, version: Clus
         altered.select(invocation.database);
         let pushed = if size_of(&invocation) > bytes_max {
             // An earlier attempt with the same token may have been executed.
-            let token = invocation.mark().filter(|mark| matches!(mark, Mark::Token(..)));
+            let token = invocation
+                .mark()
+                .and_then(Mark::without_names)
+                .filter(|mark| matches!(mark, Mark::Token(..)));
             let exec = invocation.transaction().map(|_| &b"exec"[..]);
             altered.push_marked(token, oom, &exec.into_iter().chain(cause).collect::<Vec<_>>())
         } else {

@@ -148,6 +148,12 @@ impl ReferenceModel {
     /// Records that EVAL has stored its script. It has done that even if the script has failed, but not if
     /// the user may not access the keys that the call names.
     pub(super) fn note_stored_script(&mut self, invocation: &Invocation<'_>, is_allowed: bool) {
+        if invocation.command.name == "_keep_script"
+            && let Some(script) = SCRIPTS.iter().find(|it| it.text.as_bytes() == invocation.arguments()[0])
+            && self.store.scripts().get(&script.digest).is_some()
+        {
+            self.set_value(script.hash.as_bytes(), Value::Okay);
+        }
         let call = ScriptCall::of(invocation).filter(|call| !call.needs_stored);
         if let Some(call) = call.filter(|call| is_allowed || !call.has_keys)
             && self.value(call.name.as_bytes(), self.state) == Value::Nil

@@ -18,7 +18,32 @@ fn a_renamed_command_has_only_its_new_name() {
     run(&mut client, "wipe");
     assert_eq!(run(&mut client, "EXEC"), Reply::Array(vec![Reply::ok()]));
     assert_eq!(volume.cli("dbsize").1, "0\n");
-    assert!(volume.log().contains("scripts still call flushall") && !volume.log().contains("hidden"));
+    assert!(!volume.log().contains("hidden"));
+}
+
+#[test]
+fn scripts_know_only_the_new_name_of_a_command() {
+    let volume = Volume::new("redis-renamed-scripts");
+    let (_server, mut client) = volume.start("--rename-command INCR up --rename-command strlen SIZE");
+    let library =
+        "#!lua name=l\nredis.register_function('f', function(_, a) return redis.call(a[1], 'k') end)";
+    assert_eq!(client.run(&["FUNCTION", "LOAD", library]), Reply::bulk("l"));
+    let script = "return(redis.call(ARGV[1],'k'))";
+    let is_unknown = |reply: &Reply| format!("{reply:?}").contains("Unknown Redis command");
+    let once = format!("ONCE first EVAL {script} 0 Up");
+    assert_eq!([(); 2].map(|()| run(&mut client, &once)), [1, 1].map(Reply::Integer));
+    for tracking in ["OFF", "ON"] {
+        assert_eq!(run(&mut client, &format!("CLIENT TRACKING {tracking}")), Reply::ok());
+        for call in [format!("EVAL {script}"), format!("EVAL_RO {script}"), "FCALL f".to_owned()] {
+            assert_eq!(run(&mut client, &format!("{call} 0 size")), Reply::Integer(1), "{call}");
+            assert!(is_unknown(&run(&mut client, &format!("{call} 0 StrLen"))), "{call}");
+            run(&mut client, "MULTI");
+            run(&mut client, &format!("{call} 0 incr"));
+            assert!(is_unknown(&run(&mut client, "EXEC")), "{call}");
+        }
+    }
+    assert!(is_unknown(&run(&mut client, "ONCE second FCALL f 0 incr")));
+    assert_eq!(run(&mut client, "GET k"), Reply::bulk("1"));
 }
 
 #[test]

@@ -25,6 +25,8 @@ use crate::keyspace::geo::{
 };
 use crate::keyspace::searches;
 use crate::keyspace::streams::has_block_option;
+use crate::mark::Mark;
+use crate::renamed::original_name;
 use crate::scripts::shebang::ALLOW_OOM;
 use crate::server::Wait;
 use crate::spec::{Command, Flags, Outcome, Special};
@@ -197,6 +199,15 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
     /// Executes a command, and returns its reply. `steps`: how many steps the script has left.
     fn execute(&mut self, words: &[&[u8]], steps: usize) -> Outcome {
         self.work = 0;
+        if let (Some(Mark::Renamed(names, _)), [called, arguments @ ..]) = (self.script.mark(), words) {
+            let name = original_name(names, called).ok_or_else(unknown_in_script)?;
+            return self.execute_original(&[&[name], arguments].concat(), steps);
+        }
+        self.execute_original(words, steps)
+    }
+
+    /// Executes a command by its name in the table.
+    fn execute_original(&mut self, words: &[&[u8]], steps: usize) -> Outcome {
         let command = find(self.access.store(), words)?;
         if !command.flags.has(Flags::ADMIN) && !command.flags.has(Flags::NOSCRIPT) {
             let calls = &self.access.store().interpreter().calls;

@@ -37,6 +37,7 @@ mod values;
 mod work;
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
 use host::Access;
 use machine::{Call, Source};
@@ -44,10 +45,11 @@ use quorate_base::hexadecimal;
 use quorate_base::limits::{SCRIPT_BYTES_MAX, SCRIPTS_BYTES_MAX};
 use quorate_base::portable::to_usize;
 use quorate_store::scripts::ScriptHash;
-use quorate_store::{Store, Value};
+use quorate_store::{Rule, Store, Value};
 use ring::digest;
 
 use crate::arguments::{Arguments, to_integer};
+use crate::batch::Batch;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::memory_limit::does_not_fit;
@@ -228,6 +230,22 @@ pub(super) fn try_read(store: &Store, invocation: &Invocation<'_>) -> Option<Val
     may_only_read(store, invocation).then_some(reply)
 }
 
+/// The write that stores the new scripts in a batch of reads, if it has any.
+pub fn keeping_scripts(store: &Store, reads: &Batch) -> Option<Batch> {
+    if !reads.has_script_texts || !reads.is_read_only() || !store.version().has(Rule::StoredReadScripts) {
+        return None;
+    }
+    let (mut batch, mut hashes) = (reads.for_same_client(), BTreeSet::new());
+    for call in reads.commands().filter(|it| it.command.properties.script == Some(ScriptSource::Text)) {
+        let (text, hash) = (call.words[0], hash_of_called(store, call.words[0]));
+        if store.scripts().get(&hash).is_none() && check_text(text).is_ok() && hashes.insert(hash) {
+            batch.select(call.database);
+            batch.add(&[b"_keep_script", text, b"0"]);
+        }
+    }
+    (!batch.is_empty()).then_some(batch)
+}
+
 /// `SCRIPT LOAD text`
 fn load_script(store: &mut Store, args: &Arguments<'_>) -> Outcome {
     let hash = hash_of(args[0]);
@@ -242,6 +260,11 @@ pub(super) fn load(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     let args = &invocation.arguments();
     match invocation.command.properties.loads.expect("the row says what it loads") {
         Code::Script => load_script(store, args),
+        Code::CalledScript => {
+            let hash = hash_of(args[0]);
+            check_room(store, &hash, args[0])?;
+            keep(store, hash, Some(args[0])).map(|()| Value::Okay)
+        }
         Code::Library => change_libraries(store, |store| libraries::load(store, args)),
         Code::Dump => change_libraries(store, |store| libraries::restore(store, args)),
     }

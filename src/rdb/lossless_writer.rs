@@ -19,18 +19,30 @@ pub struct LosslessWriter {
     dialect: Dialect,
     /// The version that the values so far need.
     needed: u16,
+    can_restart: bool,
 }
 
 impl LosslessWriter {
     /// Begins a file for Valkey, or for Redis.
     pub fn new(is_for_valkey: bool) -> LosslessWriter {
         let dialect = if is_for_valkey { Dialect::Valkey } else { Dialect::Redis };
-        LosslessWriter { file: FileWriter::new(OLDEST_VERSION), dialect, needed: OLDEST_VERSION }
+        LosslessWriter {
+            file: FileWriter::new(OLDEST_VERSION),
+            dialect,
+            needed: OLDEST_VERSION,
+            can_restart: true,
+        }
+    }
+
+    /// Begins a file whose header cannot change. A value that needs a later format is written nevertheless:
+    /// a Redis that knows its type reads it whatever the header says, and other servers refuse the file.
+    pub fn without_restarts() -> LosslessWriter {
+        LosslessWriter { can_restart: false, ..LosslessWriter::new(false) }
     }
 
     /// Whether a key was left out, so that the output is useless. That happens at most twice for a data set.
     pub fn must_restart(&self) -> bool {
-        self.needed != self.file.version
+        self.can_restart && self.needed != self.file.version
     }
 
     /// Begins the file again, in a format that holds all values so far.

@@ -4,8 +4,8 @@
 //! converts each block of the snapshot. It reads the next chunk only when the client has received most of the
 //! output.
 //!
-//! The snapshot is converted twice. The first pass finds the oldest format that holds all values, and the
-//! size of the file.
+//! The snapshot is converted twice if the client needs the size of the file first, or if hashes have fields
+//! that expire: Redis and Valkey have different formats for those, and the header must name the right one.
 //!
 //! # Known limitations
 //!
@@ -52,7 +52,7 @@ pub(super) struct RdbTransfer {
 enum Pass {
     /// Nothing is sent yet. The blocks so far have this size in the file.
     Measuring(usize),
-    /// A file of this size is sent.
+    /// The file is sent. Its size is only used without an end mark.
     Sending(usize),
 }
 
@@ -82,15 +82,21 @@ impl RdbTransfer {
         let mut random = [0; 20];
         (node.process.random)(&mut random);
         let stand_in = node.modes.stand_in.get();
+        let has_expiring_fields = node.keyspace.expiring_hashes.iter().any(|count| *count > 0);
+        let (writer, pass) = if options.accepts_end_mark && !has_expiring_fields {
+            (LosslessWriter::without_restarts(), Pass::Sending(0))
+        } else {
+            (LosslessWriter::new(stand_in.is_some_and(|it| it.is_valkey)), Pass::Measuring(0))
+        };
         Ok(RdbTransfer {
             request: None,
             snapshot: None,
             has_skipped_members: false,
             reader: KeyReader::default(),
-            writer: LosslessWriter::new(stand_in.is_some_and(|it| it.is_valkey)),
+            writer,
             omits_keys: options.omits_keys,
             end_mark: options.accepts_end_mark.then(|| hexadecimal::encode(&random)),
-            pass: Pass::Measuring(0),
+            pass,
             _count: stand_in.map(|it| Arc::clone(&it.transfers)),
         })
     }

@@ -8,9 +8,7 @@
 //! sent after the handshake, so a few of these connections stay open until then.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{
-    ErrorKind, {self},
-};
+use std::io::{self, ErrorKind};
 
 use log::warn;
 use quorate_base::time::{Instant, Now, Span};

@@ -78,7 +78,9 @@ pub fn serve_declared(
 
 /// Checks that a node could read the files in its settings, and listen at its addresses.
 pub fn check_start(settings: &Settings) -> Result<(), Failure> {
+    read_peer_secret(settings)?;
     read_first_password(settings)?;
+    WatchedFile::read_all(settings)?;
     load_certificates(settings)?;
     listen(settings, None).map(drop)
 }

@@ -193,6 +193,7 @@ fn a_start_that_would_lose_data_is_refused_and_can_be_repeated() {
         (&complete[..complete.len() - 10], "", 65, "dump.rdb"),
         (&complete, "--appendonly yes", 1, "--appendonly no"),
         (&complete, "QUORATE_PEER=unix:p", 1, "without peers"),
+        (&complete, "QUORATE_USERS_FILE=missing", 74, "cannot read"),
         (&complete, "--unixsocket missing/s", 74, "cannot listen"),
     ] {
         volume.write("dump.rdb", file);

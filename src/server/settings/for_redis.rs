@@ -36,12 +36,11 @@ pub fn read_for_redis(
     for (name, value) in directives {
         add(&mut given, name, value, "the configuration of Redis");
     }
-    let has_address = given.has("peers") || given.has("peer");
-    let joins = given.0.get("join").is_some_and(|(text, _)| text.trim().eq_ignore_ascii_case("true"));
-    if !has_address && !joins {
+    let is_member = given.has("peers") || given.has("peer") || given.is_on("join");
+    if !is_member {
         add(&mut given, "peer", NO_ADDRESS, "default");
     }
-    let mut settings = Settings::parse(&given)?;
+    let mut settings = super::own_names::await_lookup(&given)?;
     if settings.bootstrap {
         return Err(usage(format!(
             "bootstrap is set by {}, so a member that has lost its disk would create a new cluster. Start \
@@ -53,8 +52,8 @@ pub fn read_for_redis(
         return Err(usage(message));
     }
     settings.binds_like_redis = directives.iter().any(|(name, _)| name == "client");
-    settings.join = (has_address || joins) && !settings.auto_membership;
-    if !has_address && !joins {
+    settings.join = is_member && !settings.auto_membership;
+    if !is_member {
         settings.peer.clear();
     }
     Ok(settings)

@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Parses the settings. The only I/O error of that is a failed lookup.
 pub(super) fn await_lookup(given: &Given) -> Result<Settings, Failure> {
-    let may_wait = given.0.get("auto-membership").is_some_and(|(text, _)| text.eq_ignore_ascii_case("true"));
+    let may_wait = given.is_on("auto-membership");
     let (began, mut is_reported) = (Instant::now(), false);
     loop {
         match Settings::parse(given) {

@@ -8,9 +8,7 @@ use std::ffi::OsString;
 use std::fs;
 
 use clap::{Arg, ArgAction, ArgMatches};
-use quorate_base::text::{
-    closest, {self},
-};
+use quorate_base::text::{self, closest};
 use quorate_console::arguments::{option, switch, values};
 use quorate_console::password::PASSWORD_VARIABLE;
 use quorate_console::{Failure, TOOL_VARIABLES, did_you_mean, path};
@@ -28,6 +26,11 @@ pub(super) struct Given(pub(super) BTreeMap<&'static str, (String, String)>);
 impl Given {
     pub(super) fn has(&self, name: &str) -> bool {
         self.0.contains_key(name)
+    }
+
+    /// Whether a switch is set to `true`.
+    pub(super) fn is_on(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|(text, _)| text.trim().eq_ignore_ascii_case("true"))
     }
 
     pub(super) fn source(&self, name: &str) -> &str {

@@ -197,6 +197,10 @@ const TUNABLES: [Tunable; 9] = [
 /// The only such setting whose value is not a number.
 const OUTPUT_LIMITS: &str = "client-output-buffer-limit";
 
+/// A node always works as with these settings, but a Redis that gets its configuration does not. So CONFIG
+/// REWRITE saves them once CONFIG SET has named them.
+const DURABILITY: [&str; 2] = ["appendonly", "appendfsync"];
+
 fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
@@ -309,6 +313,7 @@ pub fn saved_settings(node: &NodeInfo) -> Vec<(String, String)> {
     let has_save_points = node.modes.stand_in.get().is_some();
     let is_saved = |name| {
         others.contains(&name)
+            || DURABILITY.contains(&name) && node.modes.internals.borrow().contains_key(name)
             || name == "save" && has_save_points
             || TUNABLES.iter().any(|it| it.name == name)
     };
@@ -389,7 +394,7 @@ impl Change {
         if let Some(internal) = INTERNALS.iter().find(is_internal) {
             return Ok(Change::Internal(internal.name, internal.values.parse(value).map_err(failed)?));
         }
-        let Some((_, present)) = fixed(node).into_iter().find(|(known, _)| is_named(known)) else {
+        let Some((known, present)) = fixed(node).into_iter().find(|(known, _)| is_named(known)) else {
             let name = String::from_utf8_lossy(name);
             let text = format!("Unknown option or number of arguments for CONFIG SET - '{name}'");
             return Err(CommandError::new(&text));
@@ -397,7 +402,7 @@ impl Change {
         let size =
             parse_size(&String::from_utf8_lossy(value), ShortSuffix::Decimal).map(|bytes| bytes.to_string());
         if value.eq_ignore_ascii_case(present.as_bytes()) || size.as_ref() == Some(&present) {
-            return Ok(Change::None);
+            return Ok(if DURABILITY.contains(&known) { Change::Internal(known, 1) } else { Change::None });
         }
         Err(failed(format!("can't set immutable config; it is '{present}' while the node runs")))
     }
@@ -426,7 +431,7 @@ impl Change {
 pub(super) fn has_value(node: &NodeInfo, name: &[u8], value: &[u8]) -> bool {
     let text = String::from_utf8_lossy(value);
     let present = all(node).into_iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()));
-    present.is_some_and(|(_, present)| present.eq_ignore_ascii_case(&text))
+    present.is_some_and(|(name, present)| !DURABILITY.contains(&name) && present.eq_ignore_ascii_case(&text))
 }
 
 /// `CONFIG SET name value ...`, for settings of this node. Changes all of them, or none if there is an error.

@@ -8,9 +8,11 @@ use quorate_console::Failure;
 use quorate_store::DEFAULT_USER;
 use quorate_wire::resp::quote;
 
-use super::files::{Draft, Machine, cannot_read};
+use super::files::{Draft, Machine, cannot_read, read_at_start};
+use super::output::Output;
 use super::server::{RedisServer, convert};
-use super::source::{Line, Syntax, lines};
+use super::source::{Line, Source, Syntax, lines};
+use super::users::without_implied_denials;
 
 type Words = Vec<Vec<u8>>;
 
@@ -55,11 +57,15 @@ impl Origin {
     ) -> Result<Vec<Draft>, Failure> {
         let replace =
             |start: &[&str], rest| Replacement { start: start.iter().map(|it| (*it).into()).collect(), rest };
-        let mut in_aclfile: Vec<_> =
-            users.iter().map(|(name, rules)| replace(&["user", name], rules.clone())).collect();
+        let Source { aclfile, renamed_commands, .. } =
+            read_at_start(&self.lines, &self.directory, Machine::Local(&[]), &mut Output::default())?;
+        let for_redis = |rules: &Words| without_implied_denials(rules, &renamed_commands);
+        let mut in_aclfile: Vec<_> = users
+            .iter()
+            .map(|(name, rules)| replace(&["user", name], rules.as_ref().map(for_redis)))
+            .collect();
         let mut in_file: Vec<_> =
             settings.iter().map(|(name, value)| replace(&[name], Some(vec![value.clone().into()]))).collect();
-        let aclfile = self.read(&[])?.aclfile;
         if aclfile.is_none() {
             in_file.append(&mut in_aclfile);
             // A node only knows the hash of the password, and the rules of the user override this directive.

@@ -26,6 +26,31 @@ fn counterpart_denials(command: &[u8]) -> Vec<Rule> {
     denied.map(|row| format!("-{}", row.name).into_bytes()).collect()
 }
 
+/// Removes the denials of counterparts that reading these rules adds again, because Redis does not know them.
+pub(super) fn without_implied_denials(rules: &[Rule], renamed: &[Directive]) -> Vec<Rule> {
+    let mut kept = Vec::new();
+    // The order of denials matters only beyond a rule that allows something.
+    for run in rules.split_inclusive(|rule| rule.starts_with(b"+")) {
+        let denied = run.iter().filter_map(|rule| rule.strip_prefix(b"-"));
+        let causes = denied.chain(renamed.iter().filter_map(lost_name));
+        let implied: Vec<Rule> = causes.flat_map(counterpart_denials).collect();
+        kept.extend(run.iter().filter(|rule| !implied.contains(rule)).map(|rule| match &rule[..] {
+            [b'(', selector @ .., b')'] => {
+                let rules: Vec<Rule> = selector.split(|byte| *byte == b' ').map(Vec::from).collect();
+                [b"(", &without_implied_denials(&rules, renamed).join(&b' ')[..], b")"].concat()
+            }
+            _ => rule.clone(),
+        }));
+    }
+    kept
+}
+
+/// The name that a `rename-command` takes away.
+fn lost_name(directive: &Directive) -> Option<&[u8]> {
+    let [name, new_name] = &directive.arguments[..] else { return None };
+    (!name.eq_ignore_ascii_case(new_name)).then_some(name)
+}
+
 /// How a command is treated that `rename-command` disables. It is always forbidden for all users.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Disabled {

@@ -94,6 +94,13 @@ pub(super) struct Plan {
     pub(super) settings: Vec<Pair>,
 }
 
+impl Declared {
+    /// Whether there is a line `user default`. Only then do the rules of that user begin with `reset`.
+    pub(super) fn has_default_line(&self) -> bool {
+        self.users.last().is_some_and(|words| words.starts_with(&[DEFAULT_USER.into(), "reset".into()]))
+    }
+}
+
 impl Context {
     pub(super) fn new(settings: &Settings, password: Option<PasswordHash>, has_restarted: bool) -> Context {
         Context {

@@ -82,6 +82,9 @@ impl Saver {
             SavedFile::Configuration => !declared.has_aclfile,
             SavedFile::Users => true,
         };
+        // ACL SAVE also saves a password that so far only `requirepass` or a variable has set.
+        let adds_default =
+            file == SavedFile::Users && !declared.has_default_line() && !node.users.needs_no_password();
         let before = Configuration::new(declared, self.context);
         // The users of `users-file` would return at each start, even after their removal from that file.
         let added = node.users.iter().filter(|_| !self.context.has_users_file);
@@ -89,7 +92,9 @@ impl Saver {
         // `requirepass` is a setting, so CONFIG REWRITE always saves the user `default`.
         let names = names.into_iter().filter(|name| has_all_users || *name == DEFAULT_USER);
         let rules = |users: &Users, name: &str| users.get(name).map(|user| UserRules::of(user).all());
-        let names = names.filter(|name| rules(&before.users, name) != rules(&node.users, name));
+        let names = names.filter(|name| {
+            adds_default && *name == DEFAULT_USER || rules(&before.users, name) != rules(&node.users, name)
+        });
         let mut settings = saved_settings(node);
         settings.retain(|(name, value)| {
             file == SavedFile::Configuration && self.saved.borrow().get(name) != Some(value)

@@ -118,6 +118,22 @@ fn changes_last_after_acl_save() {
 }
 
 #[test]
+fn saved_files_have_what_redis_needs_and_no_commands_that_it_lacks() {
+    let volume = &Volume::new("redis-saved-rules");
+    volume.write("redis.conf", "aclfile users.acl\nrename-command MIGRATE other");
+    volume.write("users.acl", "user u on >u +@all -sync -replicaof +get -cluster (+@all -psync)");
+    let server = start(volume, "redis.conf --requirepass a");
+    let changes = ["AUTH a", "ACL SETUSER u >v", "ACL SAVE", "CONFIG SET appendonly yes", "CONFIG REWRITE"];
+    assert_eq!(send(volume, &changes), Reply::ok());
+    let (users, saved) = (send(volume, &["AUTH a", "ACL LIST"]), read(volume, "users.acl"));
+    assert!(!saved.contains("raft.") && !saved.contains("shard."), "{saved}");
+    assert!(read(volume, "redis.conf").ends_with("appendonly yes\n"));
+    drop(server);
+    let _server = start(volume, "redis.conf");
+    assert_eq!(send(volume, &["AUTH a", "ACL LIST"]), users);
+}
+
+#[test]
 fn a_slip_does_not_start_an_open_server() {
     let volume = Volume::new("redis-slip");
     for slip in SLIPS {

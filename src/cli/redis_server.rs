@@ -161,6 +161,9 @@ fn serve(name: &str, mut server: RedisServer, files: Files) -> Result<ExitCode, 
         is_alone: settings.is_alone(),
         saves_only: saves_only(),
         save_points: std::mem::take(&mut server.save_points),
+        has_save_directive: server.has_save_directive,
+        saves_at_sigterm: server.saves_at_sigterm,
+        saves_at_sigint: server.saves_at_sigint,
         renamed: std::mem::take(&mut server.renamed),
     };
     let pid_file = server.process.pid_file.take().filter(|path| write_pid_file(path));

@@ -105,7 +105,9 @@ fn find(files: &Volume) -> Result<Vec<DataSet>, Failure> {
             found.push(DataSet { start: start.clone(), whole: whole.to_owned(), is_append_only });
         }
     }
-    found.retain(|set| set.start != files.append_only_file || !files.has_guard());
+    if files.has_guard() || !files.has_append_only_name() {
+        found.retain(|set| !set.is_append_only || set.start != files.append_only_file);
+    }
     found.sort_by_key(|set| set.is_append_only == files.is_append_only);
     Ok(found)
 }
@@ -153,7 +155,7 @@ fn warn_of_unused(set: &DataSet) {
 
 /// Replaces the node if Redis or a person has put files beside it.
 fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) -> Result<(), Failure> {
-    let (data, mut own, mut foreign, mut is_certain) = (&volume.data, Vec::new(), Vec::new(), true);
+    let (data, mut own, mut foreign) = (&volume.data, Vec::new(), Vec::new());
     for set in find(volume)? {
         let (path, description) = (&set.start, describe(&set.whole)?);
         let is_imported = fs::read_to_string(data.join(UNMOVED)).is_ok_and(|record| record == description);
@@ -162,24 +164,34 @@ fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) 
             warn!("{path} is not loaded. To load it instead of the data in {data}, move that directory away");
             continue;
         }
-        let author = volume.author(path).map_err(|error| cannot("read", path, &error))?;
-        is_certain &= author != Some(Author::Unknown);
-        if author == Some(Author::Node) { own.push(set) } else { foreign.push(set) }
+        match volume.author(path).map_err(|error| cannot("read", path, &error))? {
+            Some(Author::Node) => own.push(set),
+            // No restore follows a kill, so a backup job has touched the file.
+            Some(Author::Unknown) if volume.last_stop().is_none() => own.push(set),
+            _ => foreign.push(set),
+        }
+    }
+    // Writing to the RDB file also changes the append-only file that the last stop has linked to it.
+    let inode = |set: &DataSet| set.start.metadata().ok().map(|file| (file.dev(), file.ino()));
+    if matches!(&foreign[..], [first, second] if inode(first) == inode(second)) {
+        foreign.sort_by_key(|set| !set.is_append_only);
     }
     let Some(set) = foreign.last() else {
-        for DataSet { whole, .. } in own.iter().filter(|_| volume.last_stop() != Some(Stop::Saved)) {
+        let is_saved = volume.last_stop() == Some(Stop::Saved);
+        let is_current = |set: &DataSet| is_saved && (set.is_append_only || volume.has_last_save());
+        for DataSet { whole, .. } in own.iter().filter(|set| !is_current(set)) {
             let (path, data) = (whole.display(), data.display());
             warn!("{path} is an earlier save, and is not loaded. To go back to it, move {data} away");
         }
         return Ok(());
     };
-    if let Some(obstacle) = obstacle(set, volume, settings, is_certain) {
-        let names: Vec<String> = foreign.iter().map(|set| set.whole.display().to_string()).collect();
+    let names: Vec<String> = foreign.iter().map(|set| set.whole.display().to_string()).collect();
+    let way_back = format!("To keep the data of the node, move {} away", names.join(" and "));
+    if let Some(obstacle) = obstacle(set, volume, settings) {
         return Err(refusal(&format!(
             "{name} has appeared since the first start of this node, and is not loaded: {obstacle}. Nothing \
-             was changed.\n  To keep the data of the node, move {} away. 'quorate import' can add the keys \
-             later.\n  To load {name} instead, move {} away{}",
-            names.join(" and "),
+             was changed.\n  {way_back}. 'quorate import' can add the keys later.\n  To load {name} \
+             instead, move {} away{}",
             data.display(),
             if settings.is_alone() { "" } else { ", and begin a new cluster without peers" },
             name = set.whole.display(),
@@ -188,7 +200,9 @@ fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) 
     // Neither Redis nor the node may be running.
     quorate_server::check_start(settings)?;
     let _lock = Directory::open(data).map_err(|error| lock_failure(&error))?;
-    let (store, is_valkey) = (load(set, files, settings)?, is_from_valkey(set).or(volume.is_from_valkey()));
+    let store = load(set, files, settings)
+        .map_err(|Failure { code, message }| Failure { code, message: format!("{message}\n  {way_back}") })?;
+    let is_valkey = is_from_valkey(set).or(volume.is_from_valkey());
     // These are copies of the node's data. After a crash, a first start must not prefer one of them.
     for DataSet { whole, .. } in &own {
         let removed = fs::remove_file(whole).and_then(|()| sync(&files.directory));
@@ -202,13 +216,15 @@ fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) 
     finish(import, &foreign, is_valkey, volume)
 }
 
-/// Why a data set must not replace the node. `is_certain`: it is known not to be the node's own file.
-fn obstacle(set: &DataSet, volume: &Volume, settings: &Settings, is_certain: bool) -> Option<&'static str> {
+/// Why a data set must not replace the node.
+fn obstacle(set: &DataSet, volume: &Volume, settings: &Settings) -> Option<&'static str> {
+    let is_certain = matches!(volume.author(&set.start), Ok(Some(Author::Other)));
     // A backup from before the stop is no work of a Redis that has started with outdated files.
     let is_older = |stop| Header::read(&set.start).and_then(|it| it.written_at).is_some_and(|at| at < stop);
     match volume.last_stop() {
         _ if !settings.is_alone() => Some("a node with peers has the data of its cluster"),
         _ if set.is_append_only && !volume.is_append_only => Some("it needs --appendonly yes"),
+        _ if set.start.metadata().is_ok_and(|file| file.len() == 0) => Some("it is empty"),
         Some(Stop::Saved) => None,
         Some(Stop::Unsaved(at)) if is_certain && !set.is_append_only && (is_export(set) || is_older(at)) => {
             None

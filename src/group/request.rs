@@ -25,6 +25,8 @@ pub enum Requester {
     SubscriberReport,
     /// This node, which declares the password or the users in its files.
     Declaration,
+    /// This node, which needs all confirmed writes before it saves its keys to a file.
+    Save,
 }
 
 impl Requester {

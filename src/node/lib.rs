@@ -38,7 +38,8 @@ pub use quorate_group::{
     StorageRequests, Task, auto_membership, is_probe, peers, recovery, test_faults, workers,
 };
 use quorate_group::{
-    ClientBatch, ClientPort, ClockCheck, ClusterView, Duty, Integrity, Port, Requester, Shared, Silence,
+    Barrier, CatchUp, ClientBatch, ClientPort, ClockCheck, ClusterView, Duty, Freshness, Integrity, Port,
+    Requester, Shared, Silence,
 };
 use quorate_raft::{Config, NodeId, Recovered};
 use quorate_redis::Limits;
@@ -114,6 +115,7 @@ pub struct Node {
     leaders: LeaderHistory,
     isolation: Isolation,
     declaration: Declaration,
+    save_barrier: Barrier,
     start: Start,
     /// `None` until the node is told to shut down.
     shutdown: Option<Shutdown>,
@@ -167,6 +169,7 @@ impl Node {
             clock_check: ClockCheck::default(),
             leaders: LeaderHistory::default(),
             isolation,
+            save_barrier: Barrier::default(),
             declaration: Declaration::new(setup.first_password, setup.resets_password),
             start: Start::default(),
             shutdown: None,
@@ -220,6 +223,19 @@ impl Node {
     /// Submits commands that no client has sent. Their replies are dropped.
     pub fn submit(&mut self, now: Now, batch: Batch) {
         self.group.request(now, Requester::Nobody, ClientBatch::new(batch), &mut self.peers);
+    }
+
+    /// Begins or continues a wait until this node has executed all confirmed writes. Returns whether it has
+    /// done so when the wait ends, and `None` before.
+    pub fn catch_up_for_save(&mut self, now: Now) -> Option<bool> {
+        let result = self.save_barrier.passed(CatchUp::Complete);
+        if result.is_some() {
+            self.save_barrier.reset();
+        } else if !self.save_barrier.is_waiting() {
+            let batch = self.save_barrier.begin(CatchUp::Complete);
+            self.parts().1.submit(now, Requester::Save, batch);
+        }
+        result.map(|freshness| freshness == Freshness::Current)
     }
 
     /// Takes a snapshot, unless the last one is up to date.

@@ -4,9 +4,7 @@
 //! node (see [`turn`]), writes the log if that is this thread's task, and waits.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{
-    ErrorKind, {self},
-};
+use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::time::Duration;
 use std::{iter, thread};
@@ -17,9 +15,7 @@ use mio::{Events, Poll, Registry, Token};
 use quorate_base::id_map::IdMap;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_net::{Address, Keepalive, Socket, Stream};
-use quorate_node::turn::{
-    Step, Surroundings, {self},
-};
+use quorate_node::turn::{self, Step, Surroundings};
 use quorate_node::workers::{LogRequest, SnapshotRequest};
 use quorate_node::{Action, ConnectionId, ConnectionKind, Job, ListenerRole, Node, Notice, Read, Received};
 use quorate_raft::NodeId;
@@ -167,11 +163,6 @@ impl Connection {
 }
 
 impl LoopState {
-    /// Whether only connections of other nodes are accepted.
-    fn holds_clients(&self) -> bool {
-        self.declarations.holds_clients()
-    }
-
     pub(super) fn new(declarations: Declarations, shutdown_wait: Span, http_tls_only: bool) -> LoopState {
         LoopState {
             shutdown_wait: ShutdownWait::new(shutdown_wait),
@@ -351,7 +342,7 @@ impl EventLoop {
             }
             self.limit_rejected();
             let Some(listener) = self.state.ready_listeners.pop_front() else { break };
-            if self.state.holds_clients() && !self.listeners.is_for_peers(listener) {
+            if self.state.declarations.holds_clients() && !self.listeners.is_for_peers(listener) {
                 continue;
             }
             self.state.ready_listeners.push_back(listener);
@@ -467,7 +458,12 @@ impl EventLoop {
                 Report::Certificates(tls) => self.listeners.tls = Some(*tls),
                 Report::Halt => self.state.is_halted = true,
                 Report::Declaration(batch) => self.node.declare(batch),
-                Report::Terminate => self.state.shutdown_wait.begin(now.monotonic),
+                Report::Terminate | Report::Interrupt => {
+                    if let Some(saver) = &self.state.saver {
+                        saver.record_signal(matches!(report, Report::Interrupt));
+                    }
+                    self.state.shutdown_wait.begin(now.monotonic);
+                }
             }
         }
         if self.state.shutdown_wait.ends(now.monotonic, || self.node.is_needed_for_majority(now.monotonic)) {
@@ -477,6 +473,10 @@ impl EventLoop {
 
     /// Begins to shut down, after a signal or the command SHUTDOWN.
     fn shut_down(&mut self, now: Now) {
+        let is_postponed = self.state.saver.as_mut().is_some_and(|it| it.postpone_stop(now, &mut self.node));
+        if is_postponed {
+            return;
+        }
         self.host.notify(ServiceState::Stopping);
         self.node.shut_down(now);
         self.state.ready_listeners.clear();
@@ -489,7 +489,7 @@ impl EventLoop {
     /// then on.
     fn note_readiness(&mut self) {
         let status = self.node.group.status();
-        let awaits_users = self.node.awaits_password() || self.state.holds_clients();
+        let awaits_users = self.node.awaits_password() || self.state.declarations.holds_clients();
         if !self.state.is_ready && status.leader.is_some() && !awaits_users {
             self.state.is_ready = true;
             self.host.notify(ServiceState::Ready);

@@ -27,8 +27,10 @@ pub(super) enum Report {
     /// The result of a lookup: the host name and port, such as `node1:7000`, and their addresses. There are
     /// none if the lookup has failed.
     HostLookedUp(String, Vec<SocketAddr>),
-    /// The process has received a signal to terminate, or an embedded node is stopped.
+    /// The process has received SIGTERM, or an embedded node is stopped.
     Terminate,
+    /// The process has received SIGINT.
+    Interrupt,
     /// An embedded node ends immediately: it is killed, or one of its threads has failed.
     Halt,
 }

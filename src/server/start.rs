@@ -34,9 +34,7 @@ use super::declared::Sources;
 use super::event_loop::{EventLoop, LoopState, WAKE};
 use super::heartbeat_thread::HeartbeatThread;
 use super::host::Host;
-use super::host_names::{
-    HostNames, {self},
-};
+use super::host_names::{self, HostNames};
 use super::io_threads::IoThreads;
 use super::job_threads::JobThreads;
 use super::listeners::{Listeners, clients_max};
@@ -94,29 +92,19 @@ pub struct Setup {
 }
 
 /// The settings that [`Setup`] lacks.
+#[derive(Default)]
 pub(super) struct Options {
-    pub(super) io_threads: usize,
-    /// In seconds.
-    pub(super) tcp_keepalive: u64,
-    /// The setting `unixsocketperm`, for CONFIG GET.
-    pub(super) socket_mode: u32,
+    /// Only those are used that `Setup` has no field for.
+    pub(super) settings: Settings,
     /// The roles of the listeners for clients.
     pub(super) roles: Vec<ListenerRole>,
     /// See `Node::announce_for_sentinel`.
     pub(super) for_sentinel: Option<[ClientAddresses; 2]>,
-    /// The version of Redis that clients are told; empty for the default.
-    pub(super) redis_version: String,
-    pub(super) auto_membership: bool,
-    pub(super) local_reads: bool,
-    /// The setting `tls-certificate-users`.
-    pub(super) has_certificate_users: bool,
     /// Where browsers find the dashboard of this node.
     pub(super) http_url: Option<String>,
     pub(super) declared: Sources,
     /// Set if the node runs as `redis-server`.
     pub(super) replacement: Option<Replacement>,
-    pub(super) shutdown_wait: Span,
-    pub(super) http_tls_only: bool,
     /// See [`Settings::compared_fields`].
     pub(super) compared_settings: String,
 }
@@ -124,23 +112,8 @@ pub(super) struct Options {
 impl Options {
     /// Those that the settings contain.
     pub(super) fn of(settings: &Settings, peer_secrets: &[u8]) -> Options {
-        let Settings { io_threads, tcp_keepalive, unixsocketperm: socket_mode, .. } = *settings;
-        let (redis_version, auto_membership) = (settings.redis_version.clone(), settings.auto_membership);
-        let has_certificate_users = settings.tls_certificate_users;
-        let Settings { shutdown_wait, http_tls_only, .. } = *settings;
-        Options {
-            shutdown_wait,
-            local_reads: settings.local_reads,
-            http_tls_only,
-            io_threads,
-            tcp_keepalive,
-            socket_mode,
-            redis_version,
-            auto_membership,
-            has_certificate_users,
-            compared_settings: settings.compared_fields() + &secrets_field(peer_secrets),
-            ..Options::default()
-        }
+        let compared_settings = settings.compared_fields() + &secrets_field(peer_secrets);
+        Options { settings: settings.clone(), compared_settings, ..Options::default() }
     }
 }
 
@@ -153,28 +126,6 @@ fn secrets_field(secrets: &[u8]) -> String {
     };
     let tags: Vec<String> = secrets.split(|byte| *byte == b'\n').map(tag).collect();
     format!("peer_secret_file_of_node:{}\r\n", tags.join("+"))
-}
-
-impl Default for Options {
-    fn default() -> Options {
-        Options {
-            io_threads: default_threads(),
-            tcp_keepalive: 300,
-            socket_mode: 0,
-            roles: Vec::new(),
-            for_sentinel: None,
-            redis_version: String::new(),
-            auto_membership: false,
-            local_reads: false,
-            has_certificate_users: false,
-            http_url: None,
-            declared: Sources::default(),
-            replacement: None,
-            shutdown_wait: Span(0),
-            http_tls_only: false,
-            compared_settings: String::new(),
-        }
-    }
 }
 
 /// Delays the effect of signals until the node runs, so that they do not interrupt the recovery of the log.
@@ -201,7 +152,10 @@ const REQUEST_TIMEOUT_MAX: Span = Span::milliseconds(8_000);
 ///
 /// An error of the event loop, of a disk, or of a thread that cannot be started.
 pub fn run(setup: Setup) -> io::Result<()> {
-    run_in(Host::Process, setup, Options::default())
+    let mut options = Options::default();
+    options.settings.io_threads = default_threads();
+    options.settings.tcp_keepalive = 300;
+    run_in(Host::Process, setup, options)
 }
 
 /// The schedule for the snapshots of a node that has just recovered.
@@ -224,10 +178,10 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
     take_directory(setup.data, &options)?;
     let Storage { recovered, store, writer, snapshots, findings, .. } = storage;
     let (log_bytes, damage) = (writer.stored_bytes(), writer.damage());
-    let (clients_max, sockets_max) = limit_clients(&listeners, &peers, options.io_threads, setup.clients_max);
+    let (clients_max, sockets_max) =
+        limit_clients(&listeners, &peers, options.settings.io_threads, setup.clients_max);
     let poll = Poll::new()?;
-    let waker = Waker::new(poll.registry(), WAKE)?;
-    let (to_node, reports) = mailbox(MAILBOX_BATCHES_MAX, Some(waker));
+    let (to_node, reports) = mailbox(MAILBOX_BATCHES_MAX, Some(Waker::new(poll.registry(), WAKE)?));
     let (to_snapshots, for_snapshots) = mailbox(SNAPSHOT_REQUESTS_MAX, None);
     let log = start_log(&host, setup.placement, LogWorker::new(writer, ENTRY_READ_BYTES), &to_node, clock)?;
     let snapshots = SnapshotWorker::new(snapshots, SNAPSHOT_CHUNK_BYTES);
@@ -239,7 +193,7 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
     let to_certificates = start_certificates(&host, setup.certificates, to_node.clone(), clock)?;
     let state = start_declarations(&host, &mut options, to_node.clone(), clock)?;
     let jobs = JobThreads::start_first(&host, to_node.clone())?;
-    let io = IoThreads::start(&host, options.io_threads, sockets_max, &to_node, clock)?;
+    let io = IoThreads::start(&host, options.settings.io_threads, sockets_max, &to_node, clock)?;
     match &host {
         Host::Process => listen_to_signals(signals, to_node, to_certificates.clone())?,
         Host::Embedded(embedded) => embedded.attach(to_node),
@@ -307,7 +261,7 @@ fn start_declarations(
     clock: Clock,
 ) -> io::Result<LoopState> {
     let declarations = std::mem::take(&mut options.declared).start(host, node, clock)?;
-    Ok(LoopState::new(declarations, options.shutdown_wait, options.http_tls_only))
+    Ok(LoopState::new(declarations, options.settings.shutdown_wait, options.settings.http_tls_only))
 }
 
 /// Creates the node, with the results of its recovery and a clock for the time of its log entries.
@@ -321,7 +275,7 @@ fn create_node(
     static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
     let process = setup.peers.process.number;
     let mut node = Node::new(setup, clock.present());
-    if options.local_reads {
+    if options.settings.local_reads {
         node.group.enable_local_reads(process);
     }
     node.group.watch_memory(process_info::measure_memory);
@@ -331,11 +285,11 @@ fn create_node(
     if let Some(addresses) = options.for_sentinel.clone() {
         node.announce_for_sentinel(clock.now(), addresses);
     }
-    if !options.redis_version.is_empty() {
-        node.ports.redis.report_version(&options.redis_version);
+    if !options.settings.redis_version.is_empty() {
+        node.ports.redis.report_version(&options.settings.redis_version);
     }
-    node.auto_membership.is_enabled = options.auto_membership;
-    node.ports.has_certificate_users = options.has_certificate_users;
+    node.auto_membership.is_enabled = options.settings.auto_membership;
+    node.ports.has_certificate_users = options.settings.tls_certificate_users;
     node.ports.announce_dashboard(options.http_url.clone());
     if let Some(address) = files.read_successor().map_err(io::Error::other)? {
         node.group.start_superseded(&address, &mut node.peers);
@@ -343,8 +297,8 @@ fn create_node(
     node.group.begin_process(findings, || CLOCK.now());
     node.group.protect_files(clock.now(), damage);
     let modes = node.ports.redis.state().modes;
-    modes.tcp_keepalive.set(options.tcp_keepalive);
-    modes.socket_mode.set(options.socket_mode);
+    modes.tcp_keepalive.set(options.settings.tcp_keepalive);
+    modes.socket_mode.set(options.settings.unixsocketperm);
     modes.compared_settings.get_or_init(|| options.compared_settings.clone());
     Ok(node)
 }
@@ -451,6 +405,7 @@ fn listen_to_signals(
                     signal_hook::low_level::emulate_default_handler(signal)?;
                 }
                 // If this fails, the node has ended, and the process ends soon.
+                (SIGINT, _) => drop(node.send(Report::Interrupt)),
                 _ => drop(node.send(Report::Terminate)),
             }
         }

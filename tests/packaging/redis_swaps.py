@@ -27,7 +27,7 @@ BACKUPS = (
 )
 RESTORES = (
     "podman stop db; podman cp backup.rdb db:/data/dump.rdb; podman start db",
-    "podman cp backup.rdb db:/data/dump.rdb; podman restart db",
+    "cli save; podman cp backup.rdb db:/data/dump.rdb; podman restart db",
     """cli shutdown nosave || true; podman wait db
        rm -rf "$VOLUME"/appendonly*; cp backup.rdb "$VOLUME/dump.rdb"; podman start db""",
     """podman stop db; rm -r "${VOLUME:?}"/*; cp backup.rdb "$VOLUME/dump.rdb"; podman start db""",

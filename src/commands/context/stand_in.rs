@@ -28,8 +28,8 @@ pub struct StandIn {
     pub saved_at: Cell<WallClock>,
     /// How many changes of keys the file lacks.
     pub changes: Cell<u64>,
-    /// Whether a client has sent SHUTDOWN NOSAVE.
-    pub skips_last_save: Cell<bool>,
+    /// Whether the stop has the option SAVE or NOSAVE; `None` without either.
+    pub saves_at_stop: Cell<Option<bool>>,
     /// Each SYNC in progress has a copy.
     pub transfers: Arc<()>,
 }

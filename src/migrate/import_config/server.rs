@@ -79,6 +79,12 @@ pub struct RedisServer {
     pub files: DataFiles,
     /// When the RDB file is written.
     pub save_points: Vec<SavePoint>,
+    /// Whether they come from a directive, and are not the default.
+    pub has_save_directive: bool,
+    /// Whether `shutdown-on-sigterm` has `save` or `nosave`; `None` without either.
+    pub saves_at_sigterm: Option<bool>,
+    /// Whether `shutdown-on-sigint` has `save` or `nosave`; `None` without either.
+    pub saves_at_sigint: Option<bool>,
     /// The commands that have another name, each with that name.
     pub renamed: Vec<[Vec<u8>; 2]>,
     /// How the process runs.
@@ -156,6 +162,7 @@ pub(super) fn convert(
     let mut output = Output::default();
     let mut source = files::read_at_start(lines, directory, machine, &mut output)?;
     let has = |name: &&str| source.settings.contains_key(*name);
+    let has_save_directive = has(&"save");
     let has_addresses = ["bind", "port", "tls-port", "unixsocket"].iter().any(has);
     let (files, process) = (take_files(&mut source)?, take_process(&mut source)?);
     let warnings = take_databases(&mut source)?.into_iter().collect();
@@ -164,6 +171,8 @@ pub(super) fn convert(
         keep_existing_addresses(&mut source)?;
     }
     drop_unused_socket_permissions(&mut source);
+    let saves_at_sigterm = take_save_option(&mut source, "shutdown-on-sigterm")?;
+    let saves_at_sigint = take_save_option(&mut source, "shutdown-on-sigint")?;
     let mut config = take_pairs(&mut source, SET_AT_START);
     network::convert(&mut source, true, &mut output)?;
     limits::convert(&mut source, &mut output)?;
@@ -194,6 +203,9 @@ pub(super) fn convert(
         config,
         files,
         save_points,
+        has_save_directive,
+        saves_at_sigterm,
+        saves_at_sigint,
         renamed,
         process,
         notes: output.notes,
@@ -245,6 +257,11 @@ fn take_files(source: &mut Source) -> Result<DataFiles, Failure> {
         loads_truncated: source.take_choice("aof-load-truncated", &["yes", "no"])? != Some("no"),
         directory,
     })
+}
+
+fn take_save_option(source: &mut Source, name: &str) -> Result<Option<bool>, Failure> {
+    let Some(directive) = source.settings.remove(name) else { return Ok(None) };
+    Ok(directive.values()?.iter().filter(|option| option.ends_with("save")).map(|it| it == "save").min())
 }
 
 fn take_save_points(source: &mut Source) -> Vec<SavePoint> {

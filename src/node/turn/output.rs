@@ -149,6 +149,7 @@ impl Node {
                 Requester::Nobody => {}
                 Requester::Declaration => self.shared.notices.extend(self.declaration.finish(outcome)),
                 Requester::FollowerReads(number) => self.group.reads.set_answer(number, outcome),
+                Requester::Save => self.save_barrier.end(&outcome),
                 Requester::CacheCheck => self.ports.redis.up_to_date.handle_answer(&outcome),
             }
         }

@@ -709,7 +709,8 @@ impl Session {
         } else if options.iter().all(|option| matches!(&**option, b"nosave" | b"save" | b"now" | b"force")) {
             node.modes.wants_shutdown.set(true);
             if let Some(stand_in) = node.modes.stand_in.get() {
-                stand_in.skips_last_save.set(options.iter().any(|option| option == b"nosave"));
+                let choices = options.iter().filter(|option| option.ends_with(b"save"));
+                stand_in.saves_at_stop.set(choices.map(|option| option == b"save").min());
             }
             self.close();
         } else {

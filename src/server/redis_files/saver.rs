@@ -3,6 +3,9 @@
 //! A running node takes a snapshot, which another thread converts. If that is impossible, and at the stop,
 //! the node thread writes the file from the store.
 //!
+//! A node with peers can lack confirmed writes, so it catches up before each save. Its stop saves only on
+//! request: the cluster goes on, or stops at the same time and cannot say what was confirmed.
+//!
 //! A file of another author is probably meant for the next start. Only SAVE and BGSAVE replace it.
 
 use std::fs::{self, File};
@@ -33,6 +36,11 @@ const IDLE_INTERVAL: Span = Span::milliseconds(1_000);
 /// After a failure, the setting `save` has no effect for this time.
 const FAILURE_PAUSE: Span = Span::milliseconds(60_000);
 
+/// How long a node with peers tries to catch up for the save at its stop.
+const STOP_DELAY_MAX: Span = Span::milliseconds(10_000);
+
+const NOT_CURRENT: &str = "this node may lack writes, because it is behind or reaches no majority";
+
 /// A client may still be writing the file of a SYNC for this time after the node has sent it.
 const TRANSFER_DELAY: Span = Span::milliseconds(1_000);
 
@@ -44,6 +52,7 @@ const VALUE_DIVISOR: usize = 4;
 
 /// How a node takes the place of Redis.
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Replacement {
     /// The files.
     pub volume: Volume,
@@ -55,6 +64,12 @@ pub struct Replacement {
     pub saves_only: bool,
     /// The setting `save`.
     pub save_points: Vec<SavePoint>,
+    /// Whether that setting comes from a directive, and is not the default.
+    pub has_save_directive: bool,
+    /// The value of [`StandIn::saves_at_stop`] after SIGTERM.
+    pub saves_at_sigterm: Option<bool>,
+    /// The value of [`StandIn::saves_at_stop`] after SIGINT.
+    pub saves_at_sigint: Option<bool>,
     /// See [`StandIn::renamed`].
     pub renamed: Vec<[Vec<u8>; 2]>,
 }
@@ -64,6 +79,8 @@ pub(crate) struct RdbSaver {
     setup: Replacement,
     modes: SharedModes,
     save: Option<Save>,
+    /// Set when a node with peers is told to save and stop.
+    stop_delay: Option<StopDelay>,
     next_step: Instant,
     /// When the last save has ended, or the node was started.
     ended_at: Instant,
@@ -75,8 +92,8 @@ pub(crate) struct RdbSaver {
     changed_at: Option<WallClock>,
     /// The last turn with a SYNC.
     transfer_at: Option<Now>,
-    /// The result of [`placed_at`] for the last file that [`RdbSaver::adopt_outdated`] has examined.
-    examined: u64,
+    /// The result of [`placed_at`] for the last file that has counted as the node's own.
+    adopted: u64,
     /// The number of SYNCs after the last turn.
     transfers: usize,
     /// The path and the inode of a file that `redis-cli --rdb` is about to rename to the RDB file.
@@ -96,7 +113,15 @@ struct Save {
     stage: SaveStage,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StopDelay {
+    Until(Instant),
+    CaughtUp,
+}
+
 enum SaveStage {
+    /// The node waits for the writes that its cluster has confirmed.
+    CatchUp,
     /// A snapshot must include this entry.
     Snapshot(Index),
     /// A thread converts the snapshot, until the flag is set.
@@ -123,13 +148,14 @@ impl RdbSaver {
             setup,
             modes,
             save: None,
+            stop_delay: None,
             next_step: now.monotonic,
             ended_at: now.monotonic,
             recovered: node.group.status().last.index,
             revision: revision(node),
             changed_at: Some(now.wall),
             transfer_at: None,
-            examined: 0,
+            adopted: 0,
             transfers: 0,
             download: None,
             checked_key_bytes: 0,
@@ -156,19 +182,32 @@ impl RdbSaver {
                 self.transfer_at.is_some_and(|at| now.monotonic < at.monotonic + TRANSFER_DELAY);
             self.changed_at = (!is_transferring).then_some(now.wall);
         }
+        self.follow_append_only();
         if now.monotonic < self.next_step && self.save.is_some() == self.shared().is_saving() {
             return;
         }
         if self.setup.saves_only && !node.is_shutting_down() {
             let has_caught_up = node.group.status().applied > self.recovered;
-            self.modes.wants_shutdown.set(has_caught_up || !is_serving(now, node));
+            self.modes.wants_shutdown.set(has_caught_up || !self.setup.is_alone || !is_serving(now, node));
         }
         match self.save.take() {
             Some(save) => self.advance(save, now, node),
+            None if self.stop_delay.is_some() => {}
             None => self.begin_if_due(now, node),
         }
         let is_busy = self.shared().is_saving() || self.download.is_some() || self.setup.saves_only;
         self.next_step = now.monotonic + if is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL };
+    }
+
+    /// After `CONFIG SET appendonly yes`, a Redis may get a configuration with which it ignores the RDB file.
+    fn follow_append_only(&mut self) {
+        let volume = &mut self.setup.volume;
+        if !volume.is_append_only && self.modes.internals.borrow().contains_key("appendonly") {
+            volume.is_append_only = true;
+            if let Err(error) = file_call(|| volume.place_guard()) {
+                warn!("cannot write {}: {error}", volume.append_only_file.display());
+            }
+        }
     }
 
     /// `redis-cli --rdb dump.rdb` in the node's directory is a backup, which the next start must not take
@@ -204,23 +243,25 @@ impl RdbSaver {
         }
     }
 
-    /// A file that lacks later writes is never loaded. If a backup job has only touched it, or has downloaded
-    /// it from this node, it must not prevent the next start either.
-    fn adopt_outdated(&mut self) {
+    /// The last save stays the node's own, whatever a backup job does with it. A download from this node that
+    /// lacks later writes is never loaded, and must not prevent the next start either.
+    fn adopt_backup(&mut self) {
         let volume = &self.setup.volume;
         let Ok(placed_at) = placed_at(volume) else { return };
-        if placed_at == self.examined || !self.has_changed_since(placed_at) {
+        if placed_at == self.adopted {
             return;
         }
-        self.examined = placed_at;
         let is_near = |transfer: Now| transfer.wall.0.abs_diff(placed_at) < BACKUP_DELAY_MILLISECONDS;
-        let is_export = || Header::read(&volume.dump).is_some_and(|it| it.is_valkey.is_none());
-        let is_backup = match volume.author(&volume.dump) {
-            Ok(Some(Author::Unknown)) => true,
-            Ok(Some(Author::Other)) => self.transfer_at.is_some_and(is_near) && is_export(),
-            _ => false,
+        let is_outdated_download = || {
+            self.transfer_at.is_some_and(is_near)
+                && self.has_changed_since(placed_at)
+                && Header::read(&volume.dump).is_some_and(|it| it.is_valkey.is_none())
         };
-        if is_backup {
+        if volume.has_last_save() || is_outdated_download() {
+            self.adopted = placed_at;
+            if matches!(volume.author(&volume.dump), Ok(Some(Author::Node))) {
+                return;
+            }
             match volume.adopt_dump() {
                 Ok(()) => {
                     warn!("{} counts as an earlier save, and will not be loaded", volume.dump.display());
@@ -255,25 +296,42 @@ impl RdbSaver {
     fn begin_if_due(&mut self, now: Now, node: &mut Node) {
         file_call(|| {
             self.adopt_download(now.monotonic);
-            self.adopt_outdated();
+            self.adopt_backup();
             self.release_space(key_bytes(node));
         });
         let (shared, age) = (self.shared(), now.monotonic - self.ended_at);
         let (changes, is_automatic) = (shared.changes.get(), !shared.is_saving());
         let is_reached = |it: &SavePoint| age.0 / 1_000_000 >= it.seconds && changes >= it.changes.max(1);
-        let may_try =
-            !shared.file_name.is_empty() && (shared.error.borrow().is_none() || age >= FAILURE_PAUSE);
-        if !is_automatic || may_try && shared.save_points.borrow().iter().any(is_reached) {
-            let stage = SaveStage::Snapshot(node.group.status().applied);
-            self.save = Some(Save { request: shared.request_save(), changes, is_automatic, stage });
+        let may_try = shared.error.borrow().is_none() || age >= FAILURE_PAUSE;
+        if shared.file_name.is_empty() {
+            shared.finished.set(shared.requested.get());
+        } else if !is_automatic || may_try && shared.save_points.borrow().iter().any(is_reached) {
+            self.save = Some(Save {
+                request: shared.request_save(),
+                changes,
+                is_automatic,
+                stage: SaveStage::CatchUp,
+            });
             self.checked_key_bytes = key_bytes(node);
-            node.request_snapshot(now);
+        }
+    }
+
+    fn catch_up(&self, now: Now, node: &mut Node) -> io::Result<SaveStage> {
+        let is_current = if self.setup.is_alone { Some(true) } else { node.catch_up_for_save(now) };
+        match is_current {
+            None => Ok(SaveStage::CatchUp),
+            Some(false) => Err(io::Error::other(NOT_CURRENT)),
+            Some(true) => {
+                node.request_snapshot(now);
+                Ok(SaveStage::Snapshot(node.group.status().applied))
+            }
         }
     }
 
     fn advance(&mut self, save: Save, now: Now, node: &mut Node) {
         let Save { request, changes, is_automatic, stage } = save;
         let next = match stage {
+            SaveStage::CatchUp => self.catch_up(now, node).map(Some),
             SaveStage::Snapshot(index) => self.await_snapshot(index, is_automatic, now, node).map(Some),
             SaveStage::Conversion(thread, _) if thread.is_finished() => {
                 thread.join().expect("a panic ends the process").map(|()| None)
@@ -336,8 +394,8 @@ impl RdbSaver {
 
     /// Fails if the store must not get into a file.
     fn check_store(&self, now: Now, node: &mut Node) -> io::Result<()> {
-        let needed = if self.setup.is_alone { self.recovered } else { Index(1) };
-        match node.group.status().applied >= needed && is_serving(now, node) {
+        let has_recovered = !self.setup.is_alone || node.group.status().applied >= self.recovered;
+        match has_recovered && is_serving(now, node) {
             true => Ok(()),
             false => Err(io::Error::other("this node has not executed its log")),
         }
@@ -351,6 +409,42 @@ impl RdbSaver {
         format!("cannot save {}: {error}", self.setup.volume.dump.display())
     }
 
+    /// The process has got SIGINT, or else SIGTERM.
+    pub(crate) fn record_signal(&self, is_sigint: bool) {
+        let configured = if is_sigint { self.setup.saves_at_sigint } else { self.setup.saves_at_sigterm };
+        self.shared().saves_at_stop.update(|chosen| chosen.or(configured));
+    }
+
+    fn saves_at_stop(&self) -> Option<bool> {
+        if self.setup.saves_only { Some(true) } else { self.shared().saves_at_stop.get() }
+    }
+
+    /// Postpones a shutdown to the next turn while a node with peers catches up for its last save. Returns
+    /// whether it has done so.
+    pub(crate) fn postpone_stop(&mut self, now: Now, node: &mut Node) -> bool {
+        if self.setup.is_alone || self.saves_at_stop() != Some(true) {
+            return false;
+        }
+        let delay = self.stop_delay.get_or_insert(StopDelay::Until(now.monotonic + STOP_DELAY_MAX));
+        // The wait of a save has begun too early for the stop.
+        let may_ask = !matches!(self.save, Some(Save { stage: SaveStage::CatchUp, .. }))
+            && node.group.status().leader.is_some();
+        if may_ask && node.catch_up_for_save(now) == Some(true) {
+            *delay = StopDelay::CaughtUp;
+        }
+        let is_postponed = matches!(*delay, StopDelay::Until(end) if now.monotonic < end);
+        self.modes.wants_shutdown.set(is_postponed);
+        self.next_step = self.next_step.min(now.monotonic + BUSY_INTERVAL);
+        is_postponed
+    }
+
+    /// Whether the user has asked for a file, so that a stop without one is a failure.
+    fn is_file_required(&self) -> bool {
+        let points = self.shared().save_points.borrow();
+        let are_chosen = self.setup.has_save_directive || *points != self.setup.save_points;
+        self.saves_at_stop().unwrap_or(self.setup.volume.is_append_only || are_chosen && !points.is_empty())
+    }
+
     /// Called after the last turn of a node that has shut down.
     pub(crate) fn stop(mut self, now: Now, node: &mut Node) -> io::Result<()> {
         if let Some(Save { stage: SaveStage::Conversion(thread, is_cancelled), .. }) = self.save.take() {
@@ -359,28 +453,42 @@ impl RdbSaver {
             drop(thread.join());
         }
         self.adopt_download(now.monotonic);
-        self.adopt_outdated();
-        self.save_last(now, node).map_err(|error| {
-            let (text, data) = (self.describe(&error), self.setup.volume.data.display());
-            io::Error::other(format!("{text}. All writes are in {data}, but a Redis would not have them"))
-        })
+        self.adopt_backup();
+        if !self.setup.is_alone && self.saves_at_stop() != Some(true) {
+            info!("a node with peers writes no files for Redis at its stop; REDIS_SAVE_ONLY=yes does");
+            return Ok(());
+        }
+        let Err(error) = self.save_last(now, node) else { return Ok(()) };
+        let (cause, data) = (self.describe(&error), self.setup.volume.data.display());
+        let text = format!("{cause}. The data in {data} is intact, but a Redis would not have it");
+        if self.is_file_required() {
+            return Err(io::Error::other(text));
+        }
+        warn!("{text}");
+        Ok(())
     }
 
     fn save_last(&self, now: Now, node: &mut Node) -> io::Result<()> {
         let volume = &self.setup.volume;
         let mark = |is_saved| if self.setup.is_alone { volume.mark_stop(is_saved) } else { Ok(()) };
+        if !self.setup.is_alone && self.stop_delay != Some(StopDelay::CaughtUp) {
+            return Err(io::Error::other(NOT_CURRENT));
+        }
         volume.put_guard_back()?;
-        if volume.manifest.exists() || volume.author(&volume.append_only_file)? == Some(Author::Other) {
+        if volume.manifest.exists()
+            || volume.has_append_only_name()
+                && volume.author(&volume.append_only_file)? == Some(Author::Other)
+        {
             return Err(io::Error::other("another program has put append-only files beside it"));
         }
         if volume.author(&volume.dump)? == Some(Author::Other) {
-            if self.has_changed_since(placed_at(volume)?) {
+            if !self.setup.is_alone || self.has_changed_since(placed_at(volume)?) {
                 return Err(io::Error::other("another program has put that file there, and it lacks writes"));
             }
             warn!("another program has put {} there; it stays for the next start", volume.dump.display());
             return mark(false);
         }
-        if self.shared().skips_last_save.get() || volume.dump.is_dir() && !volume.is_append_only {
+        if self.saves_at_stop() == Some(false) || volume.dump.is_dir() && !volume.is_append_only {
             return mark(false);
         }
         self.check_store(now, node)?;

@@ -28,6 +28,9 @@ const SAVED: &str = "rdb-saved";
 const UNSAVED: &str = "rdb-unsaved";
 const REPLACED_SERVER: &str = "rdb-server";
 
+/// How many files with earlier names the record describes.
+const EARLIER_FILES_MAX: usize = 64;
+
 /// An append-only file with an unknown command. Redis logs the command and exits, instead of starting empty.
 const GUARD: &[u8] =
     b"*1\r\n$74\r\nquorate has the data. To get it, run quorate once with REDIS_SAVE_ONLY=yes\r\n";
@@ -106,6 +109,7 @@ impl Volume {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(Some(Author::Other)),
             facts => (self.read_record()?, facts?),
         };
+        let had_this_name = record.lines().any(|line| line == self.name_line(path, &facts[0]));
         let [content, volume, file, access, status, birth] =
             facts.map(|fact| record.lines().any(|it| it == fact));
         // `touch` also sets the time of the last access. Writing does not.
@@ -115,6 +119,7 @@ impl Volume {
         Ok(Some(match content {
             true if is_content_enough || file && (status || !access) => Author::Node,
             true if file || is_touched => Author::Unknown,
+            false if had_this_name => Author::Node,
             _ if is_guard(path) => Author::Node,
             _ => Author::Other,
         }))
@@ -138,8 +143,35 @@ impl Volume {
         if_present(fs::read(self.data.join(RECORD))).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    fn write_record(&self, lines: &[String]) -> io::Result<()> {
+    /// The line for a file with this name and content. It outlasts a change of `dbfilename`, `appendfilename`
+    /// or `dir`, so that going back to that name restores nothing.
+    fn name_line(&self, path: &Path, content: &str) -> String {
+        let name = self.data.parent().and_then(|parent| path.strip_prefix(parent).ok()).unwrap_or(path);
+        format!("name \"{}\" {content}", name.as_os_str().as_encoded_bytes().escape_ascii())
+    }
+
+    fn write_record(&self, facts: &[String]) -> io::Result<()> {
+        let (paths, record, mut lines) =
+            ([&self.dump, &self.append_only_file], self.read_record()?, facts.to_vec());
+        for content in facts.iter().filter(|fact| fact.starts_with("content ")) {
+            lines.extend(paths.map(|path| self.name_line(path, content)));
+        }
+        let has_earlier_name = |line: &&str| {
+            line.starts_with("name ") && !paths.iter().any(|path| line.starts_with(&self.name_line(path, "")))
+        };
+        lines.extend(record.lines().filter(has_earlier_name).take(EARLIER_FILES_MAX).map(str::to_owned));
         replace_file(&self.data.join(RECORD), (lines.join("\n") + "\n").as_bytes())
+    }
+
+    /// Whether the RDB file has the content that the node has saved last.
+    pub fn has_last_save(&self) -> bool {
+        let found = describe_content(&self.dump).ok().zip(self.read_record().ok());
+        found.is_some_and(|(content, record)| record.lines().any(|line| line == content))
+    }
+
+    /// Whether the single append-only file has a name of its own. Otherwise the node does not write it.
+    pub fn has_append_only_name(&self) -> bool {
+        self.append_only_file != self.dump && self.append_only_file != self.directory
     }
 
     /// Records the present RDB file as the node's own.
@@ -192,17 +224,10 @@ impl Volume {
     /// Called before the node accepts writes. A full disk is no error.
     pub(super) fn begin(&self) -> io::Result<()> {
         let is_export = self.has_earlier_export();
-        let owns_dump = self.author(&self.dump)? == Some(Author::Node);
+        let owns_dump = matches!(self.author(&self.dump)?, Some(Author::Node | Author::Unknown));
         forget_stop(&self.data)?;
         self.remove_unfinished();
-        let author = self.author(&self.append_only_file)?;
-        if author != Some(Author::Other) && !(self.is_append_only && self.has_guard()) {
-            let guard = || self.replace_append_only_file(|path| fs::write(path, GUARD));
-            let report = |error: &io::Error| warn!("a Redis would start empty in this directory: {error}");
-            if !(self.is_append_only && guard().inspect_err(report).is_ok()) && author.is_some() {
-                fs::remove_file(&self.append_only_file).and_then(|()| sync(&self.directory))?;
-            }
-        }
+        self.place_guard()?;
         let recorded = match (is_export, owns_dump) {
             // The export may be a user's backup. A hard link keeps it when the next save replaces the file.
             (true, _) => fs::hard_link(&self.dump, self.replaced()).and_then(|()| self.adopt_dump()),
@@ -211,6 +236,22 @@ impl Volume {
         };
         if let Err(error) = recorded {
             warn!("cannot write {}: {error}", self.data.join(RECORD).display());
+        }
+        Ok(())
+    }
+
+    /// Replaces the node's own append-only file by the guard, or removes it with `appendonly no`.
+    pub(super) fn place_guard(&self) -> io::Result<()> {
+        if !self.has_append_only_name() {
+            return Ok(());
+        }
+        let author = self.author(&self.append_only_file)?;
+        if author != Some(Author::Other) && !(self.is_append_only && self.has_guard()) {
+            let guard = || self.replace_append_only_file(|path| fs::write(path, GUARD));
+            let report = |error: &io::Error| warn!("a Redis would start empty in this directory: {error}");
+            if !(self.is_append_only && guard().inspect_err(report).is_ok()) && author.is_some() {
+                fs::remove_file(&self.append_only_file).and_then(|()| sync(&self.directory))?;
+            }
         }
         Ok(())
     }
@@ -248,7 +289,7 @@ impl Volume {
             None => {}
         }
         self.write_record(&contents)?;
-        if is_last && self.is_append_only {
+        if is_last && self.is_append_only && self.has_append_only_name() {
             self.replace_append_only_file(duplicate)?;
         }
         if is_last && self.dump.is_dir() {

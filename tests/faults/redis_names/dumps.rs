@@ -82,6 +82,10 @@ fn the_format_is_the_oldest_that_holds_the_data() {
             assert_eq!(read(&volume, "copy"), read(&volume, "dump.rdb"));
         }
         assert!(contains(&volume, "dump.rdb", "producer"));
+        // Without fields that expire, SYNC sends its header before it has seen the stream.
+        succeed(&mut client, &["DEL h"]);
+        assert_eq!(volume.cli("--rdb copy").0, 0);
+        assert!(contains(&volume, "copy", "REDIS0010") && contains(&volume, "copy", "producer"));
     }
 }
 
@@ -95,11 +99,16 @@ fn a_file_replaces_the_data_only_if_its_author_can_have_known_all_writes() {
         ("", "stop restore", Some("saved")),
         ("--appendonly yes", "stop restore", Some("saved")),
         ("", "nosave restore", Some("saved")),
-        ("", "restore stop", Some("saved")),
+        ("", "save restore stop", Some("saved")),
+        ("", "kill touch", Some("later")),
+        ("--appendonly yes", "restore stop", Some("later")),
+        ("--appendonly yes", "stop rename write stop", Some("last")),
+        ("--appendonly yes --appendfilename dump.rdb", "stop start write stop", Some("last")),
         ("", "stop redis", Some("redis")),
         ("", "kill restore", None),
         ("", "nosave redis", None),
-        ("", "restore write failed-stop", None),
+        ("--save 900 1", "save restore write failed-stop", None),
+        ("", "save restore write stop", None),
         ("", "stop start write kill redis", None),
     ] {
         let volume = Volume::new("redis-histories");
@@ -115,6 +124,12 @@ fn a_file_replaces_the_data_only_if_its_author_can_have_known_all_writes() {
                 "nosave" => assert_eq!(end("nosave"), Some(0)),
                 "kill" => server = None,
                 "start" => server = Some(volume.start(options).0),
+                "rename" => server = Some(volume.start("--dbfilename a --appendfilename b").0),
+                "save" => succeed(&mut client, &["SAVE"]),
+                "touch" => {
+                    fs::hard_link(volume.path("dump.rdb"), volume.path("link")).expect("it exists");
+                    fs::remove_file(volume.path("link")).expect("it exists");
+                }
                 "write" => assert_eq!(volume.cli("set source last").1, "OK\n"),
                 "restore" => volume.write("dump.rdb", &backup),
                 "redis" => volume.write("dump.rdb", rdb(0, "redis")),
@@ -136,7 +151,8 @@ fn a_file_replaces_the_data_only_if_its_author_can_have_known_all_writes() {
         };
         let (_server, mut client) = volume.start(options);
         assert_eq!(run(&mut client, "GET source"), Reply::bulk(expected), "{history}");
-        assert_eq!(volume.path("quorate.previous/identity").exists(), !history.contains("kill"), "{history}");
+        let is_replaced = matches!(expected, "saved" | "redis");
+        assert_eq!(volume.path("quorate.previous/identity").exists(), is_replaced, "{history}");
     }
 }
 
@@ -236,11 +252,73 @@ fn the_file_leaves_the_node_its_disk_space() {
     succeed(&mut client, &["SAVE", "SET a later"]);
     let saved = read(&volume, "dump.rdb");
     assert!(fs::write(volume.path("ballast"), vec![1; 24 << 20]).is_err());
-    assert_eq!(stop(&volume, server, ""), Some(74));
+    assert_eq!(stop(&volume, server, "save"), Some(74));
     assert!(read(&volume, "dump.rdb") == saved);
     volume.write("ballast", "");
     let (_server, mut client) = volume.start("");
     assert_eq!(run(&mut client, "GET a"), Reply::bulk("later"));
     succeed(&mut client, &["SETRANGE b 1000000 x"]);
     wait_until("the node has the space of the file", || !volume.path("dump.rdb").exists());
+}
+
+#[test]
+fn a_failed_restore_leaves_the_data() {
+    let volume = Volume::new("redis-failed-restore");
+    let (server, mut client) = volume.start("");
+    succeed(&mut client, &["SET a kept", "CONFIG SET appendonly yes"]);
+    assert_eq!(stop(&volume, server, ""), Some(0));
+    volume.write("dump.rdb", &read(&volume, "appendonly.aof")[..12]);
+    volume.check_refusal("--appendonly yes", 65, "appendonly.aof and ");
+    volume.write("dump.rdb", "");
+    for name in ["dump.rdb", "appendonly.aof"] {
+        volume.check_refusal("--appendonly yes", 1, "it is empty");
+        fs::remove_file(volume.path(name)).expect("it exists");
+    }
+    let (_server, mut client) = volume.start("--appendonly yes");
+    assert_eq!(run(&mut client, "GET a"), Reply::bulk("kept"));
+}
+
+#[test]
+fn directives_turn_the_file_off() {
+    for (directive, line, signal, is_saved) in [
+        ("shutdown-on-sigterm nosave now", "PING", "TERM", false),
+        ("shutdown-on-sigint nosave", "PING", "INT", false),
+        ("shutdown-on-sigint nosave", "PING", "TERM", true),
+        ("dbfilename ''", "SAVE", "TERM", false),
+    ] {
+        let volume = Volume::new("redis-no-file");
+        volume.write("redis.conf", directive);
+        let (mut server, mut client) = volume.start("--include redis.conf");
+        succeed(&mut client, &["SET a 1", line]);
+        let sent = Command::new("sh").args(["-c", &format!("kill -{signal} {}", server.0.id())]).status();
+        assert!(sent.expect("it starts").success() && server.0.wait().expect("it was started").success());
+        assert_eq!(volume.path("dump.rdb").exists(), is_saved, "{directive}");
+    }
+}
+
+#[test]
+fn a_node_with_peers_saves_all_confirmed_writes_or_nothing() {
+    let volumes = [Volume::new("redis-member-1"), Volume::new("redis-member-2")];
+    let ([first, second], [one, two]) = (&volumes, volumes.each_ref().map(|volume| volume.0.path("p")));
+    let peers = format!("QUORATE_PEERS=1=unix:{one},2=unix:{two}");
+    let member = |id| format!("--appendonly yes QUORATE_ID={id} QUORATE_ELECTION_TIMEOUT=300 {peers}");
+    let (alone, mut client) = first.start("");
+    succeed(&mut client, &["SET a old"]);
+    drop(alone);
+    let (leader, mut client) = first.start(&member(1));
+    let line = format!("--port 0 --unixsocket s {}", member(2));
+    let learner = second.spawn("redis-server", &line, "");
+    succeed(&mut client, &["GET a", &format!("RAFT.ADD 2 unix:{two} LEARNER")]);
+    wait_until("it has joined", || second.log().contains("Ready to accept connections"));
+    wait_until("it saves", || second.cli("save").1 == "OK\n");
+    assert_eq!(stop(second, learner, ""), Some(0));
+    assert!(contains(second, "appendonly.aof", "REDIS_SAVE_ONLY=yes"));
+    succeed(&mut client, &["SET a missed"]);
+    let saved = second.command("redis-server", &line).env("REDIS_SAVE_ONLY", "yes").output();
+    assert!(saved.expect("it starts").status.success() && contains(second, "appendonly.aof", "missed"));
+    drop(leader);
+    let (learner, mut client) = second.start(&member(2));
+    assert!(run(&mut client, "SAVE").is_error("ERR cannot save"));
+    assert_eq!(stop(second, learner, ""), Some(0));
+    assert!(contains(second, "dump.rdb", "missed"));
 }

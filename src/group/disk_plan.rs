@@ -17,6 +17,11 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 /// entries, and for the writes during a snapshot.
 const GROWTH_DIVISOR: u64 = 8;
 
+/// This many segments are empty or partly filled. On a small disk they exceed their share, because a segment
+/// has at least this size in bytes.
+const UNFILLED_SEGMENTS: u64 = 8;
+const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+
 /// During a snapshot, log writes must leave the room divided by this, and requests twice as much.
 const MARGIN_DIVISOR: u64 = 32;
 
@@ -256,7 +261,9 @@ impl DiskPlan {
 
 /// The largest snapshot of which two fit beside the log.
 fn snapshot_bytes_max(room: u64) -> u64 {
-    room / 2 - room / GROWTH_DIVISOR
+    let fixed = (room / SEGMENT_BYTES_MIN).min(UNFILLED_SEGMENTS) * SEGMENT_BYTES_MIN;
+    let missing = fixed.saturating_sub(room / GROWTH_DIVISOR);
+    (room / 2 - room / GROWTH_DIVISOR).saturating_sub(missing / 2).max(room / 4)
 }
 
 #[cfg(test)]
@@ -280,6 +287,14 @@ mod tests {
         assert_eq!(capacity(100, 50), 650, "further data may be less compact");
         assert_eq!(capacity(0, 440), 20, "the snapshot has other contents");
         assert_eq!((plan(0, 0, 800).capacity(), DiskPlan::default().capacity()), (1, 0));
+    }
+
+    #[test]
+    fn a_small_disk_keeps_space_for_its_unfilled_segments() {
+        assert_eq!(
+            [16, 32, 48, 64, 128].map(|room| snapshot_bytes_max(room << 20) >> 20),
+            [4, 10, 17, 24, 48]
+        );
     }
 
     #[test]

@@ -13,7 +13,6 @@ use quorate_base::time::Instant;
 use quorate_raft::{InvalidMessage, NodeId, Position};
 use quorate_store::Rule;
 
-use crate::group::send_if_supported;
 use crate::peers::{PeerMessage, Peers};
 use crate::records::Report;
 use crate::{CommitReport, Group, Notice, Roster};
@@ -44,7 +43,7 @@ impl Group {
             is_in_roster: Roster::of(self.replica.applied_membership()).identity(self.id()).is_some(),
             acknowledged: acknowledged.min(commit.index),
         };
-        send_if_supported(to, Rule::CommitReports, &PeerMessage::Committed(report), peers);
+        peers.send_if_supported(to, Rule::CommitReports, &PeerMessage::Committed(report));
     }
 
     /// Handles a report, before any later request for a vote. `own` is the directory of this node.

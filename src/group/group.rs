@@ -1,41 +1,34 @@
 //! One Raft group: its replica, the requests of this node's clients, and the snapshot schedule.
 //!
-//! Any node accepts any command. If this node leads, its replica executes the command; otherwise the command
-//! is sent to the leader (see `forwarding`).
+//! This file passes messages and the reports of workers to the replica, and delivers its output. Requests of
+//! this node begin in `submission`.
 
 use std::collections::VecDeque;
 
 use quorate_base::time::{Instant, Now, Span};
-use quorate_commands::{Access, AuthenticatedUser, Condition};
+use quorate_commands::Condition;
 use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, Raft, StorageRead, StoredData, Term};
 use quorate_replica::{
-    AdminRequest, ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
+    ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
 };
-use quorate_store::{BlockedId, Rule, Value};
+use quorate_store::{Rule, Value};
 use smallvec::SmallVec;
 
 use super::archive::Archives;
-use super::backup::{
-    Backups, {self},
-};
+use super::backup::{self, Backups};
 use super::peers::{PeerMessage, Peers};
-use super::pending::{DISK_FULL, PendingRequests, UNCERTAIN};
-use crate::auto_membership::changes;
+use super::pending::{DISK_FULL, PendingRequests};
 use crate::forwarded_writes::ForwardedWrites;
 use crate::leadership::Leadership;
 use crate::leases::LeaseUse;
 use crate::log_repair::LogRepair;
 use crate::records::{PeerRecords, Report};
-use crate::request::{Requester, check_administration};
 use crate::resources::Resources;
 use crate::shard_holds::ShardHolds;
-use crate::standing::{Duty, Standing};
+use crate::standing::Standing;
 use crate::succession::Succession;
 use crate::workers::{LogReport, LogRequest, SnapshotReport, SnapshotRequest};
-use crate::{
-    BackupRequest, ClientBatch, ConnectionId, FileChecks, FollowerReads, Integrity, Job, Notice, Silence,
-    SnapshotSchedule, StorageRequests,
-};
+use crate::{FileChecks, FollowerReads, Integrity, Job, Notice, Silence, SnapshotSchedule, StorageRequests};
 
 /// How often a leader whose disk is full tries to transfer the leadership.
 const TRANSFER_RETRY: Span = Span::milliseconds(2_000);
@@ -187,10 +180,8 @@ impl Group {
         let (follower, number, term) = question;
         self.questions += 1;
         self.replica.on(now, Event::ReadIndex(follower, number, term));
-        if let Some(time) = self.replica.overdue_time(now.monotonic)
-            && peers.supports(follower, Rule::TimeWithReadIndex)
-        {
-            peers.send(follower, &PeerMessage::Time(time));
+        if let Some(time) = self.replica.overdue_time(now.monotonic) {
+            peers.send_if_supported(follower, Rule::TimeWithReadIndex, &PeerMessage::Time(time));
         }
     }
 
@@ -320,209 +311,6 @@ impl Group {
         for attempt in attempts {
             if let Some(number) = self.pending.request_of(attempt, leader) {
                 self.pending.restart_timeout(now, number);
-            }
-        }
-    }
-
-    /// Records a request of a Redis client as pending, and submits it; see `submit_for_session`.
-    pub(super) fn request_of_client(
-        &mut self,
-        now: Now,
-        client: ConnectionId,
-        mut batch: ClientBatch,
-        reads_own_node: bool,
-        peers: &mut Peers,
-    ) -> RequestNumber {
-        let number = self.pending.next_number();
-        // With an id, an earlier attempt may be in the log, which only the leader knows.
-        if batch.request.once.is_none() {
-            self.replica.reject_oversized(&mut batch.request.batch);
-        }
-        if batch.blocks_until.is_some() {
-            // The store must know which client waits.
-            let id = BlockedId { node: self.id.0, request: number.0 };
-            batch.request.batch = quorate_commands::blocking(id, &batch.request.batch);
-        }
-        // Commands that change what this node reads itself, such as settings and users, end their batch.
-        let changes_node =
-            batch.admin.is_some() || batch.changes_users || batch.is_complete && batch.blocks_until.is_none();
-        self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
-        self.note_unshared_change(number, &batch.request.batch);
-        if reads_own_node || changes_node && batch.is_write() {
-            self.pending.update(number, |pending| pending.reads_own_node = true);
-        }
-        match batch.blocks_until {
-            Some(_) => self.submit_blocking(now, (client, number), batch, peers),
-            None => self.submit(now, number, batch, peers),
-        }
-        number
-    }
-
-    /// Records any other request as pending, and submits it.
-    pub fn request(
-        &mut self,
-        now: Now,
-        client: Requester,
-        batch: ClientBatch,
-        peers: &mut Peers,
-    ) -> RequestNumber {
-        let number = self.pending.next_number();
-        self.pending.add(now.monotonic, number, client, &batch);
-        self.submit(now, number, batch, peers);
-        number
-    }
-
-    /// Sends a request to the leader, or queues it until there is one. Only requests to copy a snapshot (see
-    /// [`backup`]) or to repair the cluster are handled by this node itself.
-    pub(super) fn submit(
-        &mut self,
-        now: Now,
-        number: RequestNumber,
-        mut batch: ClientBatch,
-        peers: &mut Peers,
-    ) {
-        self.has_new_requests = true;
-        // Without `catch_up`, the batch is empty, and so asks for the read index.
-        if let Some(Err(error)) = batch.catch_up.take().map(|it| self.check_catch_up(it, peers)) {
-            return self.pending.fail(number, error);
-        }
-        if let Some(obstacle) = self.obstacle(Duty::Serve, peers) {
-            return self.pending.fail(number, obstacle.error());
-        }
-        if let Some(request) = batch.backup {
-            return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max, peers);
-        }
-        if let Some(values) = self.answer_without_leader(now.monotonic, &batch) {
-            return self.pending.respond(now.monotonic, number, Response::Done(values));
-        }
-        let batch = match quorate_commands::must_wait(self.replica.store(), batch.request.batch.commands()) {
-            true => self.hold_for_seal(now.monotonic, number, batch),
-            false => Some(batch),
-        };
-        let Some(batch) = batch else { return };
-        if self.shard_holds.holds_own(self.replica.store(), &batch.request.batch) {
-            return self.pending.enqueue(number, batch);
-        }
-        let Some(leader) = self.leader(now.monotonic, peers) else {
-            return self.pending.enqueue(number, batch);
-        };
-        if self.hold_for_subscribers(now.monotonic, &batch.request.batch, peers) {
-            return self.pending.enqueue(number, batch);
-        }
-        if leader != self.id && batch.is_write() {
-            if !self.admit_write(number, batch.bytes(), leader, peers) {
-                return self.pending.enqueue(number, batch);
-            }
-            // This includes a script that only reads, if its mark asks for a log entry.
-            return self.forward(now.monotonic, number, batch, leader, peers);
-        }
-        let Some(batch) = self.read_with_lease(now.monotonic, (number, batch), peers) else { return };
-        if leader != self.id {
-            return match self.read_on_follower(now.monotonic, (number, batch), leader, peers) {
-                // One large write can fill the output.
-                Some(batch) if peers.is_congested(leader) => self.pending.enqueue(number, batch),
-                Some(batch) => self.forward(now.monotonic, number, batch, leader, peers),
-                None => {}
-            };
-        }
-        if let Some(response) = self.end_deferred(&batch.request.batch) {
-            return self.pending.respond(now.monotonic, number, response);
-        }
-        if self.rejects_write(&batch.request) {
-            // If the request has an id, an earlier attempt may still be in the log. So the outcome is
-            // unknown.
-            return self.pending.fail(number, if batch.request.has_token() { UNCERTAIN } else { DISK_FULL });
-        }
-        self.pending.record_local(now.monotonic, number);
-        let reply_to = ReplyTo::Local(number);
-        match batch.admin {
-            Some(admin) => self.administrate(now, reply_to, admin.request, admin.user.as_ref()),
-            None => self.pass_to_replica(now, reply_to, batch.request, self.pending.is_idle_wait(number)),
-        }
-    }
-
-    /// Passes a request of an administrator to the replica, if the user has the permission. If this node does
-    /// not lead, it may not know the latest permissions, so the replica rejects the request instead.
-    fn administrate(
-        &mut self,
-        now: Now,
-        reply_to: ReplyTo,
-        request: AdminRequest,
-        user: Option<&AuthenticatedUser>,
-    ) {
-        let access = Access { users: self.replica.store().users(), user: user.map(AuthenticatedUser::id) };
-        match check_administration(access, &request) {
-            Err(error) if self.leads() => {
-                let response = Response::Done(vec![error.into()]);
-                self.output.replies.push(Reply { reply_to, response });
-            }
-            _ => self.output.replies.extend(changes::administrate(now, reply_to, request, &mut self.replica)),
-        }
-    }
-
-    /// Handles a request of a client that copies a snapshot; see [`backup`].
-    fn back_up(
-        &mut self,
-        now: Instant,
-        number: RequestNumber,
-        request: BackupRequest,
-        bytes_max: usize,
-        peers: &Peers,
-    ) {
-        let value = match request {
-            BackupRequest::Entries(first) => {
-                match self.archives.read(now, (number, first), peers.cluster(), &self.replica) {
-                    Ok(Some(value)) => value,
-                    Ok(None) => return,
-                    Err(error) => return self.pending.fail(number, error),
-                }
-            }
-            BackupRequest::Id => {
-                self.replica.store().unique_id().map_or(Value::Nil, |id| Value::bytes(&id.encode()))
-            }
-            BackupRequest::Read(last, offset) => {
-                match self.backups.read(now, number, (last, offset), bytes_max) {
-                    Ok(()) => return,
-                    Err(error) => return self.pending.fail(number, error),
-                }
-            }
-            BackupRequest::Find(index) => match self.replica.snapshot() {
-                Some(id) if id.last.index >= index => {
-                    self.backups.keep(now, id);
-                    let numbers = [id.last.index.0, id.last.term.0, id.bytes];
-                    let value = |number| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
-                    Value::Array(numbers.map(value).to_vec())
-                }
-                // The client repeats the request until the snapshot is complete.
-                _ if self.snapshots.request(index) => Value::Nil,
-                _ => return self.pending.fail(number, backup::NOT_TAKEN),
-            },
-        };
-        self.pending.respond(now, number, Response::Done(vec![value]));
-    }
-
-    /// The leader, if it can be reached and has not just replied that it does not lead.
-    fn leader(&self, now: Instant, peers: &Peers) -> Option<NodeId> {
-        self.reachable_leader(peers).filter(|leader| !self.pending.has_denied_leading(now, *leader))
-    }
-
-    /// The leader, if this node can send to it. With a firewall, it may only receive from it.
-    pub fn reachable_leader(&self, peers: &Peers) -> Option<NodeId> {
-        self.replica.status().leader.filter(|leader| *leader == self.id || peers.is_connected(*leader))
-    }
-
-    /// Submits the requests that wait for a leader, if there is one now.
-    pub fn submit_queue(&mut self, now: Now, peers: &mut Peers) {
-        if !self.pending.queued().is_empty() && self.leader(now.monotonic, peers).is_some() {
-            self.submit_all(now, self.pending.queued().iter().copied().collect(), peers);
-        }
-    }
-
-    /// Submits requests that have waited on this node, unless they have ended.
-    pub(crate) fn submit_all(&mut self, now: Now, numbers: Vec<RequestNumber>, peers: &mut Peers) {
-        for number in numbers {
-            if let Some(batch) = self.pending.take_batch(number) {
-                self.submit(now, number, batch, peers);
             }
         }
     }
@@ -659,7 +447,7 @@ impl Group {
         }
         self.send_messages(peers);
         self.replica.take_progress(now.monotonic, |to, progress| {
-            peers.supports(to, Rule::FollowerCommits) && peers.send(to, &PeerMessage::Progress(progress))
+            peers.send_if_supported(to, Rule::FollowerCommits, &PeerMessage::Progress(progress))
         });
         self.check_sealed(now.monotonic);
         self.check_timeouts(now.monotonic, peers);
@@ -683,11 +471,10 @@ impl Group {
                 ReplyTo::Peer(node, _) | ReplyTo::Tracked(node, ..) => {
                     if !informed.contains(&node) {
                         informed.push(node);
-                        send_if_supported(
+                        peers.send_if_supported(
                             node,
                             Rule::ForwardingProgress,
                             &PeerMessage::Executed(executed),
-                            peers,
                         );
                         self.send_shards(node, peers);
                     }
@@ -758,12 +545,5 @@ impl Group {
         self.pending.requests().is_empty()
             && !self.replica.has_waiting_writes()
             && !self.replica.leases().is_some_and(Raft::must_release_lease)
-    }
-}
-
-/// Sends a message to another node, unless its release does not know this message.
-pub(crate) fn send_if_supported(to: NodeId, rule: Rule, message: &PeerMessage, peers: &mut Peers) {
-    if peers.supports(to, rule) {
-        peers.send(to, message);
     }
 }

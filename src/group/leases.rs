@@ -5,7 +5,6 @@ use quorate_raft::{LeaseStep, Raft};
 use quorate_replica::RequestNumber;
 use quorate_store::Rule;
 
-use crate::group::send_if_supported;
 use crate::peers::{PeerMessage, Peers};
 use crate::pending::{PATIENCE, RequestState};
 use crate::{ClientBatch, Duty, Group, Notice, Shared};
@@ -71,7 +70,7 @@ impl Group {
             if let LeaseStep::Revoke { penalty: Some(penalty) } = message.step {
                 shared.notices.push(Notice::SlowLeaseHolder { node: to, penalty });
             }
-            send_if_supported(to, Rule::FollowerLeases, &PeerMessage::Lease(message, time), peers);
+            peers.send_if_supported(to, Rule::FollowerLeases, &PeerMessage::Lease(message, time));
         });
         if self.replica.store.databases_mut().has_collected_accesses() {
             self.lease_use.report_at.get_or_insert(now + ACCESS_REPORT_DELAY);
@@ -104,7 +103,7 @@ impl Group {
         }
         let accesses = self.replica.store.databases_mut().take_collected_accesses();
         if let Some(leader) = self.status().leader {
-            send_if_supported(leader, Rule::FollowerLeases, &PeerMessage::Accesses(accesses), peers);
+            peers.send_if_supported(leader, Rule::FollowerLeases, &PeerMessage::Accesses(accesses));
         }
     }
 }

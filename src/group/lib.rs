@@ -41,6 +41,7 @@ mod silence;
 mod snapshot_schedule;
 mod standing;
 mod steps;
+mod submission;
 mod subscribers;
 mod succession;
 #[cfg(test)]

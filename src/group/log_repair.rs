@@ -12,7 +12,6 @@ use quorate_raft::{Index, LogFragment, NodeId, Position};
 use quorate_storage::wal::DamageAtStart;
 use quorate_store::Rule;
 
-use crate::group::send_if_supported;
 use crate::peers::{PeerMessage, Peers};
 use crate::workers::LogRequest;
 use crate::{Group, Notice, RepairMessage};
@@ -163,7 +162,7 @@ impl Group {
     ) -> FileHealth {
         let (lost_end, repair) = (self.needed_end(), &mut self.log_repair);
         for (to, message) in repair.outbox.drain(..) {
-            send_if_supported(to, Rule::LogRepair, &PeerMessage::Repair(message), peers);
+            peers.send_if_supported(to, Rule::LogRepair, &PeerMessage::Repair(message));
         }
         if std::mem::replace(&mut repair.was_incomplete, lost_end.is_some()) && lost_end.is_none() {
             notices.push(Notice::LogRepaired);

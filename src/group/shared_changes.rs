@@ -10,7 +10,6 @@ use quorate_raft::NodeId;
 use quorate_replica::RequestNumber;
 use quorate_store::{Rule, Value};
 
-use crate::group::send_if_supported;
 use crate::peers::{PeerMessage, Peers};
 use crate::{ClientBatch, ClusterView, ConnectionId, Group};
 
@@ -49,7 +48,7 @@ impl Group {
     pub(crate) fn send_shards(&self, to: NodeId, peers: &mut Peers) {
         if let Some(digest) = self.known_shards() {
             let message = PeerMessage::Shards(self.replica.status().applied, digest);
-            send_if_supported(to, Rule::ShardsInResponses, &message, peers);
+            peers.send_if_supported(to, Rule::ShardsInResponses, &message);
         }
     }
 

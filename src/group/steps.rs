@@ -42,6 +42,14 @@ impl Group {
         self.replica.has_applied_term() && target <= Some(self.status().applied)
     }
 
+    /// Whether the membership lacks this node because it precedes the entry that adds this data directory. A
+    /// removal in it is that of an earlier member with the same id.
+    pub(crate) fn is_joining(&self, peers: &Peers) -> bool {
+        let identities = &peers.identities;
+        let is_earlier = |index| index < identities.stored_first_entry() || identities.has_lost_disk();
+        self.replica.removed_at(self.id()).is_some_and(is_earlier)
+    }
+
     /// Whether [`Group::apply`] may have commands to execute, and so may take long.
     pub fn has_commands(&self) -> bool {
         self.replica.may_execute()
@@ -183,7 +191,8 @@ impl Group {
         };
         (shared.members, shared.members_for_tls) = (members(false), members(true));
         self.configure(&ids);
-        let was_removed = std::mem::replace(&mut shared.is_removed, self.replica.is_removed());
+        let was_removed = shared.is_removed;
+        shared.is_removed = self.replica.is_removed() && (was_removed || !self.is_joining(peers));
         // A new member is not in its own configuration at first: the leader sends it a snapshot from before
         // it was added.
         let is_new = peers.identities.own_added_by().is_none() && self.replica.status().leader.is_some();

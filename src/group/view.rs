@@ -384,9 +384,7 @@ impl ClusterView<'_> {
 
     /// Asks another node for its report for the dashboard, unless its release cannot send one.
     pub fn request_report(&mut self, from: NodeId) {
-        if self.peers.supports(from, Rule::DashboardReports) {
-            self.peers.send(from, &PeerMessage::ReportRequest);
-        }
+        self.peers.send_if_supported(from, Rule::DashboardReports, &PeerMessage::ReportRequest);
     }
 
     /// Sends the report of this node to a node that has requested it.
@@ -426,7 +424,7 @@ impl ClusterView<'_> {
 
     /// Sends a message, and returns whether that was possible.
     pub fn send_about_clients(&mut self, to: NodeId, message: ClientsMessage) -> bool {
-        self.peers.supports(to, Rule::ListenerRoles) && self.peers.send(to, &PeerMessage::Clients(message))
+        self.peers.send_if_supported(to, Rule::ListenerRoles, &PeerMessage::Clients(message))
     }
 
     /// The number of this node's clients that wait for an element.

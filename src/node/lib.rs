@@ -176,8 +176,7 @@ impl Node {
         };
         node.peers.identities.versions = NodeVersions { supported: setup.versions, active };
         (node.group.silence, node.group.integrity) = (silence, integrity);
-        let [high, low, ..] = node.parts().1.key_for_shards().sign(&"tag of the secret").to_bytes();
-        node.shared.process.secret_tag = u16::from_be_bytes([high, low]);
+        node.shared.process.secret_tag = node.parts().1.key_for_shards().tag();
         node.ports.redis.first_password = setup.first_password;
         // Only the first turn knows whether the log has lost entries.
         (node.peers.identities.keeps_records, node.group.output.members_changed) = (true, true);

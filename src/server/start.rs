@@ -120,10 +120,7 @@ impl Options {
 /// The line of INFO that shows how far a change of the secret has got. Like `peer_secret_tag`, it has only
 /// 16 bits of a MAC for each secret.
 fn secrets_field(secrets: &[u8]) -> String {
-    let tag = |secret| {
-        let [high, low, ..] = ClusterKey::new(BETWEEN_SHARDS, secret).sign(&"tag of the secret").to_bytes();
-        format!("{high:02x}{low:02x}")
-    };
+    let tag = |secret| format!("{:04x}", ClusterKey::new(BETWEEN_SHARDS, secret).tag());
     let tags: Vec<String> = secrets.split(|byte| *byte == b'\n').map(tag).collect();
     format!("peer_secret_file_of_node:{}\r\n", tags.join("+"))
 }

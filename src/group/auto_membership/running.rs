@@ -12,7 +12,6 @@ use super::inquirer::Inquirer;
 use super::message::{Answer, Formatted, INQUIRIES, Inquiry, OTHER_CLUSTER};
 use super::waiting::Waiting;
 use crate::Notice;
-use crate::group::send_if_supported;
 use crate::peers::{PeerMessage, Peers};
 
 /// After how many election timeouts without a leader a node asks. Most elections end earlier.
@@ -49,11 +48,10 @@ impl AutoMembership {
     /// Answers the inquiries that have arrived, and takes the next steps of this node.
     pub fn turn(&mut self, now: Now, replica: &mut Replica, peers: &mut Peers) {
         for peer in peers.connected.clone() {
-            send_if_supported(
+            peers.send_if_supported(
                 peer,
                 Rule::Rosters,
                 &PeerMessage::Listed(self.list().unwrap_or_default()),
-                peers,
             );
         }
         for (connection, bytes) in std::mem::take(&mut peers.inquiries.received) {

@@ -213,7 +213,7 @@ impl Group {
         if std::mem::take(&mut integrity.must_report) || is_old || *last != report {
             for peer in self.replica.peers() {
                 let message = message_for(peer, report.clone(), peers);
-                crate::group::send_if_supported(peer, Rule::ComparableDigests, &message, peers);
+                peers.send_if_supported(peer, Rule::ComparableDigests, &message);
             }
             integrity.sent = (report, now);
         }

@@ -46,8 +46,7 @@ impl PeerAddresses {
     }
 
     /// Replaces the addresses from the configuration of the cluster.
-    pub(super) fn configure(&mut self, membership: &Membership) {
-        let roster = Roster::of(membership);
+    pub(super) fn configure(&mut self, membership: &Membership, roster: &Roster) {
         let founders = roster.addresses().filter(|(id, _)| !self.from_settings.contains_key(id));
         let texts = founders.chain(membership.members().iter().map(|member| (member.id, &*member.note)));
         self.from_membership =
@@ -115,7 +114,8 @@ mod tests {
         let (node, secure) = (NodeId(4), address("tls:old:2"));
         let mut addresses = PeerAddresses::new(&[(node, secure.clone())]);
         let add = Change::Add { id: node, note: "tcp:old:1".into() };
-        addresses.configure(&Membership::of_voters(&[NodeId(1)]).with_change(&add, Index(1)));
+        addresses
+            .configure(&Membership::of_voters(&[NodeId(1)]).with_change(&add, Index(1)), &Roster::default());
         assert_eq!(addresses.next(node, &secure), Some(secure.clone()));
         addresses.record(node, "tls:new:2");
         assert_eq!(addresses.next(node, &secure), Some(address("tls:new:2")));
@@ -130,7 +130,7 @@ mod tests {
         let moved = |id| (id == NodeId(3)).then(|| "unix:/moved".into());
         roster.name_addresses(&membership, moved, |_| Some("unix:/of-next-leader".into()));
         let mut addresses = PeerAddresses::new(&[(NodeId(1), unix("/settings"))]);
-        addresses.configure(&membership.with_note(&roster.to_note()));
+        addresses.configure(&membership, &Roster::of(&membership.clone().with_note(&roster.to_note())));
         for (id, only) in [(1, "/settings"), (2, "/first"), (3, "/moved")] {
             assert_eq!(Vec::from_iter(addresses.all(NodeId(id))), [&unix(only)]);
         }
@@ -142,7 +142,7 @@ mod tests {
         let add = |id| Change::Add { id: NodeId(id), note: "unix:/listed".into() };
         let membership = Membership::of_voters(&[NodeId(3)]).with_change(&add(1), Index(1));
         let mut addresses = PeerAddresses::new(&[(NodeId(1), unix("/settings"))]);
-        addresses.configure(&membership.with_change(&add(2), Index(2)));
+        addresses.configure(&membership.with_change(&add(2), Index(2)), &Roster::default());
         for id in [1, 2, 3] {
             assert!(addresses.record(NodeId(id), "unix:/announced"));
             assert!(!addresses.record(NodeId(id), "unix:/announced"), "it is known already");

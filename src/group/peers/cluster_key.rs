@@ -71,6 +71,12 @@ impl ClusterKey {
         Mac(tag.as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
 
+    /// 16 bits of a MAC, by which operators and tools compare secrets without learning them.
+    pub fn tag(&self) -> u16 {
+        let Mac([high, low, ..]) = self.sign(&"tag of the secret");
+        u16::from_be_bytes([high, low])
+    }
+
     /// Whether the sender of this MAC knows one of the secrets.
     pub fn verify(&self, statement: &impl Serialize, mac: Mac) -> bool {
         let bytes = codec::encode(&(self.cluster, statement));

@@ -1,91 +1,140 @@
 //! What each node has announced from its settings, this node included. It does so on each new connection.
 //!
-//! The addresses for clients last as long as the membership, because clients also learn of nodes that are
-//! down. The setting `peers` counts while its sender is connected, which can begin before its membership.
-
-use std::collections::BTreeMap;
+//! A record lasts while its node is a peer or connected. Clients also learn of members that are down, and a
+//! connection can begin before a membership, or outlast one. Invalid announcements are ignored.
 
 use quorate_base::limits::{CLIENT_ADDRESS_BYTES_MAX, REPLICAS_MAX};
+use quorate_commands::SentinelAddresses;
 use quorate_raft::NodeId;
+use quorate_store::Rule;
 
-use super::client_addresses::ClientAddresses;
+use super::{ClientAddresses, PeerMessage, Peers};
+use crate::Notice;
 
 #[derive(Debug, Default)]
-struct Contact {
+pub(super) struct Contact {
     clients: Option<ClientAddresses>,
     /// If its listeners have roles: where clients in Sentinel mode reach the keys, and the Sentinel.
     sentinel: Option<[ClientAddresses; 2]>,
     etcd_url: Box<str>,
     /// The setting `peers`, if the node has `auto-membership`.
-    list: Option<Vec<NodeId>>,
+    pub(super) list: Option<Vec<NodeId>>,
     /// Whether the operator was told that its address for nodes is unknown.
     is_reported: bool,
 }
 
-/// One record for each node. Invalid announcements are ignored.
-#[derive(Debug)]
-pub(super) struct Contacts(BTreeMap<NodeId, Contact>);
+impl Contact {
+    pub(super) fn new(clients: ClientAddresses, etcd_url: Box<str>) -> Contact {
+        Contact { clients: Some(clients), etcd_url, ..Contact::default() }
+    }
+}
 
-impl Contacts {
-    pub(super) fn new(own: NodeId, clients: ClientAddresses, etcd_url: Box<str>) -> Contacts {
-        Contacts([(own, Contact { clients: Some(clients), etcd_url, ..Contact::default() })].into())
+impl Peers {
+    /// Where clients reach a node, with or without TLS; empty if that is unknown.
+    pub fn client_address(&self, id: NodeId, uses_tls: bool) -> Box<str> {
+        let addresses = self.contacts.get(&id).and_then(|contact| contact.clients.as_ref());
+        addresses.map_or("", |addresses| addresses.for_client(uses_tls)).into()
     }
 
-    /// Returns whether something has changed.
-    pub(super) fn set_clients(&mut self, id: NodeId, addresses: ClientAddresses) -> bool {
-        let contact = self.0.entry(id).or_default();
+    /// Where clients in Sentinel mode reach a node whose listeners have roles.
+    pub fn sentinel_addresses(&self, id: NodeId, uses_tls: bool) -> Option<SentinelAddresses> {
+        let addresses = self.contacts.get(&id)?.sentinel.as_ref()?;
+        let [server, sentinel] = addresses.each_ref().map(|it| it.for_client(uses_tls).into());
+        Some(SentinelAddresses { server, sentinel })
+    }
+
+    /// The URL of the etcd port of a node; empty if it has none, or if that is unknown.
+    pub(crate) fn etcd_url(&self, id: NodeId) -> &str {
+        self.contacts.get(&id).map_or("", |contact| &contact.etcd_url)
+    }
+
+    /// The setting `peers` of a node that is connected, and has `auto-membership`.
+    pub(crate) fn list_of(&self, id: NodeId) -> Option<&[NodeId]> {
+        self.contacts.get(&id)?.list.as_deref().filter(|_| self.incoming.is_connected(id))
+    }
+
+    /// A node of an earlier release has announced its only address for clients. Returns whether that is new.
+    pub fn set_client_address(&mut self, id: NodeId, address: Box<str>) -> bool {
+        self.set_client_addresses(id, ClientAddresses::single(address))
+    }
+
+    /// A node has announced its addresses for clients. Returns whether they are new, and those of a peer.
+    pub fn set_client_addresses(&mut self, id: NodeId, addresses: ClientAddresses) -> bool {
+        let Some(contact) = self.contact(id) else { return false };
         // If its listeners still have roles, the next message says so.
         let had_roles = contact.sentinel.take().is_some();
-        are_valid(&addresses) && contact.clients.replace(addresses) != contact.clients || had_roles
+        let is_new = are_valid(&addresses) && contact.clients.as_ref() != Some(&addresses);
+        if is_new {
+            contact.clients = Some(addresses);
+        }
+        (is_new || had_roles) && self.identities.is_peer(id)
     }
 
-    pub(super) fn set_sentinel(&mut self, id: NodeId, addresses: [ClientAddresses; 2]) {
-        if addresses.iter().all(are_valid) {
-            self.0.entry(id).or_default().sentinel = Some(addresses);
+    /// Sets where clients in Sentinel mode reach the keys of a node, and its Sentinel.
+    pub fn set_sentinel_addresses(&mut self, id: NodeId, addresses: [ClientAddresses; 2]) {
+        if let Some(contact) = self.contact(id).filter(|_| addresses.iter().all(are_valid)) {
+            contact.sentinel = Some(addresses);
         }
     }
 
-    pub(super) fn set_etcd_url(&mut self, id: NodeId, url: Box<str>) {
-        if is_address(&url) {
-            self.0.entry(id).or_default().etcd_url = url;
+    /// A node has announced the URL of its etcd port.
+    pub fn set_etcd_url(&mut self, id: NodeId, url: Box<str>) {
+        if let Some(contact) = self.contact(id).filter(|_| is_address(&url)) {
+            contact.etcd_url = url;
         }
     }
 
-    /// An empty list stands for none.
-    pub(super) fn set_list(&mut self, id: NodeId, nodes: Vec<NodeId>) {
-        self.0.entry(id).or_default().list = (1..=REPLICAS_MAX).contains(&nodes.len()).then_some(nodes);
+    /// Handles [`PeerMessage::Listed`]. An empty list stands for none.
+    pub(crate) fn record_list(&mut self, from: NodeId, nodes: Vec<NodeId>) {
+        if let Some(contact) = self.contact(from) {
+            contact.list = (1..=REPLICAS_MAX).contains(&nodes.len()).then_some(nodes);
+        }
+        self.has_roster_news = true;
     }
 
-    /// Records that no address for nodes is known. Returns whether the operator has yet to be told.
-    pub(super) fn record_missing_address(&mut self, id: NodeId) -> bool {
-        !std::mem::replace(&mut self.0.entry(id).or_default().is_reported, true)
-    }
-
-    pub(super) fn retain(
-        &mut self,
-        is_member: impl Fn(NodeId) -> bool,
-        is_connected: impl Fn(NodeId) -> bool,
-    ) {
-        self.0.retain(|id, _| is_member(*id) || is_connected(*id));
-        for (_, contact) in self.0.iter_mut().filter(|(id, _)| !is_member(**id)) {
-            *contact = Contact { list: contact.list.take(), ..Contact::default() };
+    /// Tells the operator once that the address of a peer is unknown.
+    pub(super) fn report_missing_address(&mut self, id: NodeId) {
+        if let Some(contact) = self.contact(id).filter(|contact| !contact.is_reported) {
+            contact.is_reported = true;
+            self.notices.push(Notice::NoAddress { of: id });
         }
     }
 
-    pub(super) fn clients(&self, id: NodeId) -> Option<&ClientAddresses> {
-        self.0.get(&id)?.clients.as_ref()
+    /// Tells another node where clients reach this one.
+    pub(super) fn send_contact(&mut self, to: NodeId) {
+        let own = &self.contacts[&self.id];
+        let (clients, sentinel) = (own.clients.clone().unwrap_or_default(), own.sentinel.clone());
+        if self.supports(to, Rule::SeveralClientAddresses) {
+            self.send(to, &PeerMessage::ClientAddresses(clients));
+        } else {
+            self.send_if_supported(
+                to,
+                Rule::NodeAnnouncements,
+                &PeerMessage::ClientAddress(clients.first().into()),
+            );
+        }
+        if let Some([server, sentinel]) = sentinel {
+            self.send_if_supported(
+                to,
+                Rule::ListenerRoles,
+                &PeerMessage::SentinelAddresses(server, sentinel),
+            );
+        }
+        let url = self.etcd_url(self.id).into();
+        self.send_if_supported(to, Rule::NodeAnnouncements, &PeerMessage::EtcdUrl(url));
     }
 
-    pub(super) fn sentinel(&self, id: NodeId) -> Option<&[ClientAddresses; 2]> {
-        self.0.get(&id)?.sentinel.as_ref()
+    pub(super) fn forget_contacts(&mut self) {
+        let contacts = std::mem::take(&mut self.contacts);
+        self.contacts = contacts.into_iter().filter(|(id, _)| self.needs_contact(*id)).collect();
     }
 
-    pub(super) fn etcd_url(&self, id: NodeId) -> &str {
-        self.0.get(&id).map_or("", |contact| &contact.etcd_url)
+    fn needs_contact(&self, id: NodeId) -> bool {
+        id == self.id || self.identities.is_peer(id) || self.incoming.is_connected(id)
     }
 
-    pub(super) fn list(&self, id: NodeId) -> Option<&[NodeId]> {
-        self.0.get(&id)?.list.as_deref()
+    fn contact(&mut self, id: NodeId) -> Option<&mut Contact> {
+        self.needs_contact(id).then(|| self.contacts.entry(id).or_default())
     }
 }
 
@@ -97,23 +146,4 @@ fn are_valid(addresses: &ClientAddresses) -> bool {
 /// reply.
 fn is_address(text: &str) -> bool {
     text.len() <= CLIENT_ADDRESS_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_graphic())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses_end_with_the_membership_and_a_list_can_precede_it() {
-        let mut contacts = Contacts::new(NodeId(1), ClientAddresses::default(), "".into());
-        let node = NodeId(2);
-        let set = |text: &str| contacts.set_clients(node, ClientAddresses::single(text.into()));
-        assert_eq!(["a:1", "a:1", "a b:1", "b:1"].map(set), [true, false, false, true]);
-        contacts.set_list(node, vec![node]);
-        for (is_member, is_connected) in [(true, false), (false, true), (false, false)] {
-            contacts.retain(|_| is_member, |_| is_connected);
-            assert_eq!(contacts.clients(node).is_some(), is_member);
-            assert_eq!(contacts.list(node).is_some(), is_member || is_connected);
-        }
-    }
 }

@@ -35,8 +35,10 @@ pub(crate) mod message;
 mod outbox;
 mod outgoing;
 mod output_limit;
+#[cfg(test)]
+mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use addresses::PeerAddresses;
@@ -44,7 +46,7 @@ pub use busy::BusyHeartbeats;
 pub use client_addresses::ClientAddresses;
 pub use clients_message::{ClientsAnswer, ClientsMessage, ClientsQuestion};
 pub use cluster_key::{BETWEEN_SHARDS, ClusterKey, Mac};
-use contacts::Contacts;
+use contacts::Contact;
 use handshake::Greeting;
 pub use identities::{Hello, PeerIdentities, Process, Rejection};
 pub use incoming::Caller;
@@ -61,7 +63,6 @@ use quorate_base::limits::{PEER_OUTPUT_RESERVE_BYTES, READ_BYTES_PER_TURN};
 use quorate_base::prng::Prng;
 use quorate_base::small_map::SmallMap;
 use quorate_base::time::{Instant, Span};
-use quorate_commands::SentinelAddresses;
 use quorate_net::Address;
 use quorate_raft::{Index, Membership, Message, NodeId, Term};
 use quorate_store::{ClusterVersion, Rule, SupportedVersions};
@@ -121,7 +122,7 @@ pub struct Peers {
     /// The address at which the other nodes reach this node; empty if the settings do not contain it.
     own_address: Box<str>,
     addresses: PeerAddresses,
-    contacts: Contacts,
+    contacts: BTreeMap<NodeId, Contact>,
     /// Whether the members, their directories or their lists have changed since a leader has last compared
     /// them with the roster.
     pub(crate) has_roster_news: bool,
@@ -168,7 +169,7 @@ impl Peers {
             id,
             own_address: own.map_or_else(Box::default, |(_, address)| address.to_string().into()),
             addresses: PeerAddresses::new(&addresses),
-            contacts: Contacts::new(id, settings.client_addresses, settings.etcd_url),
+            contacts: [(id, Contact::new(settings.client_addresses, settings.etcd_url))].into(),
             has_roster_news: true,
             timeouts,
             outgoing: SmallMap::default(),
@@ -216,53 +217,6 @@ impl Peers {
         rejecting.map(|(id, outgoing)| (id, &outgoing.address))
     }
 
-    /// Handles [`PeerMessage::Listed`].
-    pub(crate) fn record_list(&mut self, from: NodeId, nodes: Vec<NodeId>) {
-        self.contacts.set_list(from, nodes);
-        self.has_roster_news = true;
-    }
-
-    fn forget_contacts(&mut self) {
-        let is_member = |id| id == self.id || self.identities.is_peer(id);
-        self.contacts.retain(is_member, |id| self.incoming.is_connected(id));
-    }
-
-    /// The setting `peers` of a node that is connected, and has `auto-membership`.
-    pub(crate) fn list_of(&self, id: NodeId) -> Option<&[NodeId]> {
-        self.contacts.list(id).filter(|_| self.incoming.is_connected(id))
-    }
-
-    /// Where clients reach a node, with or without TLS; empty if that is unknown.
-    pub fn client_address(&self, id: NodeId, uses_tls: bool) -> Box<str> {
-        self.contacts.clients(id).map_or("", |addresses| addresses.for_client(uses_tls)).into()
-    }
-
-    /// Where clients in Sentinel mode reach a node whose listeners have roles.
-    pub fn sentinel_addresses(&self, id: NodeId, uses_tls: bool) -> Option<SentinelAddresses> {
-        let addresses = self.contacts.sentinel(id)?;
-        let [server, sentinel] = addresses.each_ref().map(|it| it.for_client(uses_tls).into());
-        Some(SentinelAddresses { server, sentinel })
-    }
-
-    /// Sets those addresses for this node or another member: for its keys, and for its Sentinel.
-    pub fn set_sentinel_addresses(&mut self, id: NodeId, addresses: [ClientAddresses; 2]) {
-        if id == self.id || self.identities.is_peer(id) {
-            self.contacts.set_sentinel(id, addresses);
-        }
-    }
-
-    /// The URL of the etcd port of a node; empty if it has none, or if that is unknown.
-    pub(super) fn etcd_url(&self, id: NodeId) -> &str {
-        self.contacts.etcd_url(id)
-    }
-
-    /// A member has announced the URL of its etcd port.
-    pub fn set_etcd_url(&mut self, id: NodeId, url: Box<str>) {
-        if self.identities.is_peer(id) {
-            self.contacts.set_etcd_url(id, url);
-        }
-    }
-
     /// The id of the cluster.
     pub(super) fn cluster(&self) -> ClusterId {
         self.key.cluster
@@ -286,24 +240,13 @@ impl Peers {
         self.key.verify(statement, mac)
     }
 
-    /// A member of an earlier release has announced its only address for clients. Returns whether that is
-    /// new.
-    pub fn set_client_address(&mut self, id: NodeId, address: Box<str>) -> bool {
-        self.set_client_addresses(id, ClientAddresses::single(address))
-    }
-
-    /// A member has announced its addresses for clients. Returns whether they are new.
-    pub fn set_client_addresses(&mut self, id: NodeId, addresses: ClientAddresses) -> bool {
-        self.identities.is_peer(id) && self.contacts.set_clients(id, addresses)
-    }
-
     /// Applies a configuration of the cluster: keeps a connection to each of `peers`, and to other nodes only
     /// while they are connected to this node. Also checks which incoming connections are still allowed.
     pub fn configure(&mut self, now: Instant, peers: &[NodeId], membership: &Membership) {
         let own_added_by_before = self.identities.own_added_by();
         self.has_roster_news = true;
-        self.addresses.configure(membership);
         self.storing.extend(self.identities.configure(peers, membership));
+        self.addresses.configure(membership, self.identities.roster());
         self.forget_contacts();
         if self.identities.own_added_by() != own_added_by_before {
             self.repeat_hellos();
@@ -314,11 +257,7 @@ impl Peers {
             match self.addresses.find(*id) {
                 Some(address) => self.connect(now, *id, address),
                 None if self.outgoing.contains_key(*id) => {}
-                None => {
-                    if self.contacts.record_missing_address(*id) {
-                        self.notices.push(Notice::NoAddress { of: *id });
-                    }
-                }
+                None => self.report_missing_address(*id),
             }
         }
         self.close_unneeded();
@@ -565,7 +504,7 @@ impl Peers {
         }
         for hello in changes.accepted.values() {
             self.accepted.push(hello.from);
-            self.contacts.set_list(hello.from, Vec::new());
+            self.contacts.entry(hello.from).or_default().list = None;
             self.forget_contacts();
             let is_new = self.addresses.record(hello.from, &hello.address);
             if is_new {
@@ -645,20 +584,7 @@ impl Peers {
 
     /// Sends a node the addresses of the others, and where clients reach this node.
     pub(super) fn send_addresses(&mut self, to: NodeId) {
-        let own = self.contacts.clients(self.id).cloned().unwrap_or_default();
-        if self.supports(to, Rule::SeveralClientAddresses) {
-            self.send(to, &PeerMessage::ClientAddresses(own));
-        } else if self.supports(to, Rule::NodeAnnouncements) {
-            self.send(to, &PeerMessage::ClientAddress(own.first().into()));
-        }
-        if let Some([server, sentinel]) = self.contacts.sentinel(self.id).cloned()
-            && self.supports(to, Rule::ListenerRoles)
-        {
-            self.send(to, &PeerMessage::SentinelAddresses(server, sentinel));
-        }
-        if self.supports(to, Rule::NodeAnnouncements) {
-            self.send(to, &PeerMessage::EtcdUrl(self.etcd_url(self.id).into()));
-        }
+        self.send_contact(to);
         for (id, address) in self.addresses.known() {
             if id != to {
                 self.send(to, &PeerMessage::Address(id, address.to_string().into()));
@@ -736,6 +662,11 @@ impl Peers {
             outgoing.outbox.push(outgoing.version, cluster, message);
         }
         has_room
+    }
+
+    /// Like [`Peers::send`], unless the release of that node does not know the message.
+    pub(crate) fn send_if_supported(&mut self, to: NodeId, rule: Rule, message: &PeerMessage) -> bool {
+        self.supports(to, rule) && self.send(to, message)
     }
 
     /// Sends a short message if the node is connected. Unlike [`Peers::send`], this also works when too much
@@ -872,187 +803,4 @@ fn replied_to(message: &PeerMessage) -> Option<Instant> {
 /// Encodes a message in the form that all releases understand, and appends it to the output.
 fn encode(buffers: &mut Buffers, cluster: ClusterId, message: &PeerMessage) {
     append_frame(buffers.output(), cluster, |buffer| codec::encode_into(message, buffer));
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use quorate_base::identity::Incarnation;
-
-    use super::*;
-
-    /// Node 4, whose settings contain no addresses. Node 1 is the only other member.
-    fn joined_node(key: &ClusterKey) -> Peers {
-        let (founder, joined) = (NodeId(1), NodeId(4));
-        let settings = PeerSettings {
-            key: key.clone(),
-            cluster_name: "quorate".into(),
-            id: joined,
-            client_addresses: ClientAddresses::default(),
-            etcd_url: Box::default(),
-            identities: PeerIdentities::new(joined, Incarnation(1), false, BTreeMap::new()),
-            process: Process { number: 1, pid: 1 },
-            addresses: Vec::new(),
-            election_timeout: Span::milliseconds(1_000),
-        };
-        let mut peers = Peers::new(settings, 1);
-        peers.configure(Instant(0), &[founder], &Membership::of_voters(&[founder]));
-        peers
-    }
-
-    /// The first message of node 1, which is at `unix:/founder`.
-    fn greeting(key: &ClusterKey) -> Greeting {
-        let mut caller = PeerIdentities::new(NodeId(1), Incarnation(2), true, BTreeMap::new());
-        caller.configure(&[], &Membership::of_voters(&[NodeId(1)]));
-        let hello = caller.hello(NodeId(4), Process { number: 2, pid: 2 }, "unix:/founder");
-        Greeting::new(hello, 3, key)
-    }
-
-    /// The connection that node 1 opens.
-    const CALLER: ConnectionId = ConnectionId(2);
-
-    /// Receives and processes a message of node 1.
-    fn receive(peers: &mut Peers, message: &PeerMessage) {
-        let mut bytes = Vec::new();
-        append_frame(&mut bytes, peers.cluster(), |buffer| codec::encode_into(message, buffer));
-        peers.receive(CALLER, &bytes, Received::All);
-        peers.turn(Instant(0), &mut |_, message| panic!("{message:?}"));
-    }
-
-    /// The addresses to which this node connects now.
-    fn open_connections(peers: &mut Peers) -> Vec<String> {
-        peers.open_connections(Instant(0), &mut || ConnectionId(1));
-        let actions = std::mem::take(&mut peers.actions).into_iter();
-        let addresses = actions.filter_map(|action| match action {
-            Action::Connect(_, address) => Some(address.to_string()),
-            _ => None,
-        });
-        addresses.collect()
-    }
-
-    /// A leader that joined later may not know the address of a founder, and the founder may not know the
-    /// leader. Then neither would ever connect to the other one.
-    #[test]
-    fn a_member_without_an_address_is_connected_when_another_node_has_sent_its_address() {
-        let mut peers = joined_node(&ClusterKey::new(ClusterId(7), b""));
-        assert!(open_connections(&mut peers).is_empty());
-        peers.record_addresses(Instant(0), vec![(NodeId(1), "unix:/founder".into())]);
-        assert_eq!(open_connections(&mut peers), ["unix:/founder"]);
-    }
-
-    #[test]
-    fn an_address_that_does_not_answer_is_reported_once() {
-        let mut peers = joined_node(&ClusterKey::new(ClusterId(7), b""));
-        peers.record_addresses(Instant(0), vec![(NodeId(1), "unix:/silent".into())]);
-        peers.notices.clear();
-        for second in 0..60 {
-            let now = Instant(0) + Span::milliseconds(second * 1_000);
-            peers.open_connections(now, &mut || ConnectionId(1));
-        }
-        let [Notice::Disconnected { cause, .. }] = &peers.notices[..] else { panic!("{:?}", peers.notices) };
-        assert_eq!(cause, "no answer");
-    }
-
-    #[test]
-    fn each_cause_of_an_outage_is_reported_once() {
-        let mut peers = joined_node(&ClusterKey::new(ClusterId(7), b""));
-        peers.record_addresses(Instant(0), vec![(NodeId(1), "unix:/founder".into())]);
-        peers.notices.clear();
-        let causes = ["refused", "refused", "the certificate has expired", "refused"];
-        for (attempt, cause) in (0..).zip(causes) {
-            let now = Instant(0) + Span::milliseconds(attempt * 10_000);
-            peers.open_connections(now, &mut || ConnectionId(1));
-            peers.disconnected(now, ConnectionId(1), cause);
-        }
-        let [Notice::Disconnected { cause: first, .. }, Notice::Disconnected { cause: second, .. }] =
-            &peers.notices[..]
-        else {
-            panic!("{:?}", peers.notices)
-        };
-        assert_eq!([first, second], ["refused", "the certificate has expired"]);
-    }
-
-    #[test]
-    fn a_node_that_accepts_this_one_after_a_rejection_is_reported_as_connected() {
-        let key = ClusterKey::new(ClusterId(7), b"");
-        let mut peers = joined_node(&key);
-        peers.record_addresses(Instant(0), vec![(NodeId(1), "unix:/founder".into())]);
-        peers.notices.clear();
-        let at = |second: u64| Instant(0) + Span::milliseconds(second * 1_000);
-        let connect = |peers: &mut Peers, second| {
-            peers.open_connections(at(second), &mut || ConnectionId(1));
-            peers.opened(at(second), ConnectionId(1));
-        };
-        let respond = |peers: &mut Peers, second, message: &PeerMessage| {
-            let mut bytes = Vec::new();
-            append_frame(&mut bytes, key.cluster, |buffer| codec::encode_into(message, buffer));
-            peers.receive(ConnectionId(1), &bytes, Received::All);
-            peers.turn(at(second), &mut |_, message| panic!("{message:?}"));
-        };
-        connect(&mut peers, 0);
-        respond(&mut peers, 0, &PeerMessage::Rejected("no".into()));
-        connect(&mut peers, 10);
-        let hello = peers.buffers(ConnectionId(1)).expect("it is open").unsent().to_vec();
-        let mut stream = handshake::PeerStream::default();
-        stream.parse(&hello, &key, &mut |_, message| panic!("{message:?}")).expect("it is valid");
-        let greeting = stream.greeting().expect("it was just parsed");
-        respond(&mut peers, 10, &greeting.challenge(&key, 5, ClusterVersion::default()));
-        assert_eq!((peers.notices.len(), peers.deadline()), (1, Some(at(12))), "it may be rejected again");
-        peers.open_connections(at(12), &mut || ConnectionId(2));
-        assert_eq!(peers.deadline(), None);
-        peers.disconnected(at(20), ConnectionId(1), "reset");
-        let texts: Vec<String> = peers.notices.iter().map(ToString::to_string).collect();
-        let wanted = [
-            "node 1 at unix:/founder rejects this node: no",
-            "connected to node 1 at unix:/founder",
-            "lost the connection to node 1 at unix:/founder: reset",
-        ];
-        assert_eq!(texts, wanted);
-    }
-
-    /// A node of another cluster also sends a rejection, but in a frame that this node does not accept.
-    #[test]
-    fn the_log_says_which_of_two_nodes_has_rejected_the_other() {
-        for (cluster, is_rejected) in [(7, true), (8, false)] {
-            let mut peers = joined_node(&ClusterKey::new(ClusterId(7), b""));
-            peers.record_addresses(Instant(0), vec![(NodeId(1), "unix:/founder".into())]);
-            open_connections(&mut peers);
-            peers.opened(Instant(0), ConnectionId(1));
-            peers.notices.clear();
-            let (rejection, mut bytes) = (PeerMessage::Rejected("no".into()), Vec::new());
-            append_frame(&mut bytes, ClusterId(cluster), |buffer| codec::encode_into(&rejection, buffer));
-            peers.receive(ConnectionId(1), &bytes, Received::All);
-            peers.turn(Instant(0), &mut |_, message| panic!("{message:?}"));
-            let [notice] = &peers.notices[..] else { panic!("{:?}", peers.notices) };
-            assert_eq!(matches!(notice, Notice::RejectedBy { .. }), is_rejected, "{notice}");
-        }
-    }
-
-    /// Anyone who has seen a hello can send it again.
-    #[test]
-    fn a_caller_that_repeats_its_hello_without_reading_is_disconnected() {
-        let key = ClusterKey::new(ClusterId(7), b"");
-        let mut peers = joined_node(&key);
-        peers.accept(CALLER);
-        (0..100).for_each(|_| receive(&mut peers, &PeerMessage::Hello(greeting(&key))));
-        assert!(peers.buffers(CALLER).is_none());
-    }
-
-    /// A process with a copied data directory sends the hello of the original node, and its own address.
-    #[test]
-    fn only_accepted_callers_are_connected_by_the_address_in_their_hello() {
-        let key = ClusterKey::new(ClusterId(7), b"");
-        let (mut peers, greeting) = (joined_node(&key), greeting(&key));
-        peers.accept(CALLER);
-        receive(&mut peers, &PeerMessage::Hello(greeting.clone()));
-        assert!(open_connections(&mut peers).is_empty());
-        let sent = peers.buffers(CALLER).expect("it is open").unsent().to_vec();
-        let responses = handshake::Responses::parse(&sent, key.cluster).expect("it is a challenge");
-        let answer = greeting.answer(&key, responses.challenges[0]).expect("it is genuine");
-        receive(&mut peers, &answer);
-        peers.identities_stored(&Ok(()));
-        peers.turn(Instant(0), &mut |_, message| panic!("{message:?}"));
-        assert_eq!(open_connections(&mut peers), ["unix:/founder"]);
-    }
 }

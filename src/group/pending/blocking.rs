@@ -31,7 +31,7 @@ use quorate_store::{BlockingEvent, Rule, Value};
 use super::outcome::{Outcome, UNCERTAIN};
 use super::state::{End, Pending, RequestState};
 use super::table::PendingRequests;
-use crate::group::{Group, send_if_supported};
+use crate::group::Group;
 use crate::peers::{PeerMessage, Peers};
 use crate::request::{ClientBatch, Requester};
 
@@ -217,7 +217,7 @@ impl Group {
         }
         let (message, leader) = (PeerMessage::Cancelled(cancelled), self.replica.status().leader);
         for node in self.replica.peers().into_iter().filter(|node| Some(*node) != leader) {
-            send_if_supported(node, Rule::CancellationReports, &message, peers);
+            peers.send_if_supported(node, Rule::CancellationReports, &message);
         }
     }
 

@@ -23,7 +23,7 @@ use quorate_wire::resp::errors::NO_LEADER;
 use super::outcome::{BEHIND, NO_ANSWER, UNCERTAIN};
 use super::state::{End, Pending, RequestState};
 use super::table::PendingRequests;
-use crate::group::{Group, send_if_supported};
+use crate::group::Group;
 use crate::peers::{PeerMessage, Peers};
 use crate::request::{CatchUp, Requester};
 use crate::standing::Duty;
@@ -252,7 +252,7 @@ impl Group {
         self.pending.next_notice = now + self.pending.timeout.divided(NOTICES_PER_TIMEOUT);
         if std::mem::take(&mut self.pending.has_waited) && self.leads() {
             for node in self.replica.peers() {
-                send_if_supported(node, Rule::ExecutingNotices, &PeerMessage::Executing, peers);
+                peers.send_if_supported(node, Rule::ExecutingNotices, &PeerMessage::Executing);
             }
         }
         let mut forwarded: BTreeMap<NodeId, Vec<RequestNumber>> = BTreeMap::new();
@@ -266,7 +266,7 @@ impl Group {
             }
         }
         for (node, numbers) in forwarded {
-            send_if_supported(node, Rule::ForwardingProgress, &PeerMessage::InProgress(numbers), peers);
+            peers.send_if_supported(node, Rule::ForwardingProgress, &PeerMessage::InProgress(numbers));
         }
     }
 }

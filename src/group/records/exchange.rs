@@ -7,7 +7,7 @@ use quorate_store::{ClusterVersion, Rule};
 
 use super::Report;
 use super::facts::Fact;
-use crate::group::{Group, send_if_supported};
+use crate::group::Group;
 use crate::peers::{PeerMessage, Peers};
 
 impl Group {
@@ -18,7 +18,7 @@ impl Group {
         self.replica.on(now, Event::ConnectionChanged(peer));
         self.integrity.must_report = true;
         if let Some(index) = self.replica.first_entry_of(peer) {
-            send_if_supported(peer, Rule::FirstEntries, &PeerMessage::FirstEntry(index), peers);
+            peers.send_if_supported(peer, Rule::FirstEntries, &PeerMessage::FirstEntry(index));
         }
         self.report_commit(peer, peers);
         self.records.connected(peer);
@@ -58,7 +58,7 @@ impl Group {
         if is_stalled && self.records.is_stall_report_due(now, lifetime, own) {
             self.records.record(own, Report::DiskStalled(now));
             for peer in self.replica.peers() {
-                send_if_supported(peer, Rule::StalledDiskReports, &PeerMessage::DiskStalled, peers);
+                peers.send_if_supported(peer, Rule::StalledDiskReports, &PeerMessage::DiskStalled);
             }
         }
         self.records.with_stalled_disk(now, lifetime).collect()

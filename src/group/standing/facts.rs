@@ -20,7 +20,10 @@ impl Group {
 
     #[inline]
     pub(crate) fn obstacle(&self, duty: Duty, peers: &Peers) -> Option<Obstacle> {
-        self.standing.obstacle(duty, |obstacle| self.has_obstacle(obstacle, peers))
+        match self.standing.obstacle(duty, |obstacle| self.has_obstacle(obstacle, peers)) {
+            Some(Obstacle::Removed) if self.is_joining(peers) => Some(Obstacle::UnknownDirectory),
+            other => other,
+        }
     }
 
     #[inline]

@@ -68,6 +68,19 @@ fn a_node_keeps_the_etcd_urls_of_members_only() {
 }
 
 #[test]
+fn announcements_last_as_long_as_their_connection_whatever_the_membership_is() {
+    let [mut node, _] = Network::connected().nodes;
+    let set = |text: &str| node.set_client_address(IDS[1], text.into());
+    assert_eq!(["a:1", "a:1", "a b:1", "b:1"].map(set), [true, false, false, true]);
+    node.configure(Instant(0), &[], &Membership::of_voters(&IDS[..1]));
+    node.set_etcd_url(IDS[1], "http://node2".into());
+    node.record_list(IDS[1], IDS.into());
+    node.configure(Instant(0), &IDS[1..], &Membership::of_voters(&IDS));
+    assert_eq!([&*node.client_address(IDS[1], false), node.etcd_url(IDS[1])], ["b:1", "http://node2"]);
+    assert_eq!(node.list_of(IDS[1]), Some(&IDS[..]));
+}
+
+#[test]
 fn a_new_configuration_keeps_the_connection_to_an_unchanged_member() {
     let mut network = Network::new();
     // The second node has not connected in the other direction yet.

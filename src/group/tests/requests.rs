@@ -7,15 +7,32 @@ use quorate_base::identity::ClusterId;
 use quorate_base::limits::QUEUED_BYTES_MAX;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{Batch, Condition, Flags, NodeInfo, NodeProcess, ProcessInfo, Rejection};
+use quorate_raft::Change;
+use quorate_replica::{AdminRequest, ReplyTo};
 use quorate_store::ClusterVersion;
 
 use super::cluster::{CLIENT, Cluster, FOLLOWER, LEADER};
 use super::network::{IDS, Network};
 use crate::pending::PendingRequests;
 use crate::{
-    ClientBatch, ClientsState, ClusterView, Group, Outcome, RequestNumber, Shared, StateReport,
+    ClientBatch, ClientsState, ClusterView, Duty, Group, Outcome, RequestNumber, Shared, StateReport,
     StorageRequests,
 };
+
+#[test]
+fn a_node_that_joins_does_not_take_the_removal_of_its_predecessor_for_its_own() {
+    let mut cluster = Cluster::new(Network::new());
+    let (now, id) = (cluster.now(), cluster.groups[FOLLOWER].id());
+    let request = AdminRequest::Change(Change::PromoteAndRemove { promote: Vec::new(), remove: vec![id] });
+    cluster.groups[LEADER].administrate(now, ReplyTo::Local(RequestNumber(0)), request, None);
+    (0..20).for_each(|_| cluster.advance(Span::milliseconds(20)));
+    let removal = cluster.groups[FOLLOWER].replica.removed_at(id).expect("it is removed");
+    for (first_entry, is_removed) in [(removal, true), (removal.next(), false)] {
+        cluster.network.nodes[FOLLOWER].expect_addition(first_entry);
+        let obstacle = cluster.groups[FOLLOWER].obstacle(Duty::Serve, &cluster.network.nodes[FOLLOWER]);
+        assert_eq!(obstacle.map(|it| it.error().contains("was removed")), Some(is_removed));
+    }
+}
 
 #[test]
 fn a_commit_is_announced_only_while_clients_of_a_follower_cache_values() {

@@ -156,6 +156,23 @@ fn a_small_node_takes_a_large_batch_from_a_queue() {
 }
 
 #[test]
+fn blocking_commands_take_no_more_elements_than_fit() {
+    for (start, line) in
+        [("rpush q", "blmpop 0 1 k left count 9999"), ("zadd q", "bzmpop 0 1 k min count 9999")]
+    {
+        let (pop, rename) =
+            (blocking(BlockedId { node: 1, request: 1 }, &command(line)), command("rename q k"));
+        assert!(pop.needs_room() && rename.needs_room());
+        for [first, second] in [[&pop, &rename], [&rename, &pop]] {
+            let mut store = new_store();
+            fill(&mut store, start, 600, |at| format!("{at} {at:010000}"));
+            execute(&mut store, Room::default(), first);
+            assert!(run(&store, 4 * MIB, second).peak < 4 * MIB, "{line}");
+        }
+    }
+}
+
+#[test]
 fn combinations_are_charged_for_their_result() {
     let mut store = new_store();
     fill(&mut store, "zadd z", 45_000, |at| format!("{at} player:{at}"));

@@ -23,6 +23,7 @@ use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::blocking::{Request, can_serve, to_id};
 use crate::keyspace::streams::{claims, reading_group};
+use crate::properties::PopKind;
 use crate::spec::{Flags, Keys, Outcome, Run};
 
 /// `_block node request command`: executes the command, or adds its client to the queue. Also records whether
@@ -79,12 +80,16 @@ fn take_or_wait(
     Ok(None)
 }
 
-/// Keeps the reply and the pending entries of a read of streams within the room of the log entry. That entry
+/// Keeps a reply with several elements, and new pending entries, within the room of the log entry. That entry
 /// can serve thousands of groups, so each gets a single stream entry once the keys have filled the room.
 fn limit_deliveries(store: &Store, invocation: &mut Invocation<'_>) {
     if matches!(invocation.command.keys, Keys::Streams(..)) && store.version().has(Rule::PartialDeliveries) {
         let is_filled = invocation.command.delivers() && store.growth_bytes() == 0;
         invocation.reply_bytes_max = if is_filled { 0 } else { room::reply_bytes_max(store) };
+    } else if matches!(invocation.command.properties.pop, Some(PopKind::Values | PopKind::Members))
+        && store.version().has(Rule::MemoryPool)
+    {
+        invocation.reply_bytes_max = room::reply_bytes_max(store);
     }
 }
 

@@ -14,7 +14,7 @@ use crate::growth::padded_length;
 use crate::invocation::Invocation;
 use crate::keyspace::{copies, work};
 use crate::memory_limit::does_not_fit;
-use crate::spec::{Command, Flags, Outcome, Run};
+use crate::spec::{Categories, Command, Flags, Keys, Outcome, Run};
 
 /// A script or a transaction that has used all free memory can still get a reply of this size, in bytes.
 const REPLY_BYTES_MIN: usize = 128 << 10;
@@ -261,6 +261,8 @@ impl Command {
             || self.builds_value()
             || self.may_pad()
             || self.may_be_large()
+            // RENAME can give a whole collection to a blocked client.
+            || matches!(self.keys, Keys::Two(..)) && self.explicit_categories.has(Categories::KEYSPACE)
             || database == Database::ETCD
     }
 }

@@ -382,6 +382,12 @@ impl Databases {
         self.spaces.iter().map(Keyspace::counted_bytes).sum()
     }
 
+    /// About the length of the longest string, in bytes. It can be up to 1 MiB too low, and is too high if
+    /// several strings are almost as long.
+    pub fn longest_string(&self) -> usize {
+        self.spaces.iter().map(Keyspace::longest_string).max().unwrap_or(0)
+    }
+
     /// Sets the active version of the cluster.
     pub(super) fn set_version(&mut self, version: ClusterVersion) {
         self.version = version;

@@ -348,6 +348,10 @@ impl Keyspace {
         self.sizes.counted
     }
 
+    pub(crate) fn longest_string(&self) -> usize {
+        self.sizes.longest_string().min(self.value_bytes_max())
+    }
+
     /// The memory that a key uses, in bytes.
     pub(super) fn memory_of(&self, key: &Key) -> usize {
         self.entries.get(key).map_or(0, |entry| entry.memory(key, self.version))

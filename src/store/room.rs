@@ -402,9 +402,18 @@ impl Store {
         chosen.unwrap_or_else(|| self.session_limit(self.tokens().bytes(), 1, self.room().once_bytes_max()))
     }
 
-    /// The limit for the queue of blocked clients, in bytes.
+    /// The limit for the queue of blocked clients, in bytes. It leaves as much memory as it has, for the
+    /// writes that these clients wait for.
     pub fn blocked_bytes_max(&self) -> usize {
-        self.session_limit(self.blocked().bytes(), 1, self.room().blocked_bytes_max())
+        let bound = self.room().blocked_bytes_max();
+        let Memory::Pool { .. } = self.room().memory else { return bound };
+        let growth = self.room().lasting_max.bytes().saturating_sub(self.lasting_bytes());
+        limit(self.blocked().bytes() as u64 + growth.saturating_sub(self.blocked_memory() as u64), bound)
+    }
+
+    fn blocked_memory(&self) -> usize {
+        let (awaited_keys, _) = self.blocked().awaited_keys().size_hint();
+        self.blocked().bytes() + AWAITED_KEY_BYTES * awaited_keys
     }
 
     /// The limit for the channels and patterns of a node's subscribers, in bytes.
@@ -466,9 +475,8 @@ impl Store {
     /// The memory of the tokens of `ONCE`, the blocked clients, the stored scripts and functions, and the
     /// numbers of subscribers, in bytes. It is equal on all nodes.
     pub fn sessions_bytes(&self) -> usize {
-        let (awaited_keys, _) = self.blocked().awaited_keys().size_hint();
         self.tokens().bytes()
-            + (self.blocked().bytes() + AWAITED_KEY_BYTES * awaited_keys)
+            + self.blocked_memory()
             + BYTES_PER_TEXT_BYTE * self.scripts().bytes()
             + self.subscribers().memory()
     }

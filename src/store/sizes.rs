@@ -23,13 +23,27 @@ pub(super) struct Sizes {
     /// About the memory that this build needs. The rooms of cluster version 8 depend on it. For an entry, it
     /// is never above `packed`.
     pub(super) real: usize,
+    /// The sum of the fourth powers of the lengths of strings, in whole MiB. It stands in for the longest
+    /// length, which a removal could not update. No result depends on it.
+    pub(super) long_strings: usize,
 }
 
 impl Sizes {
     /// The sizes of something that needs the same memory in all cluster versions from 6 on.
     #[inline]
     pub(super) const fn new(counted: usize, real: usize) -> Sizes {
-        Sizes { counted, allocated: real, packed: real, real }
+        Sizes { counted, allocated: real, packed: real, real, long_strings: 0 }
+    }
+
+    /// The sizes of a string with an allocation of its own.
+    #[inline]
+    pub(super) fn of_string(length: usize) -> Sizes {
+        Sizes { long_strings: (length >> 20).pow(4), ..Sizes::new(length, allocated(length)) }
+    }
+
+    /// About the length of the longest string. It is twice as much if 16 strings have that length.
+    pub(super) fn longest_string(self) -> usize {
+        self.long_strings.isqrt().isqrt() << 20
     }
 
     /// The size for `maxmemory`, INFO and MEMORY USAGE.
@@ -52,6 +66,7 @@ impl AddAssign for Sizes {
         self.allocated += other.allocated;
         self.packed += other.packed;
         self.real += other.real;
+        self.long_strings += other.long_strings;
     }
 }
 
@@ -61,6 +76,7 @@ impl SubAssign for Sizes {
         self.allocated -= other.allocated;
         self.packed -= other.packed;
         self.real -= other.real;
+        self.long_strings -= other.long_strings;
     }
 }
 

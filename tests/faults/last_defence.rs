@@ -153,6 +153,40 @@ fn a_cache_whose_values_grow_survives_and_refuses_nothing() {
     }
 }
 
+#[test]
+fn a_string_that_has_filled_a_node_can_be_read() {
+    let Some(group) = ControlGroup::new("string", 64 << 20) else { return };
+    let nodes = start("one-string", 1, &group, &[]);
+    let (mut client, part) = (nodes.client(1), "x".repeat(200_000));
+    let parts = (0..300).take_while(|_| !client.run(&["APPEND", "k", &part]).is_error("OOM")).count();
+    assert!((100..160).contains(&parts), "{parts}");
+    assert!(client.run(&["GETDEL", "k"]) == Reply::bulk(&part.repeat(parts)));
+}
+
+#[test]
+fn blocked_workers_leave_memory_for_the_writes_that_wake_them() {
+    let Some(group) = ControlGroup::new("workers", 64 << 20) else { return };
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
+    let nodes = start("crowd-of-workers", 1, &group, &[]);
+    let mut client = nodes.client(1);
+    (0..2_400).step_by(20).for_each(|first| set_all(&mut client, first..first + 20, 12_000).unwrap());
+    let mut crowd: Vec<Client> = (0..400).map(|_| nodes.client(1)).collect();
+    for (number, worker) in crowd.iter_mut().enumerate() {
+        let queues: Vec<String> = (0..100).map(|queue| format!("{number}:{queue}")).collect();
+        worker.send(format!("BLPOP {} 0\r\n", queues.join(" ")).as_bytes()).unwrap();
+        assert_eq!(client.run(&["SET", "a", "1"]), Reply::ok(), "{number} workers");
+    }
+    // Connections take the rest.
+    while client.run(&["SET", "a", "1"]) == Reply::ok() {
+        crowd.extend((0..100).map(|_| nodes.client(1)));
+    }
+    assert_eq!(client.run(&["RPUSH", "0:0", "job"]), Reply::Integer(1));
+    let script = "return redis.call('RPUSH', KEYS[1], 'job')";
+    assert_eq!(client.run(&["EVAL", script, "1", "1:0"]), Reply::Integer(1));
+    assert!(crowd[..2].iter_mut().all(|worker| matches!(worker.read_reply(), Ok(Reply::Array(_)))));
+}
+
 /// Lets a request of each of 3,000 clients arrive at once at a node that is almost full. Returns the first
 /// reply to each.
 fn survives_burst(name: &str, request: impl Fn(usize) -> Vec<u8>) -> Option<Vec<Reply>> {

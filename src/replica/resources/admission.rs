@@ -4,12 +4,12 @@
 //! continue, and all nodes execute the same.
 
 use quorate_commands::{
-    Batch, Fullness, Growth, Invocation, Mark, Slots, find_name, padding_of, refuse_growth, slots_of,
+    Batch, Fullness, Growth, Invocation, Mark, Slots, find_name, large, padding_of, refuse_growth, slots_of,
 };
 use quorate_store::shards::SlotState;
 use quorate_store::{ClusterVersion, Rule, Store};
 
-use super::limits::{Limits, Resource};
+use super::limits::{Limits, Resource, WAKING_BYTES};
 use crate::large_commands::LargeCommands;
 
 /// What happens to a write.
@@ -72,7 +72,7 @@ impl Gate<'_> {
     /// Which commands must be refused, and whether the disks are the cause. `None` if all fit.
     fn shortage(&self, batch: &Batch) -> Option<(Fullness, bool)> {
         let Limits { keys, fullness, is_near, padding: padding_max, disk_bytes, .. } = *self.limits;
-        if let Some(fullness) = fullness {
+        if let Some(fullness) = fullness.filter(|_| !passes_to_wake(batch, self.store, self.limits)) {
             return Some((fullness, matches!(keys?.resource, Resource::Disk(_))));
         }
         // The write window divides a pipeline, but not a transaction.
@@ -94,6 +94,19 @@ impl Gate<'_> {
             _ => true,
         }
     }
+}
+
+/// Whether [`Limits::may_wake`] applies: the batch is short, and names a key that a client waits for.
+pub(super) fn passes_to_wake(batch: &Batch, store: &Store, limits: &Limits) -> bool {
+    let mut is_awaited = false;
+    if limits.may_wake && batch.size() <= WAKING_BYTES {
+        for invocation in batch.commands().filter(|it| it.blocking().is_none()) {
+            large::visit_keys(&invocation, &mut |database, key| {
+                is_awaited |= store.blocked().is_awaited(database, &key)
+            });
+        }
+    }
+    is_awaited
 }
 
 fn size_of(invocation: &Invocation<'_>) -> usize {

@@ -1,6 +1,6 @@
 //! The limits that hold at one moment, for memory and disk. All sizes are in bytes.
 
-use quorate_base::limits::UNCOMMITTED_BYTES_MAX;
+use quorate_base::limits::{UNCOMMITTED_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_base::lower_limits;
 use quorate_base::pool::{Pool, UNLIMITED, for_entry, to_usize};
 use quorate_commands::Fullness;
@@ -15,6 +15,9 @@ const EXCESS_BYTES_MIN: usize = 16 << 20;
 
 /// When the keys are at their limit, the consumers of a queue may add a tenth of it, or this if that is more.
 const MARGIN_BYTES_MIN: usize = 1 << 20;
+
+/// The part of that margin for writes that blocked clients wait for.
+pub(super) const WAKING_BYTES: usize = MARGIN_BYTES_MIN / 4;
 
 /// What stops the growth of the keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,6 +42,8 @@ pub(crate) struct Usage {
     /// Whether the policy of `maxmemory` finds a key to evict.
     pub(crate) can_evict: bool,
     pub(crate) keys: usize,
+    /// Reading, extending or saving a string copies it, and APPEND can make it longer than any request.
+    pub(crate) longest_string: usize,
     pub(crate) sessions: usize,
     pub(crate) history: usize,
     /// The size of the keys when growth began to be refused.
@@ -64,6 +69,9 @@ pub(crate) struct Limits {
     pub(crate) is_near: bool,
     /// Set while growth is refused.
     pub(crate) fullness: Option<Fullness>,
+    /// Whether writes that blocked clients wait for pass nevertheless. The clients themselves may have filled
+    /// the memory, and then no consumer would ever free any.
+    pub(crate) may_wake: bool,
     /// The size above which keys are evicted.
     pub(crate) eviction: Option<usize>,
     /// How many bytes of keys the memory holds, whatever `maxmemory` allows.
@@ -86,7 +94,7 @@ impl Limits {
     pub(crate) fn of(bounds: &Bounds, usage: Usage) -> Limits {
         let Usage { version, maxmemory, keys, sessions, .. } = usage;
         let smallest = Pool::new(bounds.total.map_or(UNLIMITED, |total| total.bytes));
-        let [planned, measured, beside_others] = memory_bounds(bounds, usage);
+        let [planned, measured, beside_others] = memory_bounds(bounds, usage, &smallest);
         let disk = bounds.disk.filter(|_| version.has(Rule::DiskCapacities));
         let evicting = evicting_limit(measured, usage).filter(|_| version.has(Rule::Eviction));
         let refusing = |bound: Option<Bound>, resource: fn(NodeId) -> Resource| {
@@ -107,8 +115,8 @@ impl Limits {
         let margin_end =
             full.map(|limit| usage.full_at.unwrap_or(keys) + (limit.bytes / 10).max(MARGIN_BYTES_MIN));
         let spare = bounds.spare_level.map_or(UNLIMITED, |level| level.bytes.saturating_sub(keys + sessions));
+        let is_over = |bound: Option<Bound>| bound.is_some_and(|bound| keys > bound.bytes);
         let fullness = full.zip(margin_end).map(|(limit, margin_end)| {
-            let is_over = |bound: Option<Bound>| bound.is_some_and(|bound| keys > bound.bytes);
             let is_only_maxmemory = limit.resource == Resource::Maxmemory;
             let is_margin_used =
                 keys > margin_end && (!is_only_maxmemory || is_over(planned) || is_over(disk));
@@ -130,14 +138,21 @@ impl Limits {
         // Each command of an entry gets some memory, even if the earlier ones have kept all that was free.
         let kept_max = entry_bytes.map_or(UNLIMITED, |free| free.bytes - free.bytes / 8);
         let entry_growth = spare.saturating_sub(smallest.working_bytes() / 2).min(kept_max);
+        // A copy of the padded string must fit, too.
+        let beside_copy =
+            (spare.saturating_sub(usage.longest_string) / 2).max(spare.saturating_sub(VALUE_BYTES_MAX));
+        let padding_max = entry_growth.min(beside_copy);
         let on_full_node = smallest.total() - smallest.planned_keys();
         Limits {
             keys: lowest,
             is_near: lowest.is_some_and(|limit| is_near(limit, keys)),
             fullness,
+            may_wake: fullness == Some(Fullness::Full)
+                && !(is_over(planned) || is_over(disk))
+                && keys <= maxmemory.unwrap_or(UNLIMITED).min(usage.full_at.unwrap_or(keys) + WAKING_BYTES),
             eviction: evicting.filter(|limit| limit.evicts).map(|limit| limit.bytes),
             memory_capacity,
-            padding: memory_capacity.filter(|_| lowest.is_some()).map(|bound| left(bound).min(entry_growth)),
+            padding: memory_capacity.filter(|_| lowest.is_some()).map(|bound| left(bound).min(padding_max)),
             disk_bytes: disk.map(left),
             script_keys: margin_end.or_else(|| script_keys(maxmemory, planned, keys)),
             entry_bytes,
@@ -148,13 +163,14 @@ impl Limits {
 }
 
 /// What the memory allows the keys: by plan, by measurement, and beside other programs.
-fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
+fn memory_bounds(bounds: &Bounds, usage: Usage, smallest: &Pool) -> [Option<Bound>; 3] {
     // A higher `maxmemory` replaces the plan, and holds as far as the measurements allow.
     let planned = bounds.planned.map(|Bound { bytes, node }| Bound {
         bytes: to_usize(lower_limits::for_capacity(bytes as u64)).max(usage.maxmemory.unwrap_or(0)),
         node,
     });
-    let for_keys = |Bound { bytes, node }| Bound { bytes: bytes.saturating_sub(usage.sessions).max(1), node };
+    let kept = usage.sessions + usage.longest_string.saturating_sub(smallest.working_bytes());
+    let for_keys = |Bound { bytes, node }| Bound { bytes: bytes.saturating_sub(kept).max(1), node };
     [planned, bounds.measured.map(for_keys), bounds.beside_others.map(for_keys)]
 }
 

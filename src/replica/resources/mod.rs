@@ -28,7 +28,7 @@ pub use replication_limits::ReplicationLimits;
 pub use reports::{MemoryReport, NodeReport};
 
 use self::execution::Copies;
-use self::limits::{Limits, Usage};
+use self::limits::{Limits, Usage, WAKING_BYTES};
 use self::queue::WriteQueue;
 use self::reports::Bounds;
 use self::write_window::WriteWindow;
@@ -195,7 +195,9 @@ impl Replica {
         Bottleneck {
             keys: limits.keys.map(|limit| limit.resource),
             is_full: limits.fullness.is_some(),
-            limits_sessions: limits.entry_growth < 1 << 20,
+            // Blocked clients leave as much as they have.
+            limits_sessions: limits.entry_growth
+                < (1 << 20) + self.store.sessions_bytes() - self.store.tokens().bytes(),
             limits_replies: limits.entry_bytes.is_some_and(|it| it.bytes < REPLY_COPIES * REPLY_BYTES_MAX),
             smallest: limits.memory_capacity.map_or(own, |bound| bound.node),
             disk: self.resources.bounds.disk.map_or(own, |bound| bound.node),
@@ -233,6 +235,7 @@ impl Replica {
             maxmemory,
             can_evict: maxmemory.is_some() && databases.can_evict(setting.policy),
             keys,
+            longest_string: databases.longest_string(),
             sessions: self.store.sessions_bytes(),
             history: self.store.etcd_history_bytes(),
             full_at: self.resources.full_at,
@@ -244,7 +247,7 @@ impl Replica {
             .window
             .set_limit(limits.keys.filter(|_| limits.is_near && self.raft.is_leader()), keys);
         self.resources.limits = limits;
-        self.store.replace_room(self.room(0));
+        self.store.replace_room(self.room(0, 0));
         self.resources.drops_history = usage.history > self.store.room().history_bytes_max();
     }
 
@@ -278,7 +281,10 @@ impl Replica {
         // Only an entry with a room shortens the history.
         let needs_room = batch.needs_room() || self.resources.drops_history;
         let needs_room = needs_room && self.version().has(Rule::EntryRooms);
-        let mut room = needs_room.then(|| self.room(batch.size())).filter(|room| room.is_limited())?;
+        let wakes = admission::passes_to_wake(batch, &self.store, &self.resources.limits);
+        let growth_min = if wakes { WAKING_BYTES } else { 0 };
+        let mut room =
+            needs_room.then(|| self.room(batch.size(), growth_min)).filter(|room| room.is_limited())?;
         // A request with an id is never divided, and other shards wait for one that changes users.
         room.lacks_permit = request.reply_bytes_max < READ_REPLY_BYTES
             && request.once.is_none()
@@ -288,7 +294,7 @@ impl Replica {
     }
 
     /// The limits for a request of this size, in the units in which all nodes count.
-    fn room(&self, request_bytes: usize) -> Room {
+    fn room(&self, request_bytes: usize, growth_min: usize) -> Room {
         let (Resources { bounds, limits, .. }, databases) = (&self.resources, self.store.databases());
         let keys = databases.memory() as u64;
         // The present keys count with their real size, and only the growth with its counted one.
@@ -297,7 +303,7 @@ impl Replica {
             ((bytes + own) as u64 + self.store.charged_bytes()).saturating_sub(keys)
         });
         if let Some(free) = limits.entry_bytes.filter(|_| self.version().has(Rule::MemoryPool)) {
-            return Room::from_pool(&self.store, free.bytes, limits.entry_growth, allowed);
+            return Room::from_pool(&self.store, free.bytes, limits.entry_growth.max(growth_min), allowed);
         }
         let budget = Budget::new(bounds.total.map_or(0, |total| total.bytes as u64)).with_keys(keys);
         let survivable = budget.survivable_keys(self.memory_limit().bytes);

@@ -70,10 +70,29 @@ fn every_size_holds_at_least_the_keys_of_earlier_releases() {
 }
 
 #[test]
+fn the_keys_leave_room_for_a_copy_of_the_longest_string() {
+    let with =
+        |total, size| limits(&[node(total, 4, 0); 3], Usage { longest_string: size * MIB, ..keys(size) });
+    assert_eq!([0, 17, 27].map(|size| summary(with(64, size)).0), [38, 38, 28]);
+    assert_eq!([0, 17, 27].map(|size| with(64, size).padding.unwrap() / MIB), [27, 10, 0]);
+    assert_eq!(summary(with(1_024, 64)).0, 758);
+}
+
+#[test]
 fn sessions_that_fill_the_memory_are_named() {
     let with =
         |data, sessions| summary(limits(&[plain(); 3], Usage { sessions: sessions * MIB, ..keys(data) })).1;
     assert_eq!([with(10, 220), with(170, 60)], [Resource::Sessions(NodeId(1)), Resource::Memory(NodeId(1))]);
+}
+
+#[test]
+fn blocked_clients_are_woken_only_while_the_keys_fit_their_plan_and_do_not_grow() {
+    let may_wake = |(full_at, data, sessions): (usize, usize, usize)| {
+        let usage = Usage { sessions: sessions * MIB, full_at: Some(full_at * MIB), ..keys(data) };
+        limits(&[plain(); 3], usage).may_wake
+    };
+    let cases = [(10, 10, 220), (9, 10, 220), (10, 10, 230), (183, 183, 1)];
+    assert_eq!(cases.map(may_wake), [true, false, false, false]);
 }
 
 #[test]

@@ -148,7 +148,7 @@ impl Content {
         } else {
             LARGE_BYTES + tree + order.real
         };
-        Sizes { counted, allocated: LARGE_BYTES + tree + order.allocated, packed: real, real }
+        Sizes { allocated: LARGE_BYTES + tree + order.allocated, ..Sizes::new(counted, real) }
     }
 }
 

@@ -66,7 +66,7 @@ impl OrderBytes {
     /// The sizes of the tree.
     pub(super) fn sizes(self) -> Sizes {
         let [allocated, real] = [self.whole, self.abbreviated].map(|bytes| tree_memory(bytes, 15));
-        Sizes { counted: self.whole, allocated, packed: real, real }
+        Sizes { allocated, ..Sizes::new(self.whole, real) }
     }
 }
 

@@ -6,7 +6,7 @@ use quorate_base::portable::counted_size;
 
 use super::{Collection, Hash, Object, ObjectRef, ObjectType, Removed, Set, Stream};
 use crate::bytes::INLINE_BYTES_MAX;
-use crate::sizes::{Sizes, allocated};
+use crate::sizes::Sizes;
 
 // The sizes of collections without their elements. An index of expiry times has the key of an expiring hash.
 const EXPIRING_HASH_SIZES: Sizes = Sizes::new(72, 192);
@@ -74,7 +74,7 @@ impl<'a> ObjectRef<'a> {
     pub(crate) fn sizes(self) -> Sizes {
         match self {
             ObjectRef::String(bytes) if bytes.len() <= INLINE_BYTES_MAX => Sizes::default(),
-            ObjectRef::String(bytes) => Sizes::new(bytes.len(), allocated(bytes.len())),
+            ObjectRef::String(bytes) => Sizes::of_string(bytes.len()),
             _ => self.collection_sizes(),
         }
     }

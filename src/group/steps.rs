@@ -46,8 +46,10 @@ impl Group {
     /// removal in it is that of an earlier member with the same id.
     pub(crate) fn is_joining(&self, peers: &Peers) -> bool {
         let identities = &peers.identities;
-        let is_earlier = |index| index < identities.stored_first_entry() || identities.has_lost_disk();
-        self.replica.removed_at(self.id()).is_some_and(is_earlier)
+        // An uncommitted change can follow the removal.
+        let index = self.replica.removed_at(self.id()).unwrap_or(self.status().commit);
+        self.membership().get(self.id()).is_none()
+            && (index < identities.stored_first_entry() || identities.has_lost_disk())
     }
 
     /// Whether [`Group::apply`] may have commands to execute, and so may take long.

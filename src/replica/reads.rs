@@ -216,7 +216,7 @@ impl Replica {
                     };
                     value
                 }
-                _ => match commands::read_within(&self.store, &mut invocation, single_max) {
+                _ => match self.read_beside_snapshot(&mut invocation, single_max) {
                     Ok(value) => value,
                     Err(error) if bytes_max == READ_REPLY_BYTES => error.into(),
                     Err(_) => break,

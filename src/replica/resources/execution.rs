@@ -1,8 +1,11 @@
 //! Keeps memory free for the entries that are not executed yet.
 
-use quorate_commands::{Commands, Update, copied_bytes};
+use quorate_base::limits::READ_REPLY_BYTES;
+use quorate_commands::{
+    Categories, CommandError, Commands, Invocation, Update, copied_bytes, large, read_within,
+};
 use quorate_raft::{Index, Payload};
-use quorate_store::Room;
+use quorate_store::{Room, Value};
 
 use crate::Replica;
 
@@ -77,8 +80,46 @@ impl Replica {
         (self.store.is_taking_snapshot() || self.large.has_read()) && self.is_serving()
     }
 
+    /// Whether a snapshot needs the memory that the keys leave for a copy of the longest string.
+    #[inline]
+    fn lacks_second_copy(&self) -> bool {
+        self.store.is_taking_snapshot()
+            && self.is_serving()
+            && self.fits_only_once(self.store.databases().longest_string())
+    }
+
+    fn fits_only_once(&self, bytes: usize) -> bool {
+        bytes > COPIED_BYTES_MIN && self.resources.own.is_some_and(|own| bytes > own.spare / 2)
+    }
+
+    fn names_long_string(&self, invocation: &Invocation<'_>) -> bool {
+        let mut is_long = false;
+        if invocation.command.categories().has(Categories::STRING) {
+            large::visit_keys(invocation, &mut |database, key| {
+                is_long |= self.fits_only_once(self.store.databases().memory_of(database, &key));
+            });
+        }
+        is_long
+    }
+
+    /// Like [`read_within`], but returns no string that fits only when the snapshot has ended.
+    #[inline]
+    pub(crate) fn read_beside_snapshot(
+        &self,
+        invocation: &mut Invocation<'_>,
+        bytes_max: usize,
+    ) -> Result<Value, CommandError> {
+        // From this limit on, a string of any length would be returned.
+        let is_lowered =
+            bytes_max >= READ_REPLY_BYTES && self.lacks_second_copy() && self.names_long_string(invocation);
+        read_within(&self.store, invocation, if is_lowered { READ_REPLY_BYTES - 1 } else { bytes_max })
+    }
+
     /// Takes the memory for what these commands copy. Returns `false` if they must wait.
     pub(crate) fn take_copies(&mut self, commands: Commands<'_>) -> bool {
+        if self.lacks_second_copy() && commands.into_iter().any(|it| self.names_long_string(&it)) {
+            return self.resources.copies.take(usize::MAX);
+        }
         !self.shares_values()
             || self.store.databases().memory() <= self.resources.copies.left
             || self.resources.copies.take(copied_bytes(&self.store, commands))

@@ -315,7 +315,9 @@ fn each_part_of_the_sessions_can_take_all_growth() {
     ];
     for (part, (growth, batch)) in parts.into_iter().enumerate() {
         let mut store = new_store();
-        let room = Room::from_pool(&store, 0, growth, u64::MAX);
+        // Blocked clients leave as much as they take.
+        let left = if batch(0).commands().any(|it| it.blocking().is_some()) { growth } else { 0 };
+        let room = Room::from_pool(&store, 0, growth + left, u64::MAX);
         let mut is_full = |number| {
             is_refused(&execute(&mut store, room, &batch(number)))
                 || store.subscribers().nodes().any(|(_, node)| node.has_unlisted())

@@ -154,6 +154,7 @@ fn a_cache_whose_values_grow_survives_and_refuses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_string_that_has_filled_a_node_can_be_read() {
     let Some(group) = ControlGroup::new("string", 64 << 20) else { return };
     let nodes = start("one-string", 1, &group, &[]);
@@ -164,6 +165,7 @@ fn a_string_that_has_filled_a_node_can_be_read() {
 }
 
 #[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn blocked_workers_leave_memory_for_the_writes_that_wake_them() {
     let Some(group) = ControlGroup::new("workers", 64 << 20) else { return };
     let maximum = getrlimit(Resource::Nofile).maximum;

@@ -94,7 +94,7 @@ impl Limits {
     pub(crate) fn of(bounds: &Bounds, usage: Usage) -> Limits {
         let Usage { version, maxmemory, keys, sessions, .. } = usage;
         let smallest = Pool::new(bounds.total.map_or(UNLIMITED, |total| total.bytes));
-        let [planned, measured, beside_others] = memory_bounds(bounds, usage, &smallest);
+        let [planned, measured, beside_others] = memory_bounds(bounds, usage);
         let disk = bounds.disk.filter(|_| version.has(Rule::DiskCapacities));
         let evicting = evicting_limit(measured, usage).filter(|_| version.has(Rule::Eviction));
         let refusing = |bound: Option<Bound>, resource: fn(NodeId) -> Resource| {
@@ -163,14 +163,19 @@ impl Limits {
 }
 
 /// What the memory allows the keys: by plan, by measurement, and beside other programs.
-fn memory_bounds(bounds: &Bounds, usage: Usage, smallest: &Pool) -> [Option<Bound>; 3] {
+fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
     // A higher `maxmemory` replaces the plan, and holds as far as the measurements allow.
     let planned = bounds.planned.map(|Bound { bytes, node }| Bound {
         bytes: to_usize(lower_limits::for_capacity(bytes as u64)).max(usage.maxmemory.unwrap_or(0)),
         node,
     });
-    let kept = usage.sessions + usage.longest_string.saturating_sub(smallest.working_bytes());
-    let for_keys = |Bound { bytes, node }| Bound { bytes: bytes.saturating_sub(kept).max(1), node };
+    let smallest = Pool::new(bounds.present_total.map_or(UNLIMITED, |total| total.bytes));
+    // The copy may use the working memory. It is not taken from a measurement, which may contain it already.
+    let beside_copy = smallest.spare().saturating_sub(usage.longest_string).max(smallest.reserve());
+    let for_keys = |Bound { bytes, node }| Bound {
+        bytes: bytes.min(beside_copy).saturating_sub(usage.sessions).max(1),
+        node,
+    };
     [planned, bounds.measured.map(for_keys), bounds.beside_others.map(for_keys)]
 }
 

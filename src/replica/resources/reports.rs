@@ -87,6 +87,8 @@ pub(crate) struct Bound {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Bounds {
     pub(crate) total: Option<Bound>,
+    /// The total without silent nodes.
+    pub(crate) present_total: Option<Bound>,
     pub(crate) planned: Option<Bound>,
     /// See [`MemoryReport::capacity`].
     pub(crate) measured: Option<Bound>,
@@ -118,6 +120,7 @@ impl Bounds {
         };
         Bounds {
             total: lowest(&|report| Some(report.memory?.total)),
+            present_total: lowest(&|report| Some(present(report)?.total)),
             planned: lowest(&|report| report.planned),
             measured: lowest(&|report| present(report).map(MemoryReport::capacity)),
             beside_others: shared(MemoryReport::capacity),

@@ -5,6 +5,7 @@ use quorate_store::stream::StreamId;
 use super::encoding::{write_length, write_string};
 use super::stream::{Entry, Group, Producers, StreamInfo, UNKNOWN, id_bytes};
 use super::value::{Dialect, Part};
+use crate::lossless_writer::CHUNK_BYTES;
 
 /// The type of a stream of Redis 7.0.
 const STREAM: u8 = 19;
@@ -79,7 +80,11 @@ impl Outline {
         visit(&mut |part| {
             match part {
                 Part::String(bytes) | Part::Element(bytes) | Part::Member(bytes) => {
-                    write_string(bytes, output);
+                    write_length(bytes.len() as u64, output);
+                    for chunk in bytes.chunks(CHUNK_BYTES) {
+                        output.extend_from_slice(chunk);
+                        drain(output);
+                    }
                 }
                 Part::ScoredMember(member, score) => {
                     write_string(member, output);

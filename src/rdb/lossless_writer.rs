@@ -10,7 +10,7 @@ use super::value::{Dialect, Part};
 const OLDEST_VERSION: u16 = 10;
 
 /// Output is passed on when it has this size, in bytes.
-const CHUNK_BYTES: usize = 256 << 10;
+pub(super) const CHUNK_BYTES: usize = 256 << 10;
 
 /// A file that is being written. It needs memory for one element, and not for a whole collection.
 pub struct LosslessWriter {

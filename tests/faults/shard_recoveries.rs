@@ -171,6 +171,20 @@ fn a_rehearsal_does_not_replace_a_shard_that_works() {
 }
 
 #[test]
+#[ignore = "slow"] // The change waits for the other shard.
+fn a_rehearsal_changes_no_user_of_the_running_shards() {
+    let mut set = with_stopped_shard("recoveries-rehearsed-user");
+    let mut copy = recovered_copy(&set);
+    set.0[1].restart(1);
+    assert_eq!(run(&mut set.client(1), "SET b 1"), Reply::ok());
+    start(&mut copy);
+    copy.await_log(1, "its old nodes still work");
+    let reply = copy.client(1).run_once(&["ACL", "SETUSER", "rehearsed"]);
+    assert!(matches!(&reply, Reply::Error(text) if text.contains("nothing was done")), "{reply:?}");
+    assert_eq!(run(&mut set.client(0), "ACL DELUSER rehearsed"), Reply::Integer(0));
+}
+
+#[test]
 #[ignore = "slow"] // The restore waits for the reply of the frozen node.
 fn a_node_that_was_only_frozen_learns_of_its_replacement() {
     let mut set = ShardSet::started("recoveries-frozen", 2, 1);

@@ -117,7 +117,7 @@ impl Leader {
         self.departures.proceed(now, shard, (&mut self.own, &mut self.contacts), cluster);
         let claimed = shard.directory.claim(shard.id).map_or(&[][..], |claim| &claim.nodes);
         let nodes = own_nodes(&cluster.info(now), claimed);
-        if nodes == claimed || shard.has_left() {
+        if nodes == claimed && shard.old_nodes().is_empty() || shard.has_left() {
             self.announcements.send(shard, &mut self.contacts);
         } else {
             self.own.submit(now, Task::Claim, &Operation::Claim(nodes), cluster);

@@ -75,7 +75,9 @@ impl Poll {
         cluster: &mut ClusterView<'_>,
     ) -> Vec<ShardId> {
         let missing: Vec<ShardId> = shards.filter(|id| !self.answers.contains_key(id)).collect();
-        for id in &missing {
+        // A recovered copy that has not claimed its shard may be a rehearsal. The others count as down.
+        let copy = cluster.store().shard().filter(|own| !own.old_nodes().is_empty()).map(|own| own.id);
+        for id in missing.iter().filter(|id| copy.is_none_or(|own| own == **id)) {
             let next = self.next_questions.entry(*id).or_insert(Some(now.monotonic));
             if next.take_if(|next| *next <= now.monotonic).is_some() {
                 let question = Exchange::Compare { digest: self.local.0, lists_scripts: false };

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::members::{id_of, reports};
 use super::query::Problem;
 use super::wanted::is_superseded;
-use super::{Report, Row, is_removed, leader};
+use super::{Report, Row, cluster_of, is_removed, leader};
 
 /// A node that was started less than this time ago may know no leader although nothing is wrong.
 const START_SECONDS: u64 = 10;
@@ -74,10 +74,18 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
     };
     for row @ (address, report) in rows.iter().filter(may_run) {
         let id = id_of(rows, row);
+        // There may be two clusters. A node that has a leader is only compared with its own.
+        let led = report.as_ref().ok().filter(|report| report.leader().is_some());
+        let leader = led.and_then(Report::leader).unwrap_or(leader);
+        let related =
+            reports(rows).filter(|it| led.is_none_or(|own| cluster_of(rows, own) == cluster_of(rows, it)));
+        // A rejection stays in INFO for a while after the leader has reached its follower again.
+        let is_over = |it: &LinkFailure<'_>| led.is_some() && it.is_rejection && it.from == leader;
         let is_with_leader = |it: &LinkFailure<'_>| {
             (it.from == leader && Some(it.to) == id) || (it.to == leader && Some(it.from) == id)
         };
-        let mut found: Vec<LinkFailure<'_>> = all().filter(is_with_leader).collect();
+        let mut found: Vec<LinkFailure<'_>> =
+            related.flat_map(failures).filter(|it| is_with_leader(it) && !is_over(it)).collect();
         // Both nodes often give the same reason.
         found.dedup_by(|one, other| one.is_rejection && one.cause == other.cause);
         let uptime = report.as_ref().ok().and_then(|report| report.number("uptime_in_seconds"));
@@ -124,4 +132,28 @@ pub(super) fn to_json(rows: &[Row]) -> Vec<serde_json::Value> {
         json!({ "from": from, "to": to, "address": address, "cause": cause, "is_rejection": is_rejection })
     };
     reports(rows).flat_map(failures).map(describe).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::parse_info;
+
+    use super::*;
+
+    #[test]
+    fn a_node_that_follows_its_leader_is_not_called_rejected() {
+        let row = |fields: &str| {
+            let info = fields.replace(' ', "\r\n").replace("REJECTED", "problem=rejected,address=a,cause=c");
+            (Address::Unix("c".into()), Ok(Report::new(parse_info(&info))))
+        };
+        for (fields, is_reported) in [
+            ("node:2 cluster_id:a leader:none", true),
+            ("node:2 cluster_id:a leader:1", false),
+            ("node:2 cluster_id:a leader:1 link1:REJECTED", true),
+            ("node:2 cluster_id:b leader:3 link1:REJECTED", false),
+        ] {
+            let rows = [row("node:1 cluster_id:a leader:1 term:9 link2:REJECTED"), row(fields)];
+            assert_eq!(warnings(&rows).concat().contains("does not accept"), is_reported, "{fields}");
+        }
+    }
 }

@@ -10,6 +10,7 @@ use std::{iter, thread};
 
 use clap::{ArgAction, ArgMatches, Command};
 use discovery::Discovery;
+use members::reports;
 use query::{Problem, TIMEOUT, query};
 use quorate_client::{Access, AccessOptions, certificate_expiries, is_same_cluster, parse_database};
 use quorate_console::arguments::{self, option, switch, value};
@@ -234,8 +235,7 @@ impl Report {
 
 /// The reports of the nodes that know a leader.
 fn reports_with_leader(rows: &[Row]) -> impl Iterator<Item = &Report> {
-    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
-    reports.filter(|report| report.leader().is_some())
+    reports(rows).filter(|report| report.leader().is_some())
 }
 
 /// The leader that the nodes report. If they report several, the one with the latest term.
@@ -246,8 +246,7 @@ fn leader(rows: &[Row]) -> Option<&str> {
 /// The report of the leader, or of another node that knows it.
 fn best_report(rows: &[Row]) -> Option<&Report> {
     let leader = leader(rows)?;
-    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
-    let with_this_leader = reports.filter(|report| report.leader() == Some(leader));
+    let with_this_leader = reports(rows).filter(|report| report.leader() == Some(leader));
     with_this_leader.max_by_key(|report| (report.text("node") == leader, report.number("term")))
 }
 
@@ -276,8 +275,7 @@ fn shown_role<'a>(rows: &[Row], report: &'a Report) -> &'a str {
 /// The latest change of the leader: the term, the seconds since then, and the cause. Uses the node that has
 /// known this leader for longest: a node that was started later does not know the cause.
 fn last_leader_change(rows: &[Row]) -> Option<(u64, u64, &str)> {
-    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
-    let changes = reports.filter_map(|report| {
+    let changes = reports(rows).filter_map(|report| {
         let (term, age) =
             (report.number("last_leader_change_term")?, report.number("last_leader_change_seconds_ago")?);
         Some((term, age, report.text("last_leader_change_cause")))
@@ -304,8 +302,7 @@ struct Health {
 /// The id of a node's cluster. If the node does not know the random id yet, another one may.
 fn cluster_of<'a>(rows: &'a [Row], node: &'a Report) -> Option<&'a String> {
     let id = node.fields.get("cluster_id")?;
-    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
-    let related = reports.filter(|other| other.fields.get("bootstrap_id") == Some(id));
+    let related = reports(rows).filter(|other| other.fields.get("bootstrap_id") == Some(id));
     related.filter_map(|other| other.fields.get("cluster_id")).find(|other| *other != id).or(Some(id))
 }
 
@@ -326,7 +323,7 @@ fn clusters(rows: &[Row]) -> Vec<Vec<String>> {
 
 /// Whether another node leads, and is a member only by its own log.
 fn has_rival(rows: &[Row], best: &Report) -> bool {
-    members::reports(rows).any(|other| {
+    reports(rows).any(|other| {
         let is_in = |report: &Report| report.members().any(|(id, ..)| id == other.text("node"));
         other.leader() == Some(other.text("node")) && is_in(other) && !is_in(best)
     })
@@ -334,7 +331,7 @@ fn has_rival(rows: &[Row], best: &Report) -> bool {
 
 impl Health {
     fn of(rows: &[Row]) -> Health {
-        let is_one_cluster = clusters(rows).len() <= 1 && !members::reports(rows).any(wanted::is_superseded);
+        let is_one_cluster = clusters(rows).len() <= 1 && !reports(rows).any(wanted::is_superseded);
         let Some(report) = best_report(rows).filter(|best| is_one_cluster && !has_rival(rows, best)) else {
             return Health::default();
         };
@@ -506,8 +503,7 @@ fn describe(rows: &[Row], has_colors: bool) -> String {
         add(color, &health.describe());
         best_report(rows).into_iter().flat_map(data::archive_lines).for_each(|(color, it)| add(color, &it));
     }
-    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
-    if let Some(version) = reports.filter_map(|report| report.number("cluster_version")).max() {
+    if let Some(version) = reports(rows).filter_map(|report| report.number("cluster_version")).max() {
         add(PLAIN, &format!("cluster version: {version}"));
     }
     members_without_row(rows).iter().for_each(|(color, line)| add(color, line));
@@ -539,8 +535,7 @@ fn members_without_row(rows: &[Row]) -> Vec<(&'static str, String)> {
 fn warnings(rows: &[Row]) -> Vec<String> {
     let mut warnings = Vec::new();
     let clusters = clusters(rows);
-    let reports = rows.iter().filter_map(|(_, report)| report.as_ref().ok());
-    if reports.filter_map(|report| report.fields.get("shard")).collect::<BTreeSet<_>>().len() > 1 {
+    if reports(rows).filter_map(|report| report.fields.get("shard")).collect::<BTreeSet<_>>().len() > 1 {
         warnings.push("these nodes belong to different shards; name only the nodes of one".to_owned());
     } else if clusters.len() > 1 {
         let clusters: Vec<String> = clusters.iter().map(|nodes| nodes.join(", ")).collect();
@@ -552,12 +547,11 @@ fn warnings(rows: &[Row]) -> Vec<String> {
     }
     warnings.extend(wanted::warnings(rows));
     warnings.extend(links::warnings(rows));
-    let reports = rows.iter().filter_map(|(address, report)| Some((address, report.as_ref().ok()?)));
-    for (address, report) in reports {
+    for (address, report) in rows.iter().filter_map(|(address, it)| Some((address, it.as_ref().ok()?))) {
         warnings.extend(data::condition_warning(address, report));
         warnings.extend(data::refusals_warning(address, report));
     }
-    let stalled = rows.iter().filter_map(|(_, report)| report.as_ref().ok()?.fields.get("stalled_disks"));
+    let stalled = reports(rows).filter_map(|report| report.fields.get("stalled_disks"));
     for id in stalled.flat_map(|ids| ids.split(',')).collect::<BTreeSet<_>>() {
         warnings.push(format!("WARNING: the disk of node {id} hangs; see docs/operations.md."));
     }

@@ -54,11 +54,15 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
             node_list(foreign)
         ));
     }
-    for (address, _) in rows.iter().filter(|(_, report)| report.as_ref().is_ok_and(is_superseded)) {
+    for (address, report) in rows {
+        let cause = match report {
+            Ok(report) if report.text("older_copy") == "1" => "as an older copy of its directory",
+            Ok(report) if is_superseded(report) => "by a recovered or restored cluster",
+            _ => continue,
+        };
         warnings.push(format!(
-            "WARNING: the node at {address} is superseded by a recovered or restored cluster. It keeps its \
-             data, and does not serve. To save its writes and add it again, see 'Two clusters run' in \
-             docs/operations.md."
+            "WARNING: the node at {address} is superseded {cause}. It keeps its data, and does not serve. To \
+             save its writes and add it again, see 'Two clusters run' in docs/operations.md."
         ));
     }
     warnings

@@ -25,8 +25,8 @@ them in --replaces.
 Do not use this while a majority can still be started: the cluster then continues by itself.";
 
 const NOTES: &str = "\
-Exit codes: 0 success, 1 not confirmed, no node was chosen, or a log entry ends the process, 64 invalid \
-arguments, or the node is running, 65 damaged data, 74 input/output error";
+Exit codes: 0 success, 1 not confirmed, nothing was chosen or undone, or a log entry ends the process, \
+64 invalid arguments, or the node is running, 65 damaged data, 74 input/output error";
 
 pub(crate) fn command() -> Command {
     let choose = "only name the node to recover, among these: the client address of a running node, or \
@@ -97,7 +97,9 @@ fn undo(data: &Path) -> Result<ExitCode, Failure> {
     eprintln!(
         "{} {state} marked as superseded. Do this for each old node. Stop the nodes of the successor and \
          empty their directories, or it supersedes them again; back it up first to keep its writes. Then \
-         restart the old nodes.",
+         restart the old nodes.\n\
+         If they are a shard, a restart is not enough, because the other shards remember the successor. Stop \
+         the old nodes, and recover the one that --choose names.",
         data.display()
     );
     Ok(ExitCode::SUCCESS)

@@ -36,7 +36,7 @@ FILE can be s3://BUCKET/KEY, with the variables of 'quorate backup'.
 With --if-empty, this command can run before every start of every node. It reads the settings as 'quorate \
 serve' does, from the variables, the configuration file and SETTINGS. It restores only if DIR has no node, \
 this node has the lowest id in --peers, and all others answer that they are empty. If it fails then, no node \
-starts with DIR until it has succeeded.";
+starts with DIR until it has succeeded. It stops old nodes only with --replaces.";
 
 const NOTES: &str = "\
 Exit codes: 0 success, 1 some data of Redis, etcd or a shard could not be restored, or the archive lacks the \
@@ -73,9 +73,14 @@ struct Loaded {
 
 impl Loaded {
     /// The content of a backup or an archive.
-    fn of_cluster(cluster: &SourceCluster, last: Position, store: Store, replaces: Vec<String>) -> Loaded {
+    fn of_cluster(
+        cluster: &SourceCluster,
+        last: Position,
+        store: Store,
+        replaces: Option<Vec<String>>,
+    ) -> Loaded {
         let needs_long_revisions = !store.version().has(Rule::ShortRevisions);
-        let summary = succession_warning(&replaces);
+        let summary = replaces.as_deref().map(succession_warning).unwrap_or_default();
         let state = FirstState::succeeding(cluster.id, cluster.membership.as_ref(), last, store, replaces);
         Loaded { state, summary, is_complete: true, needs_long_revisions }
     }
@@ -181,6 +186,8 @@ fn finish(restoring: Filling, data: &Path, created: Created, advice: &str) -> Re
 /// Finds out what kind of file this is, and loads it into memory. `copy` is for a temporary file.
 fn load(source: &Place, copy: &Path, matches: &ArgMatches) -> Result<Loaded, Failure> {
     let replaces = replaced_addresses(matches, "restore")?;
+    // An unattended restore must not stop a cluster whose nodes or disks were only away.
+    let replaces = (!replaces.is_empty() || !matches.get_flag("if-empty")).then_some(replaces);
     if let Some(state) = archive::load(source, matches, "restore")? {
         let point = state.describe();
         let loaded = Loaded::of_cluster(&state.cluster, state.last, state.store, replaces);
@@ -192,7 +199,7 @@ fn load(source: &Place, copy: &Path, matches: &ArgMatches) -> Result<Loaded, Fai
             message: message.replace(&copy.display().to_string(), &source.to_string()),
         };
         if let Some(loaded) = load_foreign(path).map_err(with_name)? {
-            if !replaces.is_empty() {
+            if matches.contains_id("replaces") {
                 return Err(Failure::usage_of(
                     "restore",
                     "--replaces needs a backup or an archive of quorate",

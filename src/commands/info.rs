@@ -455,6 +455,7 @@ fn members(node: &NodeInfo) -> String {
         text.extend((!ids.is_empty()).then(|| format!("{name}:{}\r\n", ids.join(","))));
     }
     text.extend(statistics.members.is_superseded.then_some("superseded:1\r\n"));
+    text.extend(statistics.members.is_older_copy.then_some("older_copy:1\r\n"));
     if let Some(count) = node.tolerated_failures() {
         let _ = write!(text, "tolerated_failures:{count}\r\n");
     }

@@ -10,12 +10,22 @@
 
 use quorate_base::identity::Incarnation;
 use quorate_base::time::Instant;
-use quorate_raft::{InvalidMessage, NodeId, Position};
+use quorate_raft::{InvalidMessage, Member, NodeId};
 use quorate_store::Rule;
 
 use crate::peers::{PeerMessage, Peers};
 use crate::records::Report;
+use crate::succession::{Successor, UnknownMember};
 use crate::{CommitReport, Group, Notice, Roster};
+
+impl CommitReport {
+    /// Whether the sender knows that this member was removed.
+    fn has_removed(&self, member: &Member) -> bool {
+        !self.members.is_empty()
+            && self.applied >= member.since
+            && !self.members.contains(&(member.id, member.since))
+    }
+}
 
 impl Group {
     /// If this node leads, records which committed entries its followers have on their disks.
@@ -28,19 +38,27 @@ impl Group {
         }
     }
 
-    /// Sends the report on a new connection.
+    /// Sends the report on a new connection, or when this node was superseded.
     pub(crate) fn report_commit(&self, to: NodeId, peers: &mut Peers) {
-        let Some(known) = peers.identities.known(to) else { return };
+        // No other node has what an older copy has committed, so its report would prevent all elections.
+        let Some(known) = peers.identities.known(to).filter(|_| !self.succession.is_older_copy()) else {
+            return;
+        };
         // A learner has stored its own entry before it became a voter. Earlier entries may have been
         // acknowledged by another directory.
         let is_voter = self.replica.membership().get(to).is_some_and(|it| !it.role.is_learner());
         let recorded = self.records.acknowledged(to).filter(|index| *index >= known.added_by);
         let acknowledged = recorded.or(is_voter.then_some(known.added_by)).unwrap_or_default();
         let commit = self.replica.commit_position();
+        let membership = self.replica.applied_membership();
+        let members = if self.is_superseded() { &[] } else { membership.members() };
+        let own = Roster::of(membership).identity(self.id());
         let report = CommitReport {
             directory: known.incarnation,
             commit,
-            is_in_roster: Roster::of(self.replica.applied_membership()).identity(self.id()).is_some(),
+            since: own.filter(|it| it.incarnation == peers.identities.incarnation()).map(|it| it.added_by),
+            applied: self.replica.applied_position().index,
+            members: members.iter().map(|member| (member.id, member.since)).collect(),
             acknowledged: acknowledged.min(commit.index),
         };
         peers.send_if_supported(to, Rule::CommitReports, &PeerMessage::Committed(report));
@@ -57,8 +75,13 @@ impl Group {
         if report.directory != own {
             return;
         }
-        if report.is_in_roster && Roster::of(self.replica.membership()).has_never_had(from) {
-            self.succession.unknown_member = Some((from, report.commit));
+        let membership = self.replica.membership();
+        self.succession
+            .record_removals(from, membership.members().iter().filter(|it| report.has_removed(it)));
+        if let Some(since) = report.since
+            && Roster::of(membership).has_never_had_member(from, since)
+        {
+            self.succession.unknown_member = Some(UnknownMember { id: from, since, commit: report.commit });
             self.yield_to_unknown_member();
         }
         self.replica.record_commit(now, report.commit);
@@ -70,15 +93,18 @@ impl Group {
     /// Supersedes this node if its log can no longer get the entry that added a member which has reported.
     pub(crate) fn yield_to_unknown_member(&mut self) {
         let is_conflict = |reason| matches!(reason, InvalidMessage::ReplacesCommitted(_));
-        let is_decided = |(_, commit): &mut (NodeId, Position)| {
-            self.replica.status().last >= *commit || self.output.invalid.iter().any(|it| is_conflict(it.1))
+        let is_decided = |member: &mut UnknownMember| {
+            let status = self.replica.status();
+            status.commit >= member.since
+                || status.last >= member.commit
+                || self.output.invalid.iter().any(|it| is_conflict(it.1))
         };
-        if let Some((member, _)) = self.succession.unknown_member.take_if(is_decided)
+        if let Some(UnknownMember { id, since, .. }) = self.succession.unknown_member.take_if(is_decided)
             && !self.is_superseded()
-            && Roster::of(self.replica.membership()).has_never_had(member)
+            && Roster::of(self.replica.membership()).has_never_had_member(id, since)
         {
-            self.succession.supersede(&format!("node {}", member.0));
-            self.file_checks.notices.push(Notice::ContinuedOlderCopy { member });
+            self.succession.supersede(Successor::LaterMember(id));
+            self.file_checks.notices.push(Notice::ContinuedOlderCopy { member: id });
         }
     }
 }

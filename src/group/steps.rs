@@ -122,8 +122,7 @@ impl Group {
             // No entry will tell this node how its blocked commands have ended.
             self.pending.retain_blocked(&BTreeSet::new());
         }
-        // The obstacle lasts as long as the process.
-        auto_membership.is_enabled &= self.may(Duty::ChangeMembers, peers);
+        auto_membership.is_suspended = !self.may(Duty::ChangeMembers, peers);
         auto_membership.turn(now, &mut self.replica, peers);
         self.replica.abstain(now, !self.may(Duty::Vote, peers));
         for peer in peers.accepted.drain(..) {

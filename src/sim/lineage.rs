@@ -4,6 +4,7 @@
 //! the one before a recovery, or one that empty nodes have created. It runs, and uses the same network.
 
 use quorate_base::identity::ClusterId;
+use quorate_group::Roster;
 use quorate_raft::NodeId;
 
 use crate::excuse::Excuse;
@@ -81,7 +82,8 @@ impl World {
     }
 
     /// D12: after the faults, a recovered cluster and its predecessor do not both have a leader, if it is
-    /// declared or has the address of a member. Two leaders with one cluster id are found by the oracle.
+    /// declared or has the address of a member that is older than it. Two leaders with one cluster id are
+    /// found by the oracle.
     pub(crate) fn check_lineage(&mut self) -> Checked {
         let machines = 0..self.machines.len();
         let is_old = |world: &World, at: usize| Some(world.cluster_of(at)) == world.lifecycle.predecessor;
@@ -95,10 +97,13 @@ impl World {
             let leader = machine.process.as_ref().and_then(|it| it.replica().status().leader);
             let is_member = |at: usize| {
                 let id = NodeId(self.machines[at].id());
-                machine
-                    .process
-                    .as_ref()
-                    .is_some_and(|it| it.knows_member(id) && it.replica().membership().will_vote(id))
+                machine.process.as_ref().zip(self.lifecycle.first_roster.as_ref()).is_some_and(|(it, new)| {
+                    let membership = it.replica().membership();
+                    let lineage = new.lineage(self.cluster(), self.oracle.committed_store());
+                    it.knows_member(id)
+                        && membership.will_vote(id)
+                        && !Roster::of(membership).has_joined_after(id, lineage)
+                })
             };
             let counts = |at: usize| self.lifecycle.is_declared || is_member(at);
             if is_old(self, old)

@@ -169,9 +169,9 @@ impl<D: Disk> NodeFiles<D> {
         }
     }
 
-    /// Records where the successor was found, or with `None` that there is none.
+    /// Records where the successor was found, or with `None` or an empty text that there is none.
     pub fn write_successor(&mut self, address: Option<&str>) -> Result<(), FileError> {
-        match address {
+        match address.filter(|text| !text.is_empty()) {
             Some(address) => self.write(SUCCESSOR, &format!("{address}\n")),
             None => self.remove(SUCCESSOR),
         }

@@ -11,6 +11,7 @@ use super::client::Reply;
 use super::member_health::{HTTP, await_monitoring, await_status};
 use super::nodes::{Nodes, wait_until};
 use super::repair::flip_in_log;
+use super::succession::{refuse, run};
 
 #[test]
 fn a_founder_that_lists_only_itself_joins_the_others_after_the_loss_of_its_disk() {
@@ -23,6 +24,8 @@ fn a_founder_that_lists_only_itself_joins_the_others_after_the_loss_of_its_disk(
     (2..=3).for_each(|id| nodes.start(id, &[]));
     await_voters(&mut nodes, &[1, 2, 3]);
     lose_disk(&mut nodes, 1);
+    let restore = format!("restore absent --if-empty -- --id 1 --data d1 --peer unix:p1 {}", alone.join(" "));
+    assert!(run(&nodes, &restore).contains("has data, and this node joins"));
     nodes.start_with_options(1, &alone);
     nodes.await_ready(1);
     assert_eq!(nodes.client(1).run(&["GET", "k"]), Reply::bulk("v"), "it has created an empty cluster");
@@ -35,6 +38,7 @@ fn an_outdated_list_removes_no_member() {
     let new_list = ["--auto-membership", "--peers", "1=unix:p1,2=unix:p2,4=unix:p4"];
     lose_disk(&mut nodes, 3);
     nodes.start_with_options(4, &new_list);
+    wait_until("node 4 is a member", || nodes.info(1, "members") == "4");
     keep(&nodes, "1,2,4");
     await_voters(&mut nodes, &[1, 2, 4]);
     await_lists(&nodes);
@@ -168,18 +172,24 @@ fn a_volume_that_returns_to_a_new_cluster_is_reported() {
 
 #[test]
 fn a_copy_that_has_continued_alone_yields_to_the_later_members() {
-    continue_alone("lone-copy", 4, 0);
+    continue_alone("lone-copy", 3, 4, 0);
 }
 
 #[test]
 fn a_copy_that_has_continued_alone_yields_to_members_with_a_higher_term() {
-    continue_alone("lone-copy-behind", 2, 3);
+    continue_alone("lone-copy-behind", 1, 2, 3);
 }
 
-/// Node 1 has some terms on a copy from before the others joined. Then these have some without it.
-fn continue_alone(name: &str, terms_of_copy: usize, terms_of_others: usize) {
-    let mut nodes = Nodes::new(name, 1).with_election_timeout(400).started();
+/// Node 1 has some terms on a copy from before the others joined. Then these have some without it. With
+/// several founders, the copy has had other members with the same ids.
+fn continue_alone(name: &str, founders: u16, terms_of_copy: usize, terms_of_others: usize) {
+    let mut nodes = Nodes::new(name, founders).with_election_timeout(400).started();
     replicate(&nodes, 1, "k", "v");
+    if founders > 1 {
+        await_lists(&nodes);
+        keep(&nodes, "1");
+        (2..=founders).for_each(|id| lose_disk(&mut nodes, id));
+    }
     nodes.kill(1);
     nodes.copy_data(1);
     nodes.size = 3;
@@ -203,6 +213,12 @@ fn continue_alone(name: &str, terms_of_copy: usize, terms_of_others: usize) {
     (2..=3).for_each(|id| nodes.start(id, &[]));
     wait_until("the copy stops", || nodes.data(1).join("successor").exists());
     await_status(&nodes, "unix:c1", 1, "is superseded");
+    assert_eq!(nodes.info(1, "members"), "1", "the copy has added a member of the others");
     assert_eq!(nodes.info(1, "file_damages"), "0");
     wait_until("the others serve", || nodes.client(2).run(&["GET", "k"]) == Reply::bulk("of three"));
+    (2..=3).for_each(|id| nodes.kill(id));
+    refuse(&nodes, "recover --undo --data d1", 1, "an older copy");
+    assert!(run(&nodes, "recover --choose unix:c1,2=d2").contains("recover node 2"));
+    nodes.kill(1);
+    assert!(run(&nodes, "recover --choose 1=d1,2=d2").contains("recover node 2"));
 }

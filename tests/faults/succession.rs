@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use super::auto_membership::{await_lists, await_voters, keep, lose_disk};
 use super::backup::{program, succeed};
 use super::client::Reply;
 use super::nodes::{Nodes, wait_until};
@@ -29,7 +30,7 @@ pub(super) fn run(nodes: &Nodes, line: &str) -> String {
     succeed(nodes, &line.split(' ').collect::<Vec<_>>())
 }
 
-fn refuse(nodes: &Nodes, line: &str, expected: i32, part: &str) {
+pub(super) fn refuse(nodes: &Nodes, line: &str, expected: i32, part: &str) {
     let (code, text) = program(nodes, &line.split(' ').collect::<Vec<_>>());
     assert!(code == Some(expected) && text.contains(part), "{line}: {code:?}: {text}");
 }
@@ -185,4 +186,53 @@ fn the_survivor_with_the_latest_log_is_chosen() {
     let running = run(&nodes, "recover --choose 1=d1,unix:c2");
     assert_eq!(running, stopped.replace("\nd2:", "\nunix:c2:").replace("(d2)", "(unix:c2)"));
     refuse(&nodes, "recover --choose 1=d1,unix:c3", 1, "unix:c3 may have the latest writes");
+}
+
+/// Waits until a node has got the answer of another cluster at the address of `other`, and still serves.
+fn serves_beside(nodes: &Nodes, id: u16, other: u16) {
+    wait_until("the other cluster is found", || {
+        let info = nodes.client(id).run(&["INFO", "raft"]);
+        let line = format!("foreign_nodes:{other}");
+        matches!(info, Reply::Bulk(text) if String::from_utf8_lossy(&text).contains(&line))
+    });
+    write(nodes, id, "v");
+}
+
+#[test]
+fn an_unattended_restore_and_an_abandoned_recovery_stop_no_majority() {
+    let mut nodes = cluster();
+    run(&nodes, "backup --connect unix:c1 copy");
+    nodes.kill(3);
+    run(&nodes, "recover --id 3 --data d3 --yes");
+    fs::rename(nodes.data(3), nodes.folder.join("abandoned")).unwrap();
+    run(&nodes, "restore copy --if-empty --id 3 --data d3");
+    nodes.restart(3);
+    serves_beside(&nodes, 1, 3);
+    lose_disk(&mut nodes, 3);
+    nodes.restart(3);
+    await_voters(&mut nodes, &[1, 2, 3]);
+    await_lists(&nodes);
+    lose_disk(&mut nodes, 3);
+    fs::rename(nodes.folder.join("abandoned"), nodes.data(3)).unwrap();
+    nodes.restart(3);
+    serves_beside(&nodes, 1, 3);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_has_missed_a_removal_resumes_beside_a_rehearsal_at_that_address() {
+    let mut nodes = reachable(4).started();
+    await_lists(&nodes);
+    run(&nodes, "backup --connect unix:c1 copy");
+    nodes.kill(3);
+    keep(&nodes, "1,2,3");
+    ["first", "second"].into_iter().for_each(|value| write(&nodes, 1, value));
+    (1..=2).for_each(|id| nodes.kill(id));
+    lose_disk(&mut nodes, 4);
+    run(&nodes, "restore copy --id 4 --data d4");
+    (3..=4).for_each(|id| nodes.start(id, &[]));
+    assert!(!serves_until_superseded(&nodes, 3));
+    (1..=2).for_each(|id| nodes.start(id, &[]));
+    wait_until("it resumes", || !nodes.data(3).join("successor").exists());
+    wait_until("it serves", || nodes.client(3).request(&["GET", "k"]).ok() == Some(Reply::bulk("second")));
 }

@@ -55,6 +55,8 @@ pub struct MemberHealth {
     pub foreign: Vec<NodeId>,
     /// Whether a recovered or restored cluster has replaced that of this node.
     pub is_superseded: bool,
+    /// Whether only this node is superseded, because it has continued from an older copy of its directory.
+    pub is_older_copy: bool,
 }
 
 /// The read lease of a node, and its use.

@@ -1,17 +1,20 @@
 //! What a leader appends to the log so that the members and the [`Roster`] agree.
 
 use quorate_base::time::Now;
-use quorate_raft::{Change, ChangeOutcome, ChangeRejection, Member, MemberRole, NodeId, VOTERS_MAX};
+use quorate_raft::{Change, ChangeOutcome, ChangeRejection, Index, Member, MemberRole, NodeId, VOTERS_MAX};
 use quorate_replica::{AdminRequest, Event, Replica, Reply, ReplyTo, Response};
 use quorate_store::Rule;
 
-use super::message::{Answer, Inquiry};
+use super::message::{Answer, Formatted, Inquiry};
 use crate::Notice;
 use crate::peers::Peers;
 use crate::roster::Roster;
 
 const REMOVED: &str =
     "it was removed. To make it a member again, run 'quorate member add', or empty its data directory";
+
+const UNKNOWN: &str = "its log does not name this member. It runs on an older copy of its directory, or \
+    this node was removed before an upgrade; see 'Which nodes have the data?' in docs/operations.md";
 
 /// The parts of a node that leads, in one turn.
 pub(super) struct Changes<'a> {
@@ -33,7 +36,8 @@ impl Changes<'_> {
     pub(super) fn update_roster(&mut self, own: NodeId, own_list: Option<&[NodeId]>) {
         let membership = self.replica.membership();
         let mut roster = Roster::of(membership);
-        roster.name_directories(|id| self.peers.identities.known(id));
+        let seen_at = |id| self.peers.is_connected(id).then_some(self.now.wall);
+        roster.name_directories(|id| self.peers.identities.known(id), seen_at);
         roster.name_addresses(membership, |id| self.peers.announced_address(id), |id| self.peers.address(id));
         roster.follow_lists(membership, |id| if id == own { own_list } else { self.peers.list_of(id) });
         let was_always_alone = membership.members().len() == 1 && membership.note().is_empty();
@@ -58,6 +62,14 @@ impl Changes<'_> {
 
     /// Takes the next step for a node that asks to become a member.
     pub(super) fn admit(&mut self, inquiry: &Inquiry) -> Answer {
+        // A leader on an older copy must not take a member away from its cluster (R41).
+        if let Some(Formatted { added_by: Some(since @ Index(1..)), first_entry: Index(0), .. }) =
+            inquiry.directory
+            && self.has_roster()
+            && Roster::of(self.replica.membership()).has_never_had_member(inquiry.from, since)
+        {
+            return refused(UNKNOWN);
+        }
         match self.replica.membership().get(inquiry.from).cloned() {
             Some(member) => self.replace(inquiry, &member),
             None => self.add(inquiry),

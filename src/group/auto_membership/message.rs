@@ -52,7 +52,8 @@ pub struct Formatted {
     pub unique_id: Option<ClusterId>,
     /// The log entry that has added the node, if it has received one.
     pub added_by: Option<Index>,
-    /// The node has stored that no entry before this one adds it.
+    /// The node has stored that no entry before this one adds it. 0 if it waits for no addition, because
+    /// `added_by` is committed.
     pub first_entry: Index,
 }
 

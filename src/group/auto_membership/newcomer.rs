@@ -59,13 +59,8 @@ pub struct Newcomer {
 impl Newcomer {
     /// The incarnation in the settings must be on the disk, so that it is the same after a restart.
     pub fn new(settings: InquirySettings, new_cluster: ClusterId, seed: u64) -> Newcomer {
-        let is_conclusive = settings.peers.len() >= CONCLUSIVE_PEERS_MIN;
         Newcomer {
-            creation_delay: if is_conclusive {
-                Span(0)
-            } else {
-                call_interval_max(settings.election_timeout)
-            },
+            creation_delay: Newcomer::time_for_calls(settings.peers.len(), settings.election_timeout),
             started_at: None,
             waiting: Waiting::new(settings.election_timeout),
             inquirer: Inquirer::new(settings, seed),
@@ -75,6 +70,11 @@ impl Newcomer {
             first_start: None,
             report: None,
         }
+    }
+
+    /// How long an empty node with this number of nodes in `peers` waits for calls of members.
+    pub fn time_for_calls(peers: usize, election_timeout: Span) -> Span {
+        if peers >= CONCLUSIVE_PEERS_MIN { Span(0) } else { call_interval_max(election_timeout) }
     }
 
     /// Shortens the pauses between the first rounds. No decision depends on their length.

@@ -11,8 +11,8 @@ use super::changes::{Changes, refused};
 use super::inquirer::Inquirer;
 use super::message::{Answer, Formatted, INQUIRIES, Inquiry, OTHER_CLUSTER};
 use super::waiting::Waiting;
-use crate::Notice;
 use crate::peers::{PeerMessage, Peers};
+use crate::{Notice, Roster};
 
 /// After how many election timeouts without a leader a node asks. Most elections end earlier.
 const TIMEOUTS: u64 = 2;
@@ -22,6 +22,8 @@ const TIMEOUTS: u64 = 2;
 pub struct AutoMembership {
     /// The setting. Without it, the node neither asks, nor adds or removes members.
     pub is_enabled: bool,
+    /// Whether the node must do none of that at present.
+    pub(crate) is_suspended: bool,
     inquirer: Inquirer,
     waiting: Waiting,
     /// The initial voters; empty if this node has joined later.
@@ -37,6 +39,7 @@ impl AutoMembership {
     pub fn new(settings: InquirySettings, founders: Vec<NodeId>, seed: u64) -> AutoMembership {
         AutoMembership {
             is_enabled: false,
+            is_suspended: false,
             waiting: Waiting::new(settings.election_timeout),
             inquirer: Inquirer::new(settings, seed),
             founders,
@@ -58,21 +61,25 @@ impl AutoMembership {
             let answer = self.answer(now, &bytes, replica, peers);
             peers.actions.push(crate::Action::Close(connection, answer));
         }
-        let own = self.inquirer.settings.id;
+        let (own, is_active) = (self.inquirer.settings.id, self.is_active());
         if replica.status().leader == Some(own) {
             let list = peers.has_roster_news.then(|| self.list());
             let mut changes = Changes { now, replica, peers, replaced: &mut self.replaced };
             if let Some(list) = list {
                 changes.update_roster(own, list.as_deref());
             }
-            if self.is_enabled {
+            if is_active {
                 changes.remove_unlisted();
             }
         }
-        if self.is_enabled {
+        if is_active {
             self.ask(now.monotonic, replica, peers);
         }
         peers.inquiries.replies.clear();
+    }
+
+    fn is_active(&self) -> bool {
+        self.is_enabled && !self.is_suspended
     }
 
     /// The nodes that the settings want. Without `auto-membership`, `peers` only has addresses.
@@ -83,7 +90,7 @@ impl AutoMembership {
     /// When [`AutoMembership::turn`] has work, if nothing arrives before. A leader has a turn for each
     /// heartbeat anyway.
     pub fn deadline(&self) -> Option<Instant> {
-        self.asks_from.filter(|_| self.is_enabled).map(|from| from.max(self.inquirer.deadline()))
+        self.asks_from.filter(|_| self.is_active()).map(|from| from.max(self.inquirer.deadline()))
     }
 
     /// Sends inquiries while this node has no leader.
@@ -118,13 +125,12 @@ impl AutoMembership {
         if let Some((member, address)) = peers.inquiries.prober.take() {
             self.inquirer.suggest(member, &address);
         }
-        let directory = Formatted {
-            cluster: peers.cluster(),
-            unique_id: replica.store().unique_id().map(|unique| unique.id),
-            added_by: peers.identities.own_added_by(),
-            first_entry: peers.identities.stored_first_entry(),
-        };
-        peers.inquiries.questions.extend(self.inquirer.begin_round(now, Some(directory)));
+        if self.inquirer.deadline() <= now {
+            peers
+                .inquiries
+                .questions
+                .extend(self.inquirer.begin_round(now, Some(own_directory(id, replica, peers))));
+        }
     }
 
     /// Returns what to send back for the inquiry of another node.
@@ -155,6 +161,7 @@ impl AutoMembership {
         }
         match replica.status().leader {
             None => Answer::NoLeader,
+            Some(_) if self.is_suspended => Answer::NoLeader,
             Some(leader) if leader != self.inquirer.settings.id => {
                 Answer::AskLeader(leader, peers.address(leader).unwrap_or_default().into())
             }
@@ -175,5 +182,18 @@ impl AutoMembership {
             && directory(inquiry.from) == Some(inquiry.incarnation);
         let founders = self.founders.iter().map(|id| (*id, directory(*id)));
         is_founder.then(|| Answer::Founder(peers.cluster(), founders.collect()))
+    }
+}
+
+/// What an inquiry says about the directory of this node.
+fn own_directory(id: NodeId, replica: &Replica, peers: &Peers) -> Formatted {
+    let added_by = peers.identities.own_added_by();
+    let named = Roster::of(replica.applied_membership()).identity(id);
+    let has_joined = named.is_some_and(|it| Some(it.added_by) == added_by);
+    Formatted {
+        cluster: peers.cluster(),
+        unique_id: replica.store().unique_id().map(|unique| unique.id),
+        added_by,
+        first_entry: if has_joined { Index(0) } else { peers.identities.stored_first_entry() },
     }
 }

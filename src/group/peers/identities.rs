@@ -474,7 +474,7 @@ impl Rejection {
     }
 }
 
-/// The beginning of the reason for [`Rejection::DiskReplaced`].
+/// The beginning of the reason for [`Rejection::DiskReplaced`]. Earlier releases look for these words.
 fn lost_data_reason(id: NodeId) -> String {
     format!("node {} has come back with an empty disk", id.0)
 }
@@ -487,9 +487,10 @@ impl fmt::Display for Rejection {
             }
             Rejection::DiskReplaced(id) => write!(
                 formatter,
-                "{}. The entries that it had acknowledged are lost, so node {} is not accepted. If it was \
-                 just removed and added again, wait until all nodes have received that change. Before you \
-                 remove or empty any node, see 'Which nodes have the data?' in docs/operations.md",
+                "{}, or with another data directory. It lacks entries that it had acknowledged, so node {} \
+                 is not accepted. If it was just removed and added again, wait until all nodes have received \
+                 that change. Before you remove or empty any node, see 'Which nodes have the data?' in \
+                 docs/operations.md",
                 lost_data_reason(*id),
                 id.0
             ),
@@ -680,7 +681,10 @@ mod tests {
     /// That configuration, in which the log names this directory of node 3.
     fn naming(membership: Membership, incarnation: Incarnation) -> Membership {
         let (mut roster, added_by) = (Roster::of(&membership), membership.get(NodeId(3)).unwrap().since);
-        roster.name_directories(|id| (id == NodeId(3)).then_some(MemberIdentity { added_by, incarnation }));
+        roster.name_directories(
+            |id| (id == NodeId(3)).then_some(MemberIdentity { added_by, incarnation }),
+            |_| None,
+        );
         membership.with_note(&roster.to_note())
     }
 

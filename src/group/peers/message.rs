@@ -151,7 +151,7 @@ pub enum RepairMessage {
 }
 
 /// What a node knows about the log that another one should have.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CommitReport {
     /// The receiver's directory. With another one, it may belong to another cluster with the same settings.
     pub(crate) directory: Incarnation,
@@ -159,6 +159,11 @@ pub struct CommitReport {
     pub(crate) commit: Position,
     /// A committed entry that the receiver has had on its disk.
     pub(crate) acknowledged: Index,
-    /// Whether a committed roster names the directory of the sender.
-    pub(crate) is_in_roster: bool,
+    /// The entry that has added the sender, if a committed roster names its directory.
+    pub(crate) since: Option<Index>,
+    /// The last entry that the sender has applied.
+    pub(crate) applied: Index,
+    /// The members at that entry, with the entries that have added them. Empty if the sender is superseded.
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
+    pub(crate) members: Vec<(NodeId, Index)>,
 }

@@ -11,10 +11,11 @@ mod lineage;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use lineage::Lineage;
 use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_base::time::WallClock;
 use quorate_raft::{Index, MEMBERS_MAX, Member, MemberRole, Membership, NodeId};
 use quorate_storage::node_files::MemberIdentity;
 use quorate_store::Store;
@@ -40,13 +41,22 @@ pub struct Roster {
 }
 
 /// One node id.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Seat {
     /// The entry that has added the last member with this id. `None`: the seat waits for the next one.
     since: Option<Index>,
     /// The data directory of that member, once a leader knows it.
     directory: Option<Incarnation>,
+    /// When a leader named that directory while it was connected to it. `None` for a founder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    joined_at: Option<WallClock>,
+    /// The last `since` before the present one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    former: Option<Index>,
     wish: Wish,
+    /// While the node is [`Wish::Unlisted`]: the members that were seen without it in `peers`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    unlisted_by: BTreeSet<NodeId>,
 }
 
 /// Whether a node should be a member, and why.
@@ -63,15 +73,30 @@ enum Wish {
 }
 
 impl Seat {
-    const VACANT: Seat = Seat { since: None, directory: None, wish: Wish::Added };
+    const VACANT: Seat = Seat {
+        since: None,
+        directory: None,
+        joined_at: None,
+        former: None,
+        wish: Wish::Added,
+        unlisted_by: BTreeSet::new(),
+    };
 
     fn is_wanted(&self) -> bool {
         matches!(self.wish, Wish::Added | Wish::Listed)
     }
 
-    /// Makes this a seat for a new member.
+    /// Ends the membership of the node in this seat, if there is one.
     fn vacate(&mut self) {
-        *self = Seat { wish: if self.is_wanted() { self.wish } else { Wish::Added }, ..Seat::VACANT };
+        (self.former, self.directory, self.joined_at) = (self.since.take().or(self.former), None, None);
+    }
+
+    /// Makes this a seat for a new member.
+    fn reserve(&mut self) {
+        self.vacate();
+        if !self.is_wanted() {
+            self.wish = Wish::Added;
+        }
     }
 }
 
@@ -88,7 +113,7 @@ impl Roster {
         for member in membership.members().iter().filter(|member| member.role != MemberRole::Leaving) {
             let seat = roster.seats.entry(member.id).or_insert(Seat::VACANT);
             if seat.since != Some(member.since) {
-                seat.vacate();
+                seat.reserve();
                 seat.since = Some(member.since);
             }
         }
@@ -97,7 +122,10 @@ impl Roster {
             if membership.get(*id).is_some() || seat.since.is_none() && seat.is_wanted() {
                 return true;
             }
-            *seat = Seat { wish: if seat.is_wanted() { Wish::Removed } else { seat.wish }, ..Seat::VACANT };
+            seat.vacate();
+            if seat.is_wanted() {
+                seat.wish = Wish::Removed;
+            }
             former += 1;
             former <= FORMER_MAX
         });
@@ -112,6 +140,17 @@ impl Roster {
     /// The lineage of the cluster with this id in its files, and this store.
     pub fn lineage(&self, cluster: ClusterId, store: &Store) -> Lineage {
         self.lineage.unwrap_or_else(|| Lineage::first(cluster, store.unique_id().map(|unique| unique.id)))
+    }
+
+    /// The lineage of a successor. It is later than all that this roster records, even with a slow clock.
+    pub fn next_lineage(&self, cluster: ClusterId, store: &Store, now: WallClock) -> Lineage {
+        self.lineage(cluster, store)
+            .next(self.seats.values().filter_map(|it| it.joined_at).fold(now, Ord::max))
+    }
+
+    /// Whether a member has joined after another cluster was made. That one was then not made to replace it.
+    pub fn has_joined_after(&self, id: NodeId, other: Lineage) -> bool {
+        self.seats.get(&id).is_some_and(|seat| seat.joined_at > Some(other.began_at()))
     }
 
     /// Whether the cluster began with a recovery or a restore.
@@ -136,7 +175,17 @@ impl Roster {
 
     /// Whether no earlier roster of this log had a seat for a node.
     pub(crate) fn has_never_had(&self, id: NodeId) -> bool {
-        (1..FORMER_MAX).contains(&self.seats.len()) && !self.seats.contains_key(&id)
+        self.has_all_seats() && !self.seats.contains_key(&id)
+    }
+
+    /// Whether this log has never had the member that the entry `since` has added. Its id may have been used.
+    pub(crate) fn has_never_had_member(&self, id: NodeId, since: Index) -> bool {
+        let last = self.seats.get(&id).and_then(|seat| seat.since.or(seat.former));
+        last.map_or(self.has_all_seats(), |last| last < since)
+    }
+
+    fn has_all_seats(&self) -> bool {
+        (1..FORMER_MAX).contains(&self.seats.len())
     }
 
     /// The nodes that should be voters, and are no members.
@@ -149,10 +198,16 @@ impl Roster {
         member.role != MemberRole::Learner && self.wants(member.id) == Some(false)
     }
 
-    /// Names the directories that `known` returns. A member never gets another one.
-    pub(crate) fn name_directories(&mut self, known: impl Fn(NodeId) -> Option<MemberIdentity>) {
+    /// Names the directories that `known` returns. A member never gets another one. `seen_at` returns the
+    /// present time for a node that is connected.
+    pub(crate) fn name_directories(
+        &mut self,
+        known: impl Fn(NodeId) -> Option<MemberIdentity>,
+        seen_at: impl Fn(NodeId) -> Option<WallClock>,
+    ) {
         for (id, seat) in self.seats.iter_mut().filter(|(_, seat)| seat.directory.is_none()) {
             seat.directory = known(*id).filter(|it| Some(it.added_by) == seat.since).map(|it| it.incarnation);
+            seat.joined_at = seen_at(*id).filter(|_| seat.directory.is_some() && seat.since > Some(Index(0)));
         }
     }
 
@@ -192,18 +247,27 @@ impl Roster {
                     && membership.has_quorum(|voter| voter == *id || says(voter) == Some(true))
                     && !membership.has_quorum(|voter| voter == *id)
             };
+            // New voters with outdated lists can form a majority, although no list has changed.
+            let is_listed_anew = seat.unlisted_by.iter().any(|member| says(*member) == Some(true));
             seat.wish = match seat.wish {
+                Wish::Unlisted if !is_listed_anew => Wish::Unlisted,
                 Wish::Added | Wish::Unlisted if majority_says(true) || is_listed_by_both() => Wish::Listed,
                 Wish::Listed | Wish::Removed if majority_says(false) => Wish::Unlisted,
                 wish => wish,
             };
+            let members = membership.members().iter().map(|member| member.id);
+            let has_unlisted = |member: &NodeId| {
+                seat.wish == Wish::Unlisted
+                    && (says(*member) == Some(false) || seat.unlisted_by.contains(member))
+            };
+            seat.unlisted_by = members.filter(has_unlisted).collect();
         }
     }
 
     /// Keeps a seat for the next member with this id. A present member must be removed in the same entry.
     pub(crate) fn reserve(&mut self, id: NodeId) {
         if self.missing().count() < MEMBERS_MAX {
-            self.seats.entry(id).or_insert(Seat::VACANT).vacate();
+            self.seats.entry(id).or_insert(Seat::VACANT).reserve();
         }
     }
 
@@ -211,7 +275,7 @@ impl Roster {
     pub(crate) fn give_up(&mut self, id: NodeId) -> bool {
         let is_missing = self.missing().any(|missing| missing == id);
         if is_missing {
-            self.seats.insert(id, Seat { wish: Wish::Removed, ..Seat::VACANT });
+            self.seats.entry(id).and_modify(|seat| seat.wish = Wish::Removed);
         }
         is_missing
     }

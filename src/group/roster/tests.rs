@@ -1,6 +1,6 @@
 //! Histories of a cluster, as changes of its membership.
 
-use quorate_base::time::WallClock;
+use quorate_base::prng::Prng;
 use quorate_raft::Change;
 
 use super::*;
@@ -56,14 +56,14 @@ fn a_removed_node_is_wanted_when_it_is_listed_anew() {
 fn a_replaced_member_is_missing_until_it_is_added_or_given_up() {
     let (node, mut roster) = (NodeId(3), three());
     let disk = |number| Some(MemberIdentity { added_by: Index(0), incarnation: Incarnation(number) });
-    roster.name_directories(|_| disk(7));
-    roster.name_directories(|_| disk(8));
+    roster.name_directories(|_| disk(7), |_| None);
+    roster.name_directories(|_| disk(8), |_| None);
     assert_eq!(step(&roster, ALL, &[]).identity(node), disk(7));
     roster.reserve(node);
     let without = Membership::of_voters(&ids(&[1, 2])).with_note(&roster.to_note());
     assert_eq!(Vec::from_iter(Roster::of(&without).missing()), [node]);
     let mut added = Roster::of(&without.with_change(&Change::Add { id: node, note: "".into() }, Index(9)));
-    added.name_directories(|_| disk(7));
+    added.name_directories(|_| disk(7), |_| None);
     assert_eq!((added.missing().count(), added.identity(node)), (0, None));
     assert!(roster.give_up(node) && !roster.give_up(NodeId(1)));
     assert_eq!(step(&roster, &[1, 2], &[ALL, ALL]).wants(node), Some(false));
@@ -86,4 +86,48 @@ fn only_a_later_cluster_from_the_same_data_is_a_successor() {
     }
     assert!(!second.succeeds(Lineage::first(ClusterId(1), Some(ClusterId(3)))), "only equal settings");
     assert!(!second.succeeds(Lineage::first(ClusterId(4), None)));
+}
+
+#[test]
+fn new_voters_with_outdated_lists_bring_back_no_removed_node() {
+    let old: &[u16] = &[1, 2, 3, 4, 5];
+    let two = step(&step(&Roster::default(), old, &[old; 5]), &[1, 2], &[&[1, 2], &[1, 2]]);
+    let later = step(&two, &[2, 3, 4], &[&[1, 2], old, old]);
+    assert_eq!(later.wants(NodeId(5)), Some(false));
+    assert_eq!(step(&later, &[2, 3, 4], &[old; 3]).wants(NodeId(5)), Some(true));
+}
+
+/// Node 1 stays, and others come and go with a few ids.
+#[test]
+fn a_copy_has_had_exactly_the_members_before_it() {
+    let (mut prng, mut copies, mut members) = (Prng::new(1), vec![three()], Vec::new());
+    for index in 1..200 {
+        let (id, mut roster) = (NodeId(2 + prng.below(5) as u16), copies.last().unwrap().clone());
+        let mut membership = Membership::of_voters(&ids(&[1]));
+        match prng.below(4) {
+            0 => roster.reserve(id),
+            1 => _ = roster.give_up(id),
+            _ => {
+                membership = membership.with_change(&Change::Add { id, note: "".into() }, Index(index));
+                members.push((id, index));
+            }
+        }
+        copies.push(Roster::of(&membership.with_note(&roster.to_note())));
+    }
+    for (index, copy) in (0..).zip(copies) {
+        for (id, since) in &members {
+            assert_eq!(copy.has_never_had_member(*id, Index(*since)), *since > index, "{id:?} {copy:?}");
+        }
+    }
+}
+
+#[test]
+fn a_recovery_with_a_slow_clock_is_later_than_the_members_in_its_data() {
+    let (node, store) = (NodeId(3), Store::default());
+    let mut roster = Roster::of(&Membership::of_single_voter(node, Index(9)));
+    let earlier = roster.next_lineage(ClusterId(1), &store, WallClock(400));
+    let disk = MemberIdentity { added_by: Index(9), incarnation: Incarnation(7) };
+    roster.name_directories(|_| Some(disk), |_| Some(WallClock(500)));
+    assert!(roster.has_joined_after(node, earlier));
+    assert!(!roster.has_joined_after(node, roster.next_lineage(ClusterId(1), &store, WallClock(3))));
 }

@@ -19,6 +19,8 @@ pub(super) enum Purpose {
     Answer,
     /// The receiver is wanted as a member. It may not have the address of any.
     Invite,
+    /// Like `Ask`, and the sender's log has the receiver's address as that of a member.
+    Claim,
 }
 
 /// A node introduces itself.
@@ -54,6 +56,6 @@ pub fn is_probe(bytes: &[u8], key: &ClusterKey) -> bool {
 }
 
 /// The sender and its address, if these bytes are a probe for a missing member.
-pub(crate) fn inviter(bytes: &[u8], key: &ClusterKey) -> Option<(NodeId, Box<str>)> {
+pub fn inviter(bytes: &[u8], key: &ClusterKey) -> Option<(NodeId, Box<str>)> {
     Probe::decode(bytes, key).filter(|it| it.purpose == Purpose::Invite).map(|it| (it.from, it.address))
 }

@@ -1,5 +1,7 @@
 //! Two nodes of different clusters exchange probes.
 
+use std::sync::LazyLock;
+
 use quorate_base::identity::ClusterId;
 use quorate_base::time::WallClock;
 
@@ -8,6 +10,13 @@ use crate::auto_membership::message::INQUIRIES;
 use crate::roster::Lineage;
 
 const NODE: NodeId = NodeId(3);
+
+static MEMBERS: LazyLock<Membership> = LazyLock::new(|| Membership::of_voters(&[NodeId(1), NODE]));
+static ROSTER: LazyLock<Roster> = LazyLock::new(Roster::default);
+
+fn own(probe: &Probe) -> OwnCluster<'static> {
+    OwnCluster { probe: probe.clone(), membership: &MEMBERS, roster: &ROSTER }
+}
 
 fn production() -> Probe {
     let (cluster, lineage) = (ClusterId(1), Lineage::first(ClusterId(1), None));
@@ -23,12 +32,16 @@ fn exchange(from: &Probe, target: Target, to: &Probe, secret: &str) -> [Successi
     let [own_key, other_key] = ["ours", secret].map(|it| ClusterKey::new(INQUIRIES, it.as_bytes()));
     let [mut caller, mut receiver] = [1, 2].map(Succession::new);
     let question =
-        caller.ask(Instant(0), vec![(target, Address::Unix("p3".into()))], from, &own_key).remove(0);
+        caller.ask(Instant(0), vec![(target, Address::Unix("p3".into()))], &own(from), &own_key).remove(0);
     let answer = match Probe::decode(&question.bytes, &other_key) {
-        Some(probe) => receiver.answer(&probe, to),
+        Some(probe) => receiver.answer(&probe, &own(to)),
         None => Probe { purpose: Purpose::Answer, nonce: question.nonce, ..to.clone() },
     };
-    assert!(caller.receive_answer(question.nonce, Probe::decode(&answer.encode(&other_key), &own_key), from));
+    assert!(caller.receive_answer(
+        question.nonce,
+        Probe::decode(&answer.encode(&other_key), &own_key),
+        &own(from)
+    ));
     [caller, receiver]
 }
 
@@ -55,8 +68,8 @@ fn only_a_successor_at_the_address_of_a_member_or_a_declared_one_stops_a_node() 
 fn a_recorded_answer_stops_nothing() {
     let (key, mut node) = (ClusterKey::new(INQUIRIES, b""), Succession::new(1));
     let targets = vec![(Target::Member(NODE), Address::Unix("p3".into()))];
-    let nonce = node.ask(Instant(0), targets, &production(), &key)[0].nonce;
-    node.receive_answer(nonce, Some(Probe { purpose: Purpose::Answer, ..recovered() }), &production());
+    let nonce = node.ask(Instant(0), targets, &own(&production()), &key)[0].nonce;
+    node.receive_answer(nonce, Some(Probe { purpose: Purpose::Answer, ..recovered() }), &own(&production()));
     assert!(!node.is_superseded());
 }
 
@@ -68,7 +81,34 @@ fn a_node_of_an_unrelated_cluster_is_reported_until_it_stops_answering() {
     assert!(!node.is_superseded());
     for foreign in [1, 0] {
         let targets = vec![(Target::Member(NODE), Address::Unix("p3".into()))];
-        node.ask(node.deadline().unwrap(), targets, &production(), &ClusterKey::new(INQUIRIES, b""));
+        node.ask(node.deadline().unwrap(), targets, &own(&production()), &ClusterKey::new(INQUIRIES, b""));
         assert_eq!(node.foreign().count(), foreign);
+    }
+}
+
+#[test]
+fn a_restarted_node_resumes_only_if_the_replaced_member_was_removed() {
+    let [mut node, _] = exchange(&production(), Target::Member(NODE), &recovered(), "ours");
+    node.successor = node.successor.map(|it| Successor::parse(&it.to_string()));
+    for removed in MEMBERS.members() {
+        node.record_removals(NodeId(2), [removed].into_iter());
+        assert_eq!(node.resume(&MEMBERS), removed.id == NODE);
+    }
+}
+
+#[test]
+fn a_claim_only_stops_an_earlier_recovery_that_has_stayed_alone() {
+    let (alone, successor) =
+        (Membership::of_voters(&[NODE]), Roster::of_successor(recovered().lineage, Vec::new()));
+    for (membership, roster, made_at, stops) in [
+        (&alone, &successor, 10, true),
+        (&alone, &successor, 8, false),
+        (&alone, &*ROSTER, 10, false),
+        (&*MEMBERS, &successor, 10, false),
+    ] {
+        let (mut node, lineage) = (Succession::new(1), production().lineage.next(WallClock(made_at)));
+        let claim = Probe { purpose: Purpose::Claim, cluster: ClusterId(3), lineage, ..production() };
+        node.answer(&claim, &OwnCluster { probe: recovered(), membership, roster });
+        assert_eq!(node.is_superseded(), stops);
     }
 }

@@ -5,8 +5,8 @@ use quorate_commands::MemberHealth;
 use quorate_net::{Address, Url};
 use quorate_store::Rule;
 
-use super::Target;
 use super::probe::{Probe, Purpose};
+use super::{OwnCluster, Successor, Target};
 use crate::auto_membership::message::INQUIRIES;
 use crate::peers::Peers;
 use crate::{Action, Group, Notice};
@@ -18,10 +18,9 @@ const DECLARATION_MILLISECONDS: u64 = 30 * 24 * 3_600_000;
 const INTERVAL_MAX: Span = Span::milliseconds(500);
 
 impl Group {
-    /// Keeps this node out of its cluster, because an earlier process has found a successor at this address.
-    pub fn start_superseded(&mut self, address: &str, peers: &mut Peers) {
-        self.succession.successor = Some(address.into());
-        peers.notices.push(Notice::Superseded { by: address.into() });
+    /// Keeps this node out of its cluster, because an earlier process has stored this [`Successor`].
+    pub fn start_superseded(&mut self, successor: &str, peers: &mut Peers) {
+        peers.notices.push(self.succession.successor.insert(Successor::parse(successor)).notice());
     }
 
     /// Whether a recovered or restored cluster has replaced that of this node.
@@ -29,10 +28,11 @@ impl Group {
         self.succession.is_superseded()
     }
 
-    /// The address of the successor, if it must be stored now. The caller then calls
-    /// [`Group::successor_stored`].
+    /// The [`Successor`] as text, if it must be stored now; empty if there is none any more. The caller
+    /// then calls [`Group::successor_stored`].
     pub fn successor_to_store(&self, now: Instant) -> Option<Box<str>> {
-        self.succession.store_at.filter(|at| *at <= now).and_then(|_| self.succession.successor.clone())
+        self.succession.store_at.filter(|at| *at <= now)?;
+        Some(self.succession.successor.as_ref().map(Successor::to_string).unwrap_or_default().into())
     }
 
     /// Records whether the successor is on the disk. If not, it is stored again later.
@@ -50,18 +50,22 @@ impl Group {
             unseen: peers.listed().filter(|id| has_seats && roster.has_never_had(*id)).collect(),
             foreign: self.succession.foreign().collect(),
             is_superseded: self.is_superseded(),
+            is_older_copy: self.succession.is_older_copy(),
         }
     }
 
     /// Answers probes, and sends those that are due. Must precede the handling of inquiries in a turn.
     pub fn look_for_successor(&mut self, now: Now, peers: &mut Peers) {
+        let membership = self.replica.membership();
+        let has_resumed = self.succession.resume(membership);
+        peers.notices.extend(has_resumed.then_some(Notice::AddedAgain));
         let targets = self.probe_targets(now, peers);
         if targets.is_empty() && peers.inquiries.received.is_empty() && self.succession.searches.is_empty() {
             return;
         }
-        let (own, key, was_superseded) =
-            (self.own_probe(peers), peers.key_for(INQUIRIES), self.is_superseded());
-        let succession = &mut self.succession;
+        let own = OwnCluster { probe: self.own_probe(peers), membership, roster: peers.identities.roster() };
+        let (key, was_superseded) = (peers.key_for(INQUIRIES), self.is_superseded());
+        let (succession, mut callers) = (&mut self.succession, Vec::new());
         peers.inquiries.replies.retain(|(nonce, bytes)| {
             let answer = bytes.as_ref().ok().and_then(|bytes| Probe::decode(bytes, &key));
             !succession.receive_answer(*nonce, answer, &own)
@@ -72,16 +76,20 @@ impl Group {
                 continue;
             };
             // The sender may run on a copy from a time when it was the only member (R41).
-            if probe.cluster == own.cluster {
-                peers.connect_back(now.monotonic, probe.from, false);
+            if probe.cluster == own.probe.cluster {
+                callers.push(probe.from);
                 peers.inquiries.prober = Some((probe.from, probe.address.clone()));
             }
             peers.actions.push(Action::Close(connection, succession.answer(&probe, &own).encode(&key)));
         }
         succession.interval = self.integrity.election_timeout.divided(2).min(INTERVAL_MAX);
         peers.inquiries.questions.extend(succession.ask(now.monotonic, targets, &own, &key));
-        let found = succession.successor.clone().filter(|_| !was_superseded);
-        peers.notices.extend(found.map(|by| Notice::Superseded { by }));
+        callers.into_iter().for_each(|id| peers.connect_back(now.monotonic, id, false));
+        if let Some(successor) = succession.successor.as_ref().filter(|_| !was_superseded) {
+            peers.notices.push(successor.notice());
+            // The earlier reports could keep a node with an older membership from stopping.
+            membership.members().iter().for_each(|member| self.report_commit(member.id, peers));
+        }
     }
 
     fn own_probe(&self, peers: &Peers) -> Probe {

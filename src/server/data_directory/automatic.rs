@@ -4,17 +4,18 @@ use std::path::Path;
 
 use log::info;
 use quorate_base::identity::{ClusterId, Incarnation};
-use quorate_console::{Failure, lock_failure, ownership};
+use quorate_console::{Failure, ownership};
 use quorate_node::auto_membership::message::INQUIRIES;
 use quorate_node::auto_membership::{FirstStart, InquirySettings};
 use quorate_node::peers::ClusterKey;
 use quorate_raft::NodeId;
 use quorate_runtime::arbitrary_seed;
-use quorate_storage::disk::{Directory, sync_directories_above};
+use quorate_storage::disk::sync_directories_above;
 use quorate_storage::node_files::{NodeFiles, NodeIdentity};
 use quorate_storage::wal;
 use signal_hook::iterator::Signals;
 
+use super::filling::{cannot_create, lock_directory};
 use super::{
     LOG_DIRECTORY, Opened, cluster_id, file_failure, format, node_list, space, wal_failure, without_clients,
 };
@@ -38,8 +39,8 @@ pub(super) fn format_directory(
     *listeners = listen(settings, listeners.tls.take())?;
     ownership::create_private_directory(data)
         .and_then(|()| sync_directories_above(data))
-        .map_err(|error| Failure::io(format!("cannot create {}: {error}", data.display())))?;
-    let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
+        .map_err(|error| cannot_create(data, &error))?;
+    let mut files = NodeFiles::new(lock_directory(data)?);
     let cannot_store = |error| file_failure(data, &error);
     let incarnation = files.keep_incarnation(Incarnation(arbitrary_seed())).map_err(cannot_store)?;
     // Nodes of an earlier cluster with the same settings must not be taken for members.
@@ -74,7 +75,7 @@ pub(super) fn format_directory(
 fn check_log_is_unused(data: &Path, identity: wal::Identity) -> Result<(), Failure> {
     let path = data.join(LOG_DIRECTORY);
     if path.exists() {
-        let disk = Directory::open(&path).map_err(|error| lock_failure(&error))?;
+        let disk = lock_directory(&path)?;
         wal::create(disk, identity, space::initial_log_sizes()).map_err(|error| wal_failure(&error))?;
     }
     Ok(())

@@ -58,7 +58,7 @@ impl Filling {
         let existed = exists(data)?;
         // A node that waits for its cluster has this lock.
         if exists(&data.join("lock"))? {
-            Directory::open(data).map_err(|error| lock_failure(&error))?;
+            lock_directory(data)?;
         }
         let mark = ownership::create_private_directory(data)
             .and_then(|()| OpenOptions::new().create(true).append(true).open(data.join(work.mark())))
@@ -139,6 +139,15 @@ fn list(path: &Path) -> Result<Vec<String>, Failure> {
 
 fn exists(path: &Path) -> Result<bool, Failure> {
     path.try_exists().map_err(|error| cannot_open(path, &error))
+}
+
+/// Opens a directory, and keeps other processes from using it.
+pub(super) fn lock_directory(path: &Path) -> Result<Directory, Failure> {
+    Directory::open(path).map_err(|error| lock_failure(&error))
+}
+
+pub(super) fn cannot_create(path: &Path, error: &io::Error) -> Failure {
+    Failure::io(format!("cannot create {}: {error}", path.display()))
 }
 
 pub(super) fn cannot_open(path: &Path, error: &io::Error) -> Failure {

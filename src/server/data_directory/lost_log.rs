@@ -10,13 +10,12 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use log::warn;
-use quorate_console::{Failure, lock_failure, ownership};
+use quorate_console::{Failure, ownership};
 use quorate_net::{Address, TlsConnector, Url};
 use quorate_node::auto_membership::message::{Answer, Formatted, INQUIRIES, Inquiry};
 use quorate_node::peers::ClusterKey;
 use quorate_raft::{Index, NodeId};
 use quorate_runtime::arbitrary_seed;
-use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{IDENTITY, INCARNATION, NodeFiles, PEERS, SUCCESSOR};
 use quorate_storage::wal::Identity;
 use signal_hook::consts::SIGHUP;
@@ -24,7 +23,7 @@ use signal_hook::iterator::Signals;
 
 use super::content::Content;
 use super::file_calls::{if_present, sync};
-use super::filling::{cannot_write, read_content};
+use super::filling::{cannot_write, lock_directory, read_content};
 use super::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, check_cluster, file_failure, journal};
 use crate::first_start::inquire;
 use crate::service_manager::{ServiceState, notify};
@@ -42,7 +41,7 @@ pub(super) fn give_up_identity(
 ) -> Result<bool, Failure> {
     let (id, data) = (NodeId(settings.id), Path::new(&settings.data));
     let changed = || Failure::io(format!("the files in {} have changed; start again", data.display()));
-    let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
+    let mut files = NodeFiles::new(lock_directory(data)?);
     let node = files.read_identity(id).map_err(|error| file_failure(data, &error))?.ok_or_else(changed)?;
     check_cluster(settings, &node)?;
     notify(ServiceState::Inquiring);

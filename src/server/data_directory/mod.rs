@@ -28,11 +28,11 @@ use std::path::Path;
 
 use content::Source;
 pub use filling::{Filling, has_node};
-use filling::{cannot_open, read_content};
+use filling::{cannot_create, cannot_open, lock_directory, read_content};
 pub use layout::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, SUBDIRECTORY};
 use log::{info, warn};
 use quorate_base::identity::{ClusterId, Incarnation};
-use quorate_console::{Failure, lock_failure, ownership, shell_path};
+use quorate_console::{Failure, ownership, shell_path};
 use quorate_net::Address;
 use quorate_node::recovery::journal::Executor;
 use quorate_node::recovery::{Precautions, Storage, StorageError, begin_first_log};
@@ -104,7 +104,7 @@ pub(super) fn open(
         }
         ownership::create_private_directory(data).map_err(|error| cannot_open(data, &error))?;
     }
-    let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
+    let mut files = NodeFiles::new(lock_directory(data)?);
     if let Some(node) = files.read_identity(id).map_err(|error| file_failure(data, &error))? {
         check_cluster(settings, &node)?;
         files.remove_incarnation().map_err(|error| file_failure(data, &error))?;
@@ -272,14 +272,13 @@ fn format_after(
     node: &NodeIdentity,
     last: Position,
 ) -> Result<(), Failure> {
-    let cannot_create =
-        |error| Failure::io(format!("cannot create a directory in {}: {error}", data.display()));
     for name in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY] {
-        ownership::create_subdirectory(&data.join(name)).map_err(cannot_create)?;
+        let path = data.join(name);
+        ownership::create_subdirectory(&path).map_err(|error| cannot_create(&path, &error))?;
     }
     // The data directory may be new. If it were missing after a power failure, the node could vote again.
-    sync_directories_above(data).map_err(cannot_create)?;
-    let disk = Directory::open(&data.join(LOG_DIRECTORY)).map_err(|error| lock_failure(&error))?;
+    sync_directories_above(data).map_err(|error| cannot_create(data, &error))?;
+    let disk = lock_directory(&data.join(LOG_DIRECTORY))?;
     let mut log =
         wal::create(disk, node.identity, space::initial_log_sizes()).map_err(|error| wal_failure(&error))?;
     begin_first_log(&mut log, last).map_err(|error| Failure::io(error.to_string()))?;
@@ -331,8 +330,8 @@ pub(super) fn open_storage(
         } else {
             ownership::create_subdirectory(&path).and_then(|()| sync_directories_above(&path))
         };
-        created.map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
-        Directory::open(&path).map_err(|error| lock_failure(&error))
+        created.map_err(|error| cannot_create(&path, &error))?;
+        lock_directory(&path)
     };
     let (log, snapshots, options) =
         (open(LOG_DIRECTORY)?, open(SNAPSHOT_DIRECTORY)?, space::initial_log_sizes());

@@ -7,16 +7,16 @@
 use std::path::Path;
 
 use quorate_base::identity::{ClusterId, Incarnation};
-use quorate_console::{Failure, lock_failure, ownership, shell_path};
+use quorate_console::{Failure, ownership, shell_path};
 use quorate_node::Roster;
 use quorate_node::recovery::write_first_snapshot;
 use quorate_raft::{Index, Membership, NodeId, Position, Term};
 use quorate_runtime::{Clock, arbitrary_seed};
-use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{NodeFiles, NodeIdentity};
 use quorate_storage::wal;
 use quorate_store::Store;
 
+use super::filling::{cannot_create, lock_directory};
 use crate::data_directory::{SNAPSHOT_DIRECTORY, format_after, snapshot_failure};
 
 /// Clocks of different machines may differ by this much without a warning.
@@ -39,16 +39,21 @@ impl FirstState {
     }
 
     /// Data of the cluster that has this id in its files, and this membership. The new cluster stops the
-    /// nodes of that one at the peer addresses in `replaces`.
+    /// nodes of that one at the peer addresses in `replaces`. With `None`, no operator has decided to replace
+    /// that cluster, so the new one gets the same generation, and does not supersede it.
     pub fn succeeding(
         cluster: ClusterId,
         membership: Option<&Membership>,
         last: Position,
         store: Store,
-        replaces: Vec<String>,
+        replaces: Option<Vec<String>>,
     ) -> FirstState {
-        let old = membership.map(Roster::of).unwrap_or_default().lineage(cluster, &store);
-        let roster = Roster::of_successor(old.next(Clock::start().present().wall), replaces);
+        let old = membership.map(Roster::of).unwrap_or_default();
+        let lineage = match replaces {
+            Some(_) => old.next_lineage(cluster, &store, Clock::start().present().wall),
+            None => old.lineage(cluster, &store),
+        };
+        let roster = Roster::of_successor(lineage, replaces.unwrap_or_default());
         FirstState { store, last, roster: Some(roster) }
     }
 
@@ -71,9 +76,8 @@ impl FirstState {
         let path = data.join(SNAPSHOT_DIRECTORY);
         ownership::create_private_directory(data)
             .and_then(|()| ownership::create_subdirectory(&path))
-            .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
-        let lock = |path: &Path| Directory::open(path).map_err(|error| lock_failure(&error));
-        let (mut files, disk) = (NodeFiles::new(lock(data)?), lock(&path)?);
+            .map_err(|error| cannot_create(&path, &error))?;
+        let (mut files, disk) = (NodeFiles::new(lock_directory(data)?), lock_directory(&path)?);
         write_first_snapshot(disk, identity, last, &mut store, roster.as_ref(), now)
             .map_err(|error| snapshot_failure(&error))?;
         if store.has_long_revisions() {

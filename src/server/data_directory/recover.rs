@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use quorate_base::identity::ClusterId;
-use quorate_console::{EXIT_FAILED, Failure, lock_failure, ownership};
+use quorate_console::{EXIT_FAILED, Failure, ownership};
+use quorate_node::Successor;
 use quorate_node::recovery::journal::{Executor, FATAL_ENTRY};
 use quorate_node::recovery::{FailedEntry, Storage};
 use quorate_raft::{Index, Membership, NodeId, Payload, Position};
@@ -25,7 +26,7 @@ use quorate_store::{Rule, Store, SupportedVersions};
 
 use super::content::{Content, Work};
 use super::file_calls::{if_present, sync};
-use super::filling::{cannot_write, read_content};
+use super::filling::{cannot_create, cannot_write, lock_directory, read_content};
 use super::new_cluster::{FirstState, succession_warning};
 use super::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY, file_failure, open_storage};
 
@@ -62,6 +63,8 @@ pub struct Survivor {
     pub is_damaged: bool,
     /// Whether it has found a successor of its cluster.
     pub is_superseded: bool,
+    /// Whether only this node is superseded, because it has continued from an older copy of its directory.
+    pub is_older_copy: bool,
     /// The voters according to its log.
     pub voters: Vec<NodeId>,
 }
@@ -116,13 +119,15 @@ pub fn examine(data: &Path, id: NodeId) -> Result<Survivor, Failure> {
     let storage = opened?;
     let (start, entries) = (storage.recovered.start, &storage.recovered.entries);
     let term = entries.last().map_or(start.term, |entry| entry.term);
+    let successor = files.read_successor().map_err(|error| file_failure(data, &error))?;
     Ok(Survivor {
         id,
         cluster: node.identity.cluster,
         unique_id: storage.store.unique_id().map(|unique| unique.id),
         last: Position { term, index: Index(start.index.0 + entries.len() as u64) },
         is_damaged: storage.writer.lost_end().is_some(),
-        is_superseded: files.read_successor().map_err(|error| file_failure(data, &error))?.is_some(),
+        is_superseded: successor.is_some(),
+        is_older_copy: successor.is_some_and(|text| Successor::parse(&text).is_later_member()),
         voters: voters(&node, &storage),
     })
 }
@@ -131,6 +136,15 @@ pub fn examine(data: &Path, id: NodeId) -> Result<Survivor, Failure> {
 pub fn forget_successor(data: &Path) -> Result<bool, Failure> {
     read_content(data)?.admit(Work::Recovery, data)?;
     // No lock, so that this works in the container of a running node. A node writes the file only once.
+    let text = fs::read_to_string(data.join(SUCCESSOR)).unwrap_or_default();
+    if text.lines().any(|line| Successor::parse(line).is_later_member()) {
+        let message = format!(
+            "nothing was changed: {} has continued from an older copy, and lacks writes that the other \
+             members have. Keep those nodes. Only if all of them are lost, recover this one without --undo",
+            data.display()
+        );
+        return Err(Failure { code: EXIT_FAILED, message });
+    }
     if_present(fs::remove_file(data.join(SUCCESSOR)).and_then(|()| sync(data)).map(|()| true))
         .map_err(|error| cannot_write(data, &error))
 }
@@ -138,7 +152,7 @@ pub fn forget_successor(data: &Path) -> Result<bool, Failure> {
 /// Locks the directory, so that no node can start with it. Returns no identity if a recovery was interrupted.
 fn lock(data: &Path, id: NodeId) -> Result<(NodeFiles<Directory>, Option<NodeIdentity>), Failure> {
     read_content(data)?.admit(Work::Recovery, data)?;
-    let mut files = NodeFiles::new(Directory::open(data).map_err(|error| lock_failure(&error))?);
+    let mut files = NodeFiles::new(lock_directory(data)?);
     if read_content(data)? == Content::Unfinished(Work::Recovery) {
         return Ok((files, None));
     }
@@ -196,11 +210,10 @@ fn prepare(
     let recovery = data.join(RECOVERY);
     let created = clean(data).and_then(|_| {
         for path in [recovery.clone(), recovery.join(NEW)] {
-            ownership::create_subdirectory(&path)
-                .map_err(|error| Failure::io(format!("cannot create {}: {error}", path.display())))?;
+            ownership::create_subdirectory(&path).map_err(|error| cannot_create(&path, &error))?;
         }
         let (membership, last) = (storage.recovered.membership.as_ref(), storage.recovered.start);
-        FirstState::succeeding(node.identity.cluster, membership, last, storage.store, replaces.clone())
+        FirstState::succeeding(node.identity.cluster, membership, last, storage.store, Some(replaces.clone()))
             .write(&recovery.join(NEW), node.identity.node)
     });
     if let Err(Failure { code, message }) = created {
@@ -218,7 +231,7 @@ fn recover_shard(store: &mut Store) -> Result<String, Failure> {
     Ok(match waits.map_err(|error| Failure::damaged(error.0))? {
         true => format!(
             "This is the shard {id}. It will serve its slots once all other shards have confirmed them. Its \
-             old nodes stop serving when they reach another shard.\n"
+             old nodes stop serving when they reach another shard. A rehearsal needs another secret.\n"
         ),
         false => format!(
             "WARNING: this is the shard {id}. Before cluster version 7, it cannot check whether it has \

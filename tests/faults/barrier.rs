@@ -102,6 +102,16 @@ fn the_etcd_port_follows_a_changed_password() {
         let restored = cluster.after("ACL SETUSER app >old", |nodes| status(nodes, &old, path, body));
         assert_eq!(restored, 200, "{path} {body}");
     }
+    let (mut grpc, old) =
+        (GrpcConnection::open(etcd::port(&cluster.nodes, 3)), log_in(&cluster.nodes, 3, "old").1);
+    let stream = grpc.begin_with_token("/etcdserverpb.Watch/Watch", old["token"].as_str().expect("a token"));
+    let mut creates_watch = |_: &Nodes| {
+        grpc.send(stream, &encode(&[(1, Bytes(&encode(&[(1, Bytes(b"b"))])))]));
+        number(&grpc.message(stream), 4) == 0
+    };
+    assert!(creates_watch(&cluster.nodes) && creates_watch(&cluster.nodes));
+    assert!(!cluster.after(NEW_PASSWORD, creates_watch));
+    old_token(&cluster.nodes, &mut cluster.admin);
     assert_eq!(cluster.after(NEW_PASSWORD, |nodes| log_in(nodes, 3, "old").0), 400);
     assert_eq!(cluster.after("ACL SETUSER app >third", |nodes| log_in(nodes, 3, "third").0), 200);
 }

@@ -107,6 +107,19 @@ impl GrpcConnection {
         stream
     }
 
+    /// Begins a call with a token, and returns its stream.
+    pub(super) fn begin_with_token(&mut self, path: &str, token: &str) -> u32 {
+        let stream = self.next_stream;
+        self.next_stream += 2;
+        let length = [u8::try_from(token.len()).expect("a short token")];
+        let fields = [&head(stream, path)[9..], b"\x00\x05token", &length, token.as_bytes()].concat();
+        self.socket
+            .get_mut()
+            .write_all(&frame(HEADERS, END_HEADERS, stream, &fields))
+            .expect("the node reads");
+        stream
+    }
+
     /// Sends another short message on a stream.
     pub(super) fn send(&mut self, stream: u32, message: &[u8]) {
         let length = u32::try_from(message.len()).expect("a short message").to_be_bytes();

@@ -39,7 +39,7 @@ impl Handler<'_> {
         reply: &mut Reply<'_>,
     ) -> Option<Call> {
         let mut watches = Watches::new(reply.form(), &self.index, self.events.clone());
-        self.change_watches(&mut watches, body, user.as_ref(), reply);
+        self.change_watches(&mut watches, body, |range| self.may_watch(user.as_ref(), range), reply);
         (!reply.exchange.has_ended).then_some(Call::Watching(watches, user))
     }
 
@@ -48,13 +48,12 @@ impl Handler<'_> {
         &self,
         watches: &mut Watches,
         body: &[u8],
-        user: Option<&AuthenticatedUser>,
+        may_watch: impl Fn(&KeyRange) -> bool + Copy,
         reply: &mut Reply<'_>,
     ) {
         // A new watch gets no change that a client of this node already knows.
         let revision = self.etcd_revision().max(*self.reported);
         let (mut messages, header) = (Vec::new(), self.header(reply.form(), revision));
-        let may_watch = |range: &KeyRange| self.may_watch(user, range);
         let handled = Requests::parse(reply.form(), body).and_then(|requests| {
             let mut requests = requests.fields()?.into_iter();
             requests

@@ -233,11 +233,15 @@ impl Handler<'_> {
                 clients.insert(client, (id, stream));
                 return;
             };
+            // As in etcd, the watches of a revoked token continue, but it creates no further ones.
+            let is_revoked =
+                call.call.is_some() && self.user_of_request(&call.request(), &connection.origin).is_err();
             let wire = Wire::Http2(&mut session.http2, stream, output);
             let mut reply = Reply { exchange: &mut call.exchange, wire };
             match (&mut call.call, answer) {
                 (Some(Call::Watching(watches, user)), Ok(_)) => {
-                    self.change_watches(watches, &message, user.as_ref(), &mut reply);
+                    let may_watch = |range: &_| !is_revoked && self.may_watch(user.as_ref(), range);
+                    self.change_watches(watches, &message, may_watch, &mut reply);
                 }
                 (Some(Call::Watching(watches, _)), Err(failure)) => {
                     reply.write_all(&mut watches.outbox);

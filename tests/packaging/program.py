@@ -52,7 +52,8 @@ def check_host_names(program: str) -> None:
     """
     for host, error in (("listed", "unreachable"), ("other", "unreachable"), ("none", "lookup")):
         with tempfile.TemporaryDirectory() as folder:
-            text = run("unshare", "--mount", "--net", "sh", "-ec", script, program, host, cwd=folder)
+            text = run("unshare", "--mount", "--net", "sh", "-ec", script, program, host,
+                       cwd=folder)
         expect_true(f"{host}: {text}", error in text)
 
 

@@ -200,6 +200,24 @@ fn combinations_are_charged_for_their_result() {
 }
 
 #[test]
+fn writes_return_no_more_fields_and_entries_than_fit() {
+    let (mut store, long) = (new_store(), "x".repeat(50_000));
+    fill(&mut store, "hset h", 100, |at| format!("{} {long}", at + 1));
+    let entries = (1..=100).map(|id| format!("xadd x {id} f {long}"));
+    for line in entries.chain(["xgroup|create x g 0", "xreadgroup group g c streams x >"].map(String::from)) {
+        assert!(!is_refused(&execute(&mut store, Room::default(), &command(&line))));
+    }
+    let all = (1..=100).map(|number| number.to_string()).collect::<Vec<_>>().join(" ");
+    for line in
+        ["hgetdel h fields 100 #", "hgetex h ex 9 fields 100 #", "xclaim x g d 0 #", "xautoclaim x g d 0 0"]
+    {
+        let batch = command(&line.replace('#', &all));
+        let Run { reply, peak, .. } = run(&store, 0, &batch);
+        assert!(batch.needs_room() && is_refused(&reply) && peak < GUARANTEED, "{line}: {peak}");
+    }
+}
+
+#[test]
 fn garbage_does_not_stop_a_script_on_a_full_node() {
     let text = "local kept = ('x'):rep(1e6) for i = 1, 3e4 do local t = {('y'):rep(i % 2000), {}} end";
     let Run { reply, peak, .. } = run(&new_store(), 0, &script(text));

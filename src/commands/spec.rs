@@ -357,6 +357,8 @@ impl Flags {
     pub const SHOWS_ACCESSES: Flags = Flags(1 << 59);
     /// For a client of a single server, every node executes it for its own clients.
     pub const FOR_ALL_NODES: Flags = Flags(1 << 62);
+    /// The write can need much more memory than its arguments, although its row has no other sign of that.
+    pub(crate) const NEEDS_ROOM: Flags = Flags(1 << 60);
 
     /// The flags of a container that its subcommands get, too.
     pub(super) const fn inherited(self) -> Flags {

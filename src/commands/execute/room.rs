@@ -258,6 +258,7 @@ impl Command {
     /// suggests, and get none.
     pub(crate) fn needs_room(&self, database: Database) -> bool {
         !matches!(self.run, Run::Write(_))
+            || self.flags.has(Flags::NEEDS_ROOM)
             || self.builds_value()
             || self.may_pad()
             || self.may_be_large()

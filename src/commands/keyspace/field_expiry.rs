@@ -44,14 +44,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         syntax "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT \
                 unix-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]"
         => Run::Write(hsetex);
-    "hgetex" -5 [WRITE FAST VERSION_6] [HASH] Keys::One(usage::RW_ACCESS_UPDATE),
+    "hgetex" -5 [WRITE NEEDS_ROOM FAST VERSION_6] [HASH] Keys::One(usage::RW_ACCESS_UPDATE),
         "hash" "8.0.0" "O(N) with N fields"
         "Returns the values of fields and may change their expiry times."
         syntax "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST] \
                 FIELDS numfields field [field ...]"
         => Run::Write(hgetex),
         when_full: WhenFull::Metadata;
-    "hgetdel" -5 [WRITE FAST VERSION_6] [HASH] Keys::One(usage::RW_ACCESS_DELETE),
+    "hgetdel" -5 [WRITE NEEDS_ROOM FAST VERSION_6] [HASH] Keys::One(usage::RW_ACCESS_DELETE),
         "hash" "8.0.0" "O(N) with N fields"
         "Returns the values of fields and deletes the fields."
         syntax "key FIELDS numfields field [field ...]"

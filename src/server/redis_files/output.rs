@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_commands::visit;
 use quorate_rdb::LosslessWriter;
-use quorate_storage::snapshot::SnapshotStream;
+use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_store::scripts::Scripts;
 use quorate_store::{Database, EntryRef, KeyReader, Keyspace, Store};
 
@@ -71,18 +71,22 @@ impl Target {
     ) -> io::Result<&'static str> {
         let give_up = |reason: &str| io::Error::new(io::ErrorKind::Interrupted, reason);
         let unreadable = || give_up("the snapshot was deleted or is damaged");
+        let explain = |error| match error {
+            StreamError::Failed(error) if error.kind() == io::ErrorKind::OutOfMemory => {
+                give_up("there is no memory for a copy of the largest value")
+            }
+            _ => unreadable(),
+        };
         self.write(|output| {
             snapshot.rewind()?;
             let mut stream = SnapshotStream::open(BufReader::new(snapshot)).map_err(|_| unreadable())?;
             let (mut reader, mut block, mut value_bytes) = (KeyReader::default(), Vec::new(), 0);
             // The first block has the members of the cluster.
             stream.next_block(&mut block).map_err(|_| unreadable())?;
-            while stream.next_block(&mut block).map_err(|_| unreadable())? {
+            while stream.next_block_within(&mut block, value_bytes_max - value_bytes).map_err(explain)? {
                 value_bytes += block.len();
                 if is_cancelled.load(Ordering::Relaxed) {
                     return Err(io::Error::other("the node stops"));
-                } else if value_bytes > value_bytes_max {
-                    return Err(give_up("there is no memory for a copy of the largest value"));
                 }
                 let (mut written, mut has_strings) = (Ok(()), false);
                 let read = reader.read(&block, |database, keys, key, entry| {

@@ -88,6 +88,15 @@ impl<R: Read> SnapshotStream<R> {
     ///
     /// A [`StreamError`].
     pub fn next_block(&mut self, block: &mut Vec<u8>) -> Result<bool, StreamError> {
+        self.next_block_within(block, usize::MAX)
+    }
+
+    /// Reads the next block, unless it has more than `bytes_max`.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`SnapshotStream::next_block`], and `OutOfMemory` for such a block.
+    pub fn next_block_within(&mut self, block: &mut Vec<u8>, bytes_max: usize) -> Result<bool, StreamError> {
         let mut block_header = [0; BLOCK_HEAD_BYTES];
         self.fill(&mut block_header)?;
         if is_footer(&block_header) {
@@ -96,6 +105,9 @@ impl<R: Read> SnapshotStream<R> {
         let length = length_of_block(&block_header);
         if length > SNAPSHOT_BLOCK_BYTES_MAX {
             return Err(self.damaged("the block length is out of range"));
+        }
+        if length > bytes_max {
+            return Err(StreamError::Failed(io::ErrorKind::OutOfMemory.into()));
         }
         block.clear();
         let read = (&mut self.input).take(length as u64).read_to_end(block).map_err(StreamError::Failed)?;

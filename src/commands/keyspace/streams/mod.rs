@@ -173,7 +173,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Read(groups::pending),
         work: work::of_pending,
         tips: &[tips::VARYING_OUTPUT];
-    "xclaim" -6 [WRITE FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
+    "xclaim" -6 [WRITE NEEDS_ROOM FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_UPDATE),
         "stream" "5.0.0" "O(M log N) with N pending entries, M of them claimed"
         "Delivers pending entries to another consumer."
         syntax "key group consumer min-idle-time id [id ...] [IDLE milliseconds] [TIME unix-milliseconds] \
@@ -181,7 +181,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         => Run::Write(groups::claim),
         tips: &[tips::VARYING_OUTPUT],
         when_full: WhenFull::Delivers(margin::is_bounded_claim);
-    "xautoclaim" -6 [WRITE FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
+    "xautoclaim" -6 [WRITE NEEDS_ROOM FAST WAKES_NO_CLIENTS VERSION_5] [STREAM] Keys::One(usage::RW_DELETE),
         "stream" "6.2.0" "O(M log N) with N pending entries and M claims"
         "Delivers pending entries that are old enough to another consumer."
         syntax "key group consumer min-idle-time start [COUNT count] [JUSTID]"

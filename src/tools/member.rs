@@ -156,20 +156,14 @@ fn keep(mut node: Connection, matches: &ArgMatches) -> Result<ExitCode, Failure>
     if !members.iter().any(|member| ids.contains(&member.id) && member.role == "voter") {
         return Err(failed("nothing was done: none of these nodes is a voter".to_owned()));
     }
-    let is_removed = |member: &Member| !ids.contains(&member.id) && member.role != "learner";
-    // The chart lists the ids from 0 up, whether or not all their pods have joined.
-    let is_range = ids.iter().zip(0..).all(|(id, place)| *id == place);
+    // No error: the chart lists all its ids, whether or not their pods have joined.
     for KeptNode { id, .. } in kept.iter().filter(|it| it.address.is_none() && !missing.contains(&it.id)) {
         if role_of(&members, &id.to_string()).is_none() {
-            let problem = format!("node {id} is not a member. Leave it out, or add it with {id}=ADDRESS");
-            if members.iter().any(is_removed) && !is_range {
-                return Err(failed(format!("nothing was done: {problem}")));
-            }
-            eprintln!("WARNING: {problem}");
+            eprintln!("WARNING: node {id} is not a member. Leave it out, or add it with {id}=ADDRESS");
         }
     }
     add_missing(&mut node, &kept, &members)?;
-    members.retain(is_removed);
+    members.retain(|member| !ids.contains(&member.id) && member.role != "learner");
     missing.retain(|id| !ids.contains(&i64::from(*id)));
     if members.is_empty() && missing.is_empty() {
         return show("there are no other voters\n");

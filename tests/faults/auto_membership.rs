@@ -158,12 +158,9 @@ fn the_members_follow_the_setting_peers() {
     (4..=5).for_each(|id| nodes.start(id, &[]));
     change_peers(&mut nodes, &[1, 2, 3], 5);
     await_voters(&mut nodes, &[1, 2, 3, 4, 5]);
-    for ids in ["7,8", "1,2,33"] {
-        let refused = tool(&nodes, &format!("member keep {ids} --connect unix:c1"));
-        assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    }
-    // Other ids are accepted in a list of the chart, and if no member is removed.
-    ["0,1,2,3", "1,2,3,9"].into_iter().for_each(|ids| keep(&nodes, ids));
+    let refused = tool(&nodes, "member keep 7,8 --connect unix:c1");
+    assert_eq!(refused.status.code(), Some(1), "{refused:?}");
+    (0..2).for_each(|_| keep(&nodes, "1,2,3,9"));
     await_voters(&mut nodes, &[1, 2, 3]);
     // A removed node does not return, even if it restarts.
     nodes.kill(4);

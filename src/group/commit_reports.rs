@@ -69,7 +69,7 @@ impl Group {
         &mut self,
         now: Instant,
         from: NodeId,
-        report: CommitReport,
+        report: &CommitReport,
         own: Incarnation,
     ) {
         if report.directory != own {

@@ -105,7 +105,7 @@ impl Group {
             PeerMessage::Raft(envelope, clocks) => self.receive_raft(now, from, envelope, clocks),
             PeerMessage::Progress(progress) => self.replica.receive_progress(from, progress),
             PeerMessage::Lease(message, time) => self.replica.receive_lease_message(from, message, time),
-            PeerMessage::Committed(report) => self.receive_commit_report(now.monotonic, from, report, own),
+            PeerMessage::Committed(report) => self.receive_commit_report(now.monotonic, from, &report, own),
             other => return Some(other),
         }
         None

@@ -161,7 +161,7 @@ fn a_string_that_has_filled_a_node_can_be_read() {
     let (mut client, part) = (nodes.client(1), "x".repeat(200_000));
     let parts = (0..300).take_while(|_| !client.run(&["APPEND", "k", &part]).is_error("OOM")).count();
     assert!((100..160).contains(&parts), "{parts}");
-    assert!(client.run(&["GETDEL", "k"]) == Reply::bulk(&part.repeat(parts)));
+    assert!(client.run(&["GETDEL", "k"]) == Reply::bulk(part.repeat(parts)));
 }
 
 #[test]

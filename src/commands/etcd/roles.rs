@@ -242,7 +242,7 @@ fn update_holders(users: &mut Users, role: &str, keys: Option<&[KeyPattern]>) ->
     for (name, mut user) in holders {
         match keys {
             Some(keys) => {
-                user.selectors.iter_mut().filter(|it| is_copy(it)).for_each(|it| it.keys = keys.into())
+                user.selectors.iter_mut().filter(|it| is_copy(it)).for_each(|it| it.keys = keys.into());
             }
             None => user.selectors.retain(|it| !is_copy(it)),
         }

@@ -102,7 +102,8 @@ fn new_voters_with_outdated_lists_bring_back_no_removed_node() {
 fn a_copy_has_had_exactly_the_members_before_it() {
     let (mut prng, mut copies, mut members) = (Prng::new(1), vec![three()], Vec::new());
     for index in 1..200 {
-        let (id, mut roster) = (NodeId(2 + prng.below(5) as u16), copies.last().unwrap().clone());
+        let (id, mut roster) =
+            (NodeId(2 + u16::try_from(prng.below(5)).unwrap()), copies.last().unwrap().clone());
         let mut membership = Membership::of_voters(&ids(&[1]));
         match prng.below(4) {
             0 => roster.reserve(id),

@@ -102,7 +102,7 @@ pub(super) fn passes_to_wake(batch: &Batch, store: &Store, limits: &Limits) -> b
     if limits.may_wake && batch.size() <= WAKING_BYTES {
         for invocation in batch.commands().filter(|it| it.blocking().is_none()) {
             large::visit_keys(&invocation, &mut |database, key| {
-                is_awaited |= store.blocked().is_awaited(database, &key)
+                is_awaited |= store.blocked().is_awaited(database, &key);
             });
         }
     }

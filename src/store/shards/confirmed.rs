@@ -56,7 +56,7 @@ impl Store {
     pub(super) fn set_versions(&mut self, changes: Vec<(ItemName, Version)>) {
         self.versions.set(changes.clone());
         // An old tombstone may have been forgotten again at once.
-        let stored = changes.iter().filter(|(name, _)| self.versions.get(name).is_some());
+        let stored = changes.into_iter().filter(|(name, _)| self.versions.get(name).is_some());
         let below = stored.map(|(_, version)| version.counter.saturating_sub(1)).min();
         if let Some(below) = below.filter(|below| *below < self.confirmed_counter()) {
             self.set_confirmed_counter(below);

@@ -59,7 +59,17 @@ fn choose(findings: &[(String, Finding)]) -> Result<String, String> {
         };
         logs.push((name, log));
     }
-    // Its terms and indexes cannot be compared with those of the other members.
+    let follows = |log: &Survivor, copy: &Survivor| {
+        copy.voters.contains(&log.id) && copy.voters == log.voters && copy.last.term == log.last.term
+    };
+    for (name, log) in logs.iter().filter(|(_, log)| !log.is_older_copy) {
+        if logs.iter().any(|(_, copy)| copy.is_older_copy && follows(log, copy)) {
+            return Err(format!(
+                "{name} may have joined the older copy. If so, leave it out; otherwise leave out the copy"
+            ));
+        }
+    }
+    // The terms and indexes of a copy cannot be compared with those of the other members.
     logs.retain(|(_, log)| !log.is_older_copy);
     if logs.is_empty() {
         return Err("this is an older copy. Recover it only if all other members are lost".to_owned());

@@ -19,11 +19,9 @@ use crate::succession::{Successor, UnknownMember};
 use crate::{CommitReport, Group, Notice, Roster};
 
 impl CommitReport {
-    /// Whether the sender knows that this member was removed.
+    /// Whether the sender knows that this member was removed. One with a new disk still has its place.
     fn has_removed(&self, member: &Member) -> bool {
-        !self.members.is_empty()
-            && self.applied >= member.since
-            && !self.members.contains(&(member.id, member.since))
+        !self.members.is_empty() && self.applied >= member.since && !self.members.contains(&member.id)
     }
 }
 
@@ -58,7 +56,8 @@ impl Group {
             commit,
             since: own.filter(|it| it.incarnation == peers.identities.incarnation()).map(|it| it.added_by),
             applied: self.replica.applied_position().index,
-            members: members.iter().map(|member| (member.id, member.since)).collect(),
+            members: members.iter().map(|member| member.id).collect(),
+            is_voter: membership.will_vote(self.id()),
             acknowledged: acknowledged.min(commit.index),
         };
         peers.send_if_supported(to, Rule::CommitReports, &PeerMessage::Committed(report));
@@ -78,10 +77,11 @@ impl Group {
         let membership = self.replica.membership();
         self.succession
             .record_removals(from, membership.members().iter().filter(|it| report.has_removed(it)));
-        if let Some(since) = report.since
-            && Roster::of(membership).has_never_had_member(from, since)
-        {
-            self.succession.unknown_member = Some(UnknownMember { id: from, since, commit: report.commit });
+        let voter_by = report.is_voter.then_some(report.applied);
+        let sender =
+            report.since.map(|since| UnknownMember { id: from, since, voter_by, commit: report.commit });
+        if sender.is_some_and(|sender| sender.missing_entry(membership).is_some()) {
+            self.succession.unknown_member = sender;
             self.yield_to_unknown_member();
         }
         self.replica.record_commit(now, report.commit);
@@ -90,18 +90,18 @@ impl Group {
         }
     }
 
-    /// Supersedes this node if its log can no longer get the entry that added a member which has reported.
+    /// Supersedes this node if its log can no longer get the entry that added or promoted a member.
     pub(crate) fn yield_to_unknown_member(&mut self) {
         let is_conflict = |reason| matches!(reason, InvalidMessage::ReplacesCommitted(_));
         let is_decided = |member: &mut UnknownMember| {
             let status = self.replica.status();
-            status.commit >= member.since
+            member.missing_entry(self.replica.membership()).is_none_or(|index| status.commit >= index)
                 || status.last >= member.commit
                 || self.output.invalid.iter().any(|it| is_conflict(it.1))
         };
-        if let Some(UnknownMember { id, since, .. }) = self.succession.unknown_member.take_if(is_decided)
+        if let Some(member @ UnknownMember { id, .. }) = self.succession.unknown_member.take_if(is_decided)
             && !self.is_superseded()
-            && Roster::of(self.replica.membership()).has_never_had_member(id, since)
+            && member.missing_entry(self.replica.membership()).is_some()
         {
             self.succession.supersede(Successor::LaterMember(id));
             self.file_checks.notices.push(Notice::ContinuedOlderCopy { member: id });

@@ -163,7 +163,9 @@ pub struct CommitReport {
     pub(crate) since: Option<Index>,
     /// The last entry that the sender has applied.
     pub(crate) applied: Index,
-    /// The members at that entry, with the entries that have added them. Empty if the sender is superseded.
+    /// The members at that entry. Empty if the sender is superseded.
     #[serde(deserialize_with = "quorate_base::bounded::list")]
-    pub(crate) members: Vec<(NodeId, Index)>,
+    pub(crate) members: Vec<NodeId>,
+    /// Whether the sender votes among them.
+    pub(crate) is_voter: bool,
 }

@@ -250,7 +250,7 @@ impl Roster {
             // New voters with outdated lists can form a majority, although no list has changed.
             let is_listed_anew = seat.unlisted_by.iter().any(|member| says(*member) == Some(true));
             seat.wish = match seat.wish {
-                Wish::Unlisted if !is_listed_anew => Wish::Unlisted,
+                Wish::Unlisted if !is_listed_anew && membership.get(*id).is_none() => Wish::Unlisted,
                 Wish::Added | Wish::Unlisted if majority_says(true) || is_listed_by_both() => Wish::Listed,
                 Wish::Listed | Wish::Removed if majority_says(false) => Wish::Unlisted,
                 wish => wish,

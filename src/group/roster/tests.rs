@@ -38,6 +38,12 @@ fn only_a_majority_takes_a_node_out() {
 }
 
 #[test]
+fn a_member_stays_if_new_voters_list_it() {
+    let unlisted = step(&three(), ALL, &[&[1, 2], &[1, 2]]);
+    assert_eq!(step(&unlisted, &[3, 4, 5], &[&[3, 4, 5][..]; 3]).wants(NodeId(3)), Some(true));
+}
+
+#[test]
 fn one_of_two_voters_can_be_exchanged() {
     let two = step(&Roster::default(), &[1, 2], &[&[1, 2], &[1, 2]]);
     assert_eq!(step(&two, ALL, &[&[1, 3], &[1, 2], &[1, 3]]).wants(NodeId(2)), Some(false));
@@ -85,6 +91,9 @@ fn only_a_later_cluster_from_the_same_data_is_a_successor() {
         assert!(later.succeeds(earlier) && !earlier.succeeds(later) && !later.succeeds(later));
     }
     assert!(!second.succeeds(Lineage::first(ClusterId(1), Some(ClusterId(3)))), "only equal settings");
+    let unattended = first.beside(WallClock(700));
+    assert!(!unattended.succeeds(first) && !second.succeeds(unattended));
+    assert!(sibling.succeeds(unattended) && unattended.next(WallClock(3)).succeeds(unattended));
     assert!(!second.succeeds(Lineage::first(ClusterId(4), None)));
 }
 

@@ -47,13 +47,25 @@ enum Target {
     Replaced(usize),
 }
 
-/// A member that has sent a report, and that the log of this node does not have.
+/// A member that has sent a report, and that the log of this node does not have, or only as a learner.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnknownMember {
     pub(crate) id: NodeId,
     /// The entry that has added it.
     pub(crate) since: Index,
+    /// If it votes: an entry by which it was promoted.
+    pub(crate) voter_by: Option<Index>,
     pub(crate) commit: Position,
+}
+
+impl UnknownMember {
+    /// If a log with this membership lacks the addition or promotion: the latest index that it can have.
+    pub(crate) fn missing_entry(&self, membership: &Membership) -> Option<Index> {
+        if Roster::of(membership).has_never_had_member(self.id, self.since) {
+            return Some(self.since);
+        }
+        membership.get(self.id).filter(|it| it.since == self.since && it.role.is_learner()).and(self.voter_by)
+    }
 }
 
 /// This node and its cluster, by its own log.

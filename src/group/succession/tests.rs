@@ -112,3 +112,14 @@ fn a_claim_only_stops_an_earlier_recovery_that_has_stayed_alone() {
         assert_eq!(node.is_superseded(), stops);
     }
 }
+
+#[test]
+fn a_log_with_a_learner_lacks_the_promotion_of_that_member_only() {
+    let (id, since) = (NodeId(2), Index(5));
+    let add = quorate_raft::Change::Add { id, note: "".into() };
+    let copy = Membership::of_voters(&[NodeId(1)]).with_change(&add, since);
+    let voter = UnknownMember { id, since, voter_by: Some(Index(9)), commit: Position::default() };
+    assert_eq!(voter.missing_entry(&copy), Some(Index(9)));
+    assert_eq!(UnknownMember { voter_by: None, ..voter }.missing_entry(&copy), None);
+    assert_eq!(UnknownMember { since: Index(0), ..voter }.missing_entry(&copy), None);
+}

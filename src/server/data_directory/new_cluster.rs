@@ -51,7 +51,7 @@ impl FirstState {
         let old = membership.map(Roster::of).unwrap_or_default();
         let lineage = match replaces {
             Some(_) => old.next_lineage(cluster, &store, Clock::start().present().wall),
-            None => old.lineage(cluster, &store),
+            None => old.lineage(cluster, &store).beside(Clock::start().present().wall),
         };
         let roster = Roster::of_successor(lineage, replaces.unwrap_or_default());
         FirstState { store, last, roster: Some(roster) }

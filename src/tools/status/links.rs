@@ -80,7 +80,9 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
         let related =
             reports(rows).filter(|it| led.is_none_or(|own| cluster_of(rows, own) == cluster_of(rows, it)));
         // A rejection stays in INFO for a while after the leader has reached its follower again.
-        let is_over = |it: &LinkFailure<'_>| led.is_some() && it.is_rejection && it.from == leader;
+        let is_over = |it: &LinkFailure<'_>| {
+            led.is_some() && it.is_rejection && it.from == leader && !it.cause.contains("invalid message")
+        };
         let is_with_leader = |it: &LinkFailure<'_>| {
             (it.from == leader && Some(it.to) == id) || (it.to == leader && Some(it.from) == id)
         };

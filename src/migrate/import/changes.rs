@@ -42,6 +42,11 @@ impl Change {
         Database::new(database).map(|_| Change::new(words(&[b"SELECT", database.to_string().as_bytes()])))
     }
 
+    /// The commands that empty the database of the etcd API, which FLUSHALL can leave alone.
+    pub(super) fn flush_etcd() -> [Change; 2] {
+        [words(&[b"SELECT", b"15"]), words(&[b"FLUSHDB"])].map(Change::new)
+    }
+
     pub(super) fn is_select(&self) -> bool {
         self.words.as_ref().is_ok_and(|words| words[0] == b"SELECT")
     }
@@ -150,6 +155,7 @@ impl Changes {
         let (origin, may_differ) = (Origin::of(&command), may_differ(&command));
         let has_database = Database::new(self.database).is_some() || applies_to_all_databases(&command[0]);
         let swapped = if is_one_of(&command[0], &["swapdb"]) { command[1..].to_vec() } else { Vec::new() };
+        let is_flush = is_one_of(&command[0], &["flushall"]);
         let commands = match translator.translate(command) {
             Ok(commands) if commands.is_empty() => return,
             _ if !has_database => {
@@ -164,6 +170,9 @@ impl Changes {
             words,
             may_differ,
         }));
+        if is_flush {
+            self.commands.extend(Change::flush_etcd().into_iter().chain(Change::select(self.database)));
+        }
         if !swapped.is_empty() {
             // The key with the progress must stay in its database.
             for select in swapped.iter().filter_map(|database| Change::select(number(database)?)) {
@@ -213,7 +222,13 @@ mod tests {
     fn only_changes_of_a_missing_database_are_lost() {
         let changes =
             Changes::read(&encoded(&["SET a 1", "PING", "FUNCTION FLUSH", "FLUSHALL"]), 16, 0, false);
-        let expected = ["database 16 does not exist in the cluster", "FUNCTION FLUSH", "FLUSHALL"];
+        let expected = [
+            "database 16 does not exist in the cluster",
+            "FUNCTION FLUSH",
+            "FLUSHALL",
+            "SELECT 15",
+            "FLUSHDB",
+        ];
         assert_eq!(texts(&changes.expect("valid commands")), expected);
     }
 

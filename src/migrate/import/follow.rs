@@ -393,7 +393,7 @@ impl Follower {
         if keyspaces.iter().flat_map(|text| text.lines()).any(|line| line.starts_with("db")) {
             let text = "the cluster contains keys, and --follow makes it a copy of the other server. If \
                         nobody needs the keys, delete them with 'quorate cli FLUSHALL'";
-            let place = if self.target.has_shards() { " on each shard" } else { "" };
+            let place = if self.target.has_shards() { " on each shard" } else { " in database 15" };
             return Err(Failure::usage_of("import", format!("{text}{place}")).into());
         }
         Ok(())
@@ -409,7 +409,7 @@ impl Follower {
         if self.target.has_shards() {
             self.empty_shards(&commands[0], &stage)?;
         } else {
-            self.execute(&commands.each_ref(), &stage)?;
+            self.execute(&Vec::from_iter(commands.iter().chain(&Change::flush_etcd())), &stage)?;
         }
         (self.details.may_differ, self.details.last_changes, self.needs_new_copy) =
             (may_differ, Vec::new(), false);

@@ -299,6 +299,7 @@ fn roles_apply_to_their_users_at_both_ports() {
     assert_eq!(call("root", "auth/user/grant", json!({"user": "app", "role": "r"})), 200);
     for revocation in [&["ACL", "SETUSER", "role:r", "resetkeys"][..], &["ACL", "DELUSER", "role:r"]] {
         assert_eq!(client.run(&["ACL", "SETUSER", "role:r", "~a*"]), Reply::ok());
+        assert!(client.run(&["ACL", "SETUSER", "role:r", "-get"]).is_error("ERR nothing was done"));
         assert_eq!(call("app", "kv/range", json!({"key": "YWE="})), 200);
         assert!(!client.run(revocation).is_error(""));
         assert_eq!(call("app", "kv/range", json!({"key": "YWE="})), 403, "{revocation:?}");

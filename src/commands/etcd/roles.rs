@@ -182,6 +182,13 @@ pub(crate) fn role_of_user<'a>(users: &Users, name: &'a str) -> Option<&'a str> 
 /// Updates the users of a role that ACL SETUSER or ACL DELUSER has changed. The role `root` is built in, so
 /// its users do not depend on a stored role.
 pub(crate) fn follow_role(users: &mut Users, role: &str) -> Result<(), Refusal> {
+    if let Some(User { permissions: own, is_enabled: false, .. }) = users.get(&stored_name(role))
+        && !own.keys.is_empty()
+        && role != ROOT
+        && own.commands != permissions(role, Vec::new()).commands
+    {
+        return Err("only the keys of a role can be changed");
+    }
     let keys = Roles(users).stored_keys(role).ok().map(<[_]>::to_vec);
     if role == ROOT { Ok(()) } else { update_holders(users, role, keys.as_deref()) }
 }

@@ -48,7 +48,7 @@ pub(super) struct Context {
     /// Whether `users-file` decides which users exist.
     pub(super) has_users_file: bool,
     /// The user `default` gets it, unless the configuration has a password for that user.
-    password: Option<PasswordHash>,
+    pub(super) password: Option<PasswordHash>,
     password_use: PasswordUse,
     memory_limit: MemoryLimit,
 }

@@ -82,9 +82,12 @@ impl Saver {
             SavedFile::Configuration => !declared.has_aclfile,
             SavedFile::Users => true,
         };
-        // ACL SAVE also saves a password that so far only `requirepass` or a variable has set.
-        let adds_default =
-            file == SavedFile::Users && !declared.has_default_line() && !node.users.needs_no_password();
+        // ACL SAVE also saves a password that so far only `requirepass` has set. The line would override a
+        // password in the settings, and with it all later changes of that file or variable.
+        let adds_default = file == SavedFile::Users
+            && !declared.has_default_line()
+            && !node.users.needs_no_password()
+            && self.context.password.is_none();
         let before = Configuration::new(declared, self.context);
         // The users of `users-file` would return at each start, even after their removal from that file.
         let added = node.users.iter().filter(|_| !self.context.has_users_file);

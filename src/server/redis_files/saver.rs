@@ -262,6 +262,12 @@ impl RdbSaver {
             if matches!(volume.author(&volume.dump), Ok(Some(Author::Node))) {
                 return;
             }
+            // A person may have meant to restore the file, and may have no other copy.
+            let is_copy =
+                volume.has_last_save() && matches!(volume.author(&volume.dump), Ok(Some(Author::Other)));
+            if is_copy && let Err(error) = volume.keep_dump() {
+                return warn!("cannot keep a copy of {}: {error}", volume.dump.display());
+            }
             match volume.adopt_dump() {
                 Ok(()) => {
                     warn!("{} counts as an earlier save, and will not be loaded", volume.dump.display());
@@ -487,6 +493,9 @@ impl RdbSaver {
             }
             warn!("another program has put {} there; it stays for the next start", volume.dump.display());
             return mark(false);
+        }
+        if self.setup.saves_only && volume.dump.is_dir() && !volume.is_append_only {
+            return Err(io::Error::other("dbfilename names no file"));
         }
         if self.saves_at_stop() == Some(false) || volume.dump.is_dir() && !volume.is_append_only {
             return mark(false);

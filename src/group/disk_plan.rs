@@ -68,6 +68,15 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
+    /// The room that holds a snapshot of this size.
+    pub fn room_for(snapshot: u64) -> u64 {
+        let mut room = snapshot.div_ceil(3) * 8;
+        while snapshot_bytes_max(room) < snapshot {
+            room += SEGMENT_BYTES_MIN / 8;
+        }
+        room
+    }
+
     /// What the log and the snapshots could use.
     pub fn room(self) -> u64 {
         self.free.saturating_add(self.used)
@@ -295,6 +304,7 @@ mod tests {
             [16, 32, 48, 64, 128].map(|room| snapshot_bytes_max(room << 20) >> 20),
             [4, 10, 17, 24, 48]
         );
+        assert_eq!([0, 4, 10, 48].map(|bytes| DiskSpace::room_for(bytes << 20) >> 20), [0, 16, 32, 128]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use log::warn;
 use quorate_base::pool::{PROGRAM_BYTES, Pool, to_usize};
+use quorate_node::DiskSpace;
 use quorate_store::{Database, Store};
 
 use crate::data_directory::space;
@@ -17,11 +18,6 @@ pub fn prepare_allocator(settings: &Settings) {
     if process_info::has_little_memory() {
         allocator::avoid_gaps();
     }
-}
-
-/// The disk space that a node needs for keys of this size: a snapshot may take three eighths.
-pub(super) fn room_for(key_bytes: u64) -> u64 {
-    key_bytes.div_ceil(3) * 8
 }
 
 /// Returns the cause and the remedy if the keys exceed a limit. The data directory must exist.
@@ -50,7 +46,7 @@ pub fn check_fit(store: &Store, settings: &Settings, reuses_files: bool) -> Resu
         ));
     }
     let data = Path::new(&settings.data);
-    let (space, needed) = (space::measure(data, u64::MAX), room_for(keys as u64));
+    let (space, needed) = (space::measure(data, u64::MAX), DiskSpace::room_for(keys as u64));
     let room = if reuses_files { space.room() } else { space.free };
     if room < needed && space::file_system_bytes(data) > 0 {
         let (needed, room) = (needed.div_ceil(1 << 20), room >> 20);

@@ -19,12 +19,11 @@ use std::thread::{self, JoinHandle};
 use log::{info, warn};
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{Condition, SavePoint, SharedModes, StandIn};
-use quorate_node::Node;
+use quorate_node::{DiskSpace, Node};
 use quorate_raft::Index;
 use quorate_runtime::file_call;
 use quorate_store::Database;
 
-use super::fit::room_for;
 use super::output::{Target, duplicate, shares_disk};
 use super::volume::{Author, Header, Stop, Volume};
 use crate::data_directory::{SNAPSHOT_DIRECTORY, space};
@@ -283,7 +282,7 @@ impl RdbSaver {
 
     /// Deletes the RDB file, if this node wrote it, when the disk is too full for a snapshot of the data.
     fn release_space(&mut self, key_bytes: u64) {
-        let (volume, needed) = (&self.setup.volume, room_for(key_bytes));
+        let (volume, needed) = (&self.setup.volume, DiskSpace::room_for(key_bytes));
         if key_bytes <= self.checked_key_bytes + self.checked_key_bytes / 64 {
             return;
         }

@@ -238,7 +238,7 @@ fn keys_are_imported_only_if_they_fit_and_are_saved_without_a_copy() {
 fn the_file_leaves_the_node_its_disk_space() {
     let outer = Volume::new("redis-disk");
     let volume = Volume(super::Folder(outer.path("disk")));
-    let mount = is_root("a file system of one's own").then(|| Mount::new(&volume.0.0, 24));
+    let mount = is_root("a file system of one's own").then(|| Mount::new(&volume.0.0, 31));
     let Some(_mount) = mount.flatten() else { return };
     volume.write("dump.rdb", long_list());
     volume.write("ballast", vec![1; 4 << 20]);
@@ -251,7 +251,7 @@ fn the_file_leaves_the_node_its_disk_space() {
     fs::remove_dir_all(volume.path("before-quorate")).expect("it exists");
     succeed(&mut client, &["SAVE", "SET a later"]);
     let saved = read(&volume, "dump.rdb");
-    assert!(fs::write(volume.path("ballast"), vec![1; 24 << 20]).is_err());
+    assert!(fs::write(volume.path("ballast"), vec![1; 31 << 20]).is_err());
     assert_eq!(stop(&volume, server, "save"), Some(74));
     assert!(read(&volume, "dump.rdb") == saved);
     volume.write("ballast", "");

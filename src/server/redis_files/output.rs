@@ -11,12 +11,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_commands::visit;
+use quorate_node::DiskSpace;
 use quorate_rdb::LosslessWriter;
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_store::scripts::Scripts;
 use quorate_store::{Database, EntryRef, KeyReader, Keyspace, Store};
 
-use super::fit::room_for;
 use super::volume::Volume;
 use crate::data_directory::space;
 
@@ -186,7 +186,7 @@ pub(super) fn shares_disk(volume: &Volume) -> bool {
 /// The space that a new file must leave. The node gets that of the previous file back afterwards.
 fn free_bytes_min(volume: &Volume, key_bytes: u64) -> u64 {
     let (space, needed) = match shares_disk(volume) {
-        true => (space::measure(&volume.data, u64::MAX), room_for(key_bytes)),
+        true => (space::measure(&volume.data, u64::MAX), DiskSpace::room_for(key_bytes)),
         false => (space::measure(&volume.directory, 0), 0),
     };
     let previous = volume.dump.metadata().map_or(0, |file| file.len());

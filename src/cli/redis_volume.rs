@@ -170,7 +170,7 @@ fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) 
             Some(Author::Unknown) if volume.last_stop().is_none() => own.push(set),
             // Redis would keep the later writes, too.
             Some(_) if volume.is_append_only && !set.is_append_only && volume.has_last_save() => {
-                own.push(set)
+                own.push(set);
             }
             _ => foreign.push(set),
         }

@@ -28,7 +28,11 @@ fn a_founder_that_lists_only_itself_joins_the_others_after_the_loss_of_its_disk(
     assert!(run(&nodes, &restore).contains("has data, and this node joins"));
     nodes.start_with_options(1, &alone);
     nodes.await_ready(1);
-    assert_eq!(nodes.client(1).run(&["GET", "k"]), Reply::bulk("v"), "it has created an empty cluster");
+    // Until it is added, the node refuses requests, and closes its connections after a while.
+    wait_until("the node answers", || {
+        let reply = nodes.client(1).request(&["GET", "k"]).ok().filter(|reply| !reply.is_error(""));
+        reply.inspect(|it| assert_eq!(*it, Reply::bulk("v"), "it has created an empty cluster")).is_some()
+    });
     await_voters(&mut nodes, &[1, 2, 3]);
 }
 

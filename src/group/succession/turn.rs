@@ -78,7 +78,10 @@ impl Group {
             // The sender may run on a copy from a time when it was the only member (R41).
             if probe.cluster == own.probe.cluster {
                 callers.push(probe.from);
-                peers.inquiries.prober = Some((probe.from, probe.address.clone()));
+                // A missing node also calls its own address, but only another node can add it.
+                if probe.from != own.probe.from {
+                    peers.inquiries.prober = Some((probe.from, probe.address.clone()));
+                }
             }
             peers.actions.push(Action::Close(connection, succession.answer(&probe, &own).encode(&key)));
         }

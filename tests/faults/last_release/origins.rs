@@ -91,7 +91,8 @@ fn upgrade_during_replacement(mut nodes: Nodes) {
 fn bootstrapped_and_joined_nodes_are_upgraded_during_a_replacement() {
     let Some(mut nodes) = old_nodes("origin-manual").map(Nodes::with_manual_membership) else { return };
     nodes.size = 2;
-    old_tool(&nodes, "bootstrap --id 2 --data d2 --peers 1=unix:p1,2=unix:p2");
+    let bootstrap = "bootstrap --id 2 --data d2 --client unix:c2 --peer unix:p2 --peers 1=unix:p1,2=unix:p2";
+    old_tool(&nodes, bootstrap);
     nodes.start(1, &["--bootstrap"]);
     nodes.restart(2);
     replicate(&nodes, 1, "k", "v");

@@ -178,7 +178,9 @@ impl Raft {
             })
         };
         let will_vote = |id: NodeId| self.memberships.active().will_vote(id);
-        let is_ready_to_vote = |id: NodeId| will_vote(id) || is_responsive(id) && is_caught_up(id);
+        // A staging member can lead, if its id had a vote in a membership that seemed current (thesis 4.2.2).
+        let is_ready_to_vote =
+            |id: NodeId| will_vote(id) || id == self.config.id || is_responsive(id) && is_caught_up(id);
         if let Some(behind) = promote.iter().find(|id| !is_ready_to_vote(**id)) {
             return Some(ChangeRejection::NotCaughtUp(*behind));
         }

@@ -23,6 +23,9 @@ const IMPOSSIBLE: &[(&str, &str)] = &[
     ("shards", "etcd"),
 ];
 
+/// Only one of 10,000 ordinary runs has both, so they get runs without other faults.
+const RARE: [Fault; 2] = [Fault::PanicOnSome, Fault::DieAtRestart];
+
 type Pair = (Factor, Factor);
 
 /// Seeds that have covered the pairs. If they have lost some, the search only takes longer.
@@ -64,6 +67,9 @@ fn cover(is_selected: fn(&Pair) -> bool, mut choose: impl FnMut(u64, &[Pair]) ->
 fn all_pairs_of_faults_and_features_occur() {
     let mut known = known_seeds(include_str!("pair_seeds/cluster.txt"));
     let choose = |run, missing: &[Pair]| {
+        if missing.contains(&(RARE[0].into(), RARE[1].into())) {
+            return RunOptions { seed: 3 + run, faults: Some(RARE.into()), ..RunOptions::default() };
+        }
         let promise = |seed: &u64| {
             let planned = planned_factors(*seed);
             missing

@@ -219,7 +219,7 @@ fn an_unattended_restore_and_an_abandoned_recovery_stop_no_majority() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_node_that_has_missed_a_removal_resumes_beside_a_rehearsal_at_that_address() {
     let mut nodes = reachable(4).started();
     await_lists(&nodes);

@@ -135,7 +135,7 @@ pub fn examine(data: &Path, id: NodeId) -> Result<Survivor, Failure> {
 /// Lets a superseded node serve again after its next start. Returns whether it was superseded.
 pub fn forget_successor(data: &Path) -> Result<bool, Failure> {
     read_content(data)?.admit(Work::Recovery, data)?;
-    // No lock, so that this works in the container of a running node. A node writes the file only once.
+    // No lock, so that this works in the container of a running node.
     let text = fs::read_to_string(data.join(SUCCESSOR)).unwrap_or_default();
     if text.lines().any(|line| Successor::parse(line).is_later_member()) {
         let message = format!(

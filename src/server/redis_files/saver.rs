@@ -3,8 +3,9 @@
 //! A running node takes a snapshot, which another thread converts. If that is impossible, and at the stop,
 //! the node thread writes the file from the store.
 //!
-//! A node with peers can lack confirmed writes, so it catches up before each save. Its stop saves only on
-//! request: the cluster goes on, or stops at the same time and cannot say what was confirmed.
+//! A node with peers can lack acknowledged writes, so it catches up before each save. At shutdown, it saves
+//! only on request. If the other nodes keep running, the file is soon outdated. If they shut down, too, the
+//! node has no majority from which to get a read index.
 //!
 //! A file of another author is probably meant for the next start. Only SAVE and BGSAVE replace it.
 

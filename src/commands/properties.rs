@@ -42,6 +42,8 @@ properties! {
     places: OfKeys<Option<(Key, usize)>>,
     /// Up to which byte it fills the string in its first argument with zeros.
     padding: OfWords<Option<usize>>,
+    /// How many bytes it appends to that string.
+    appended: OfWords<usize>,
     /// Why it may run when the memory is full, although it can need more; see `fullness`.
     when_full: WhenFull,
     /// Whether its options are those of a lock that expires; see `fullness`.

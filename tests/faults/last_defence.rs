@@ -159,9 +159,35 @@ fn a_string_that_has_filled_a_node_can_be_read() {
     let Some(group) = ControlGroup::new("string", 64 << 20) else { return };
     let nodes = start("one-string", 1, &group, &[]);
     let (mut client, part) = (nodes.client(1), "x".repeat(200_000));
+    for step in ["'APPEND', 'k', ARGV[1]", "'SETRANGE', 'k', i * #ARGV[1], 'x'"] {
+        let script = format!("for i = 1, 170 do redis.call({step}) end");
+        let reply = client.run(&["EVAL", &script, "0", &part]);
+        assert!(reply.is_error("OOM"), "{step}: {reply:?}");
+        client.run(&["DEL", "k"]);
+    }
     let parts = (0..300).take_while(|_| !client.run(&["APPEND", "k", &part]).is_error("OOM")).count();
     assert!((100..160).contains(&parts), "{parts}");
     assert!(client.run(&["GETDEL", "k"]) == Reply::bulk(part.repeat(parts)));
+}
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_long_string_is_not_copied_again_while_it_is_in_an_unread_reply() {
+    let Some(group) = ControlGroup::new("unread-string", 64 << 20) else { return };
+    let nodes = start("unread-string", 1, &group, &[]);
+    let (mut client, part) = (nodes.client(1), "x".repeat(1 << 19));
+    (1..=48).for_each(|parts| assert_eq!(client.run(&["APPEND", "k", &part]), Reply::Integer(parts << 19)));
+    for words in [&["APPEND", "k", "x"][..], &["BGSAVE"]] {
+        wait_until("no snapshot is written", || nodes.info(1, "rdb_bgsave_in_progress") == "0");
+        let mut reader = nodes.client(1);
+        reader.send(&command(&["GET", "k"])).unwrap();
+        let line = || nodes.info(1, "memory_for_clients");
+        let buffers = || line().split(['=', ',']).nth(1).unwrap().parse::<usize>().unwrap();
+        wait_until("the reply waits", || buffers() >= 24 << 20);
+        assert!(!client.run(words).is_error(""), "{words:?}");
+        wait_until("the reader is disconnected", || buffers() < 24 << 20);
+    }
+    assert_eq!(client.run(&["STRLEN", "k"]), Reply::Integer((24 << 20) + 1));
 }
 
 #[test]

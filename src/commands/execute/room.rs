@@ -25,6 +25,9 @@ const CHANGE_BYTES: usize = 768;
 /// A write whose arguments have at most this size is only measured after its execution, in bytes.
 const UNCHECKED_BYTES_MAX: usize = 16 << 10;
 
+/// A copy of a string of up to this length fits beside the keys of any node, in bytes.
+const SHORT_STRING_BYTES_MAX: usize = 16 << 20;
+
 /// The memory of a message for subscribers besides its channel and its content, in bytes.
 const MESSAGE_BYTES: usize = 96;
 
@@ -181,6 +184,10 @@ pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
         if bytes > UNCHECKED_BYTES_MAX && !is_free(bytes) {
             return false;
         }
+        // The leader cannot foresee this string, which reads and snapshots will copy.
+        if memory_to_lengthen(store, invocation).is_some_and(|bytes| !is_free(bytes)) {
+            return false;
+        }
     }
     let sizes = || {
         let mut keys = work::keys(command, &invocation.words);
@@ -209,6 +216,18 @@ pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
     let steps = || work::steps(space, command, &invocation.arguments());
     store.has_room_for(sizes().fold(0, usize::saturating_add))
         || store.has_room_for(steps().saturating_mul(Shares::BYTES_PER_STEP))
+}
+
+/// If a command lengthens a long string: the added bytes, and those of one copy of the result.
+fn memory_to_lengthen(store: &Store, invocation: &Invocation<'_>) -> Option<usize> {
+    let padded = padded_length(invocation);
+    let appended = invocation.command.properties.appended.map(|of| of(&invocation.words));
+    padded.or(appended).filter(|_| store.room().free_bytes().is_some())?;
+    let (space, key) = (store.databases().get(invocation.database), invocation.arguments().key(0).ok()?);
+    let entry = space.peek(&key).filter(|entry| !entry.is_collection());
+    let old = entry.map_or(0, |entry| entry.counted_bytes(&key));
+    let new = padded.or(appended.map(|bytes| old + bytes))?;
+    (new > old.max(SHORT_STRING_BYTES_MAX) && new <= space.value_bytes_max()).then(|| new - old + new)
 }
 
 /// The limit for the reply to a command or a transaction in a log entry, in bytes.

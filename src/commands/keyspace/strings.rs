@@ -119,7 +119,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "string" "2.0.0" "O(N) with N bytes"
         "Appends bytes to the value of a key."
         syntax "key value"
-        => Run::Write(append);
+        => Run::Write(append), appended: |args| args[1].len();
     "strlen" 2 [READONLY FAST SHORT_REPLY] [STRING] Keys::One(usage::RO),
         "string" "2.2.0" "O(1)"
         "Returns the length of a value."

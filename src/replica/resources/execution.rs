@@ -68,8 +68,8 @@ impl Replica {
         room.free_bytes().filter(|bytes| *bytes > spare / 4 && *bytes as u64 > Room::FREE_BYTES_MIN)
     }
 
-    /// Whether the next entry waits for the end of a snapshot or of a large read, because its copies do not
-    /// fit.
+    /// Whether the next entry waits for the end of a snapshot, a large read or a long reply, because its
+    /// copies do not fit.
     pub fn lacks_memory_for_copies(&self) -> bool {
         self.resources.copies.is_waiting
     }
@@ -78,6 +78,20 @@ impl Replica {
     #[inline]
     pub(crate) fn shares_values(&self) -> bool {
         (self.store.is_taking_snapshot() || self.large.has_read()) && self.is_serving()
+    }
+
+    /// Whether an entry may have to wait in [`Replica::take_copies`].
+    #[inline]
+    pub(crate) fn may_lack_copies(&self) -> bool {
+        self.shares_values() || self.has_string_in_reply()
+    }
+
+    /// Whether an unread reply has the memory that the keys leave for a copy of the longest string.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_string_in_reply(&self) -> bool {
+        self.resources.own.is_some_and(|own| self.fits_only_once(own.longest_reply))
+            && self.fits_only_once(self.store.databases().longest_string())
     }
 
     /// Whether a snapshot needs the memory that the keys leave for a copy of the longest string.
@@ -117,7 +131,8 @@ impl Replica {
 
     /// Takes the memory for what these commands copy. Returns `false` if they must wait.
     pub(crate) fn take_copies(&mut self, commands: Commands<'_>) -> bool {
-        if self.lacks_second_copy() && commands.into_iter().any(|it| self.names_long_string(&it)) {
+        let is_taken = self.lacks_second_copy() || self.has_string_in_reply();
+        if is_taken && commands.into_iter().any(|it| self.names_long_string(&it)) {
             return self.resources.copies.take(usize::MAX);
         }
         !self.shares_values()

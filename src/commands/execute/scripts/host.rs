@@ -353,9 +353,13 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
     fn check_permission(&self, machine: &Machine, arguments: Arguments) -> Result<bool, Error> {
         let words = words(machine, arguments, self.access.store().version())
             .map_err(|CommandError(error)| Error::new(error.strip_prefix("ERR ").unwrap_or(&error)))?;
-        let words = Words::new(words.iter().map(|word| &**word));
-        let command = find_active(self.access.store(), &words);
-        let command = command.map_err(|_| Error::new("Invalid command passed to redis.acl_check_cmd()"))?;
+        let invalid = || Error::new("Invalid command passed to redis.acl_check_cmd()");
+        let mut words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
+        if let (Some(Mark::Renamed(names, _)), Some(name)) = (self.script.mark(), words.first_mut()) {
+            *name = original_name(names, name).ok_or_else(invalid)?;
+        }
+        let words = Words::new(words.into_iter());
+        let command = find_active(self.access.store(), &words).map_err(|_| invalid())?;
         let is_checked =
             command.is(Special::Select) && self.access.store().version().has(Rule::DatabasePermissions);
         if !uses_store(command, self.access.store().version()) && !is_checked {

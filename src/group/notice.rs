@@ -114,7 +114,7 @@ impl SubscriberLoss {
                 "this node has known no leader for a long time, and may have been removed from its cluster"
             }
             SubscriberLoss::Removed => "this node was removed from its cluster",
-            SubscriberLoss::Superseded => "a recovered cluster has superseded that of this node",
+            SubscriberLoss::Superseded => "another cluster has superseded that of this node",
             SubscriberLoss::Permission => "their users may not use the channels any more",
             SubscriberLoss::OtherShard => {
                 "they may have missed messages of another shard, which was lost, cut off, or too far ahead"

@@ -88,6 +88,9 @@ fn find_node_with_data(settings: &Settings) -> Result<Option<NodeId>, Failure> {
         }
         for (id, cause) in unknown.iter().filter(|it| !reported.contains(*it)) {
             eprintln!("waiting until node {id} is empty or has a leader: {cause}");
+            if caller.as_ref().is_some_and(|(caller, _)| caller.0 == *id) {
+                eprintln!("node {id} is not in peers. If it is gone for good, run this command again");
+            }
         }
         reported = unknown;
         thread::sleep(PAUSE);

@@ -106,7 +106,7 @@ impl Obstacle {
     pub fn reason(self) -> &'static str {
         match self {
             Obstacle::Removed => "this node was removed from its cluster",
-            Obstacle::Superseded => "a recovered cluster has superseded that of this node",
+            Obstacle::Superseded => "another cluster has superseded that of this node",
             Obstacle::UnknownDirectory => "this node has lost its disk, or waits for the entry that adds it",
             Obstacle::NoLeader => "no leader is known",
             Obstacle::LeaderUnreachable => "this node cannot connect to the leader",

@@ -257,14 +257,15 @@ impl RdbSaver {
                 && self.has_changed_since(placed_at)
                 && Header::read(&volume.dump).is_some_and(|it| it.is_valkey.is_none())
         };
-        if volume.has_last_save() || is_outdated_download() {
+        let is_last_save = volume.has_last_save();
+        if is_last_save || is_outdated_download() {
             self.adopted = placed_at;
-            if matches!(volume.author(&volume.dump), Ok(Some(Author::Node))) {
+            let author = volume.author(&volume.dump);
+            if matches!(author, Ok(Some(Author::Node))) {
                 return;
             }
             // A person may have meant to restore the file, and may have no other copy.
-            let is_copy =
-                volume.has_last_save() && matches!(volume.author(&volume.dump), Ok(Some(Author::Other)));
+            let is_copy = is_last_save && matches!(author, Ok(Some(Author::Other)));
             if is_copy && let Err(error) = volume.keep_dump() {
                 return warn!("cannot keep a copy of {}: {error}", volume.dump.display());
             }

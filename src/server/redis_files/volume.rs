@@ -273,10 +273,8 @@ impl Volume {
 
     /// Gives the RDB file a second name, under which it outlasts the next save.
     pub(super) fn keep_dump(&self) -> io::Result<()> {
-        match fs::remove_file(self.replaced()) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => fs::hard_link(&self.dump, self.replaced()),
-        }
+        if_present(fs::remove_file(self.replaced()))?;
+        fs::hard_link(&self.dump, self.replaced())
     }
 
     /// Gives the unfinished file, which is synced, its name. `is_last`: no write will follow.

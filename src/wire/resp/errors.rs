@@ -9,7 +9,7 @@ pub const REMOVED: &str =
 
 /// The reply of a node whose cluster has a successor.
 pub const SUPERSEDED: &str =
-    "CLUSTERDOWN nothing was done: a recovered cluster has superseded that of this node; use another one";
+    "CLUSTERDOWN nothing was done: another cluster has superseded that of this node; use another one";
 
 /// The reply to a request that times out and cannot have taken effect.
 pub const NO_LEADER: &str =

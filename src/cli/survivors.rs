@@ -185,6 +185,7 @@ mod tests {
             (&["superseded:1", "last:9", "bootstrap_id:c"], "recover node 3"),
             (&["superseded:1 older_copy:1 last_term:3", ""], "recover node 2"),
             (&["superseded:1 older_copy:1"], "an older copy"),
+            (&["superseded:1 older_copy:1 member2:,voter", "member2:,voter"], "n2 may have joined"),
             (&["superseded:1", ""], "was superseded"),
             (&["cluster_id:a", "last:6"], "recover node 2"),
             (&["cluster_id:a", "", "cluster_id:c"], "different clusters"),

@@ -146,7 +146,7 @@ mod tests {
     fn a_node_that_follows_its_leader_is_not_called_rejected() {
         let row = |fields: &str| {
             let info = fields.replace(' ', "\r\n").replace("REJECTED", "problem=rejected,address=a,cause=c");
-            (Address::Unix("c".into()), Ok(Report::new(parse_info(&info))))
+            (Address::Unix("c".into()), Ok(Report::new(parse_info(&info.replace("INVALID", "invalid message")))))
         };
         for (fields, is_reported) in [
             ("node:2 cluster_id:a leader:none", true),
@@ -157,5 +157,8 @@ mod tests {
             let rows = [row("node:1 cluster_id:a leader:1 term:9 link2:REJECTED"), row(fields)];
             assert_eq!(warnings(&rows).concat().contains("does not accept"), is_reported, "{fields}");
         }
+        let rows =
+            ["node:1 cluster_id:a leader:1 link2:REJECTED:INVALID", "node:2 cluster_id:a leader:1"].map(row);
+        assert!(warnings(&rows).concat().contains("does not accept"), "it rejects the leader's entries");
     }
 }

@@ -99,6 +99,7 @@ fn a_file_replaces_the_data_only_if_its_author_can_have_known_all_writes() {
         ("", "stop restore", Some("saved")),
         ("--appendonly yes", "stop restore", Some("saved")),
         ("", "nosave restore", Some("saved")),
+        ("--appendonly yes", "nosave restore", Some("later")),
         ("", "save restore stop", Some("saved")),
         ("", "kill touch", Some("later")),
         ("--appendonly yes", "restore stop", Some("later")),
@@ -202,6 +203,27 @@ fn one_command_writes_the_files_after_a_kill() {
     let mut command = volume.command("redis-server", "--port 0 --unixsocket s --appendonly yes");
     assert!(command.env("REDIS_SAVE_ONLY", "yes").output().expect("it starts").status.success());
     assert!(contains(&volume, "appendonly.aof", "confirmed") && !volume.path("appendonlydir").exists());
+}
+
+#[test]
+fn that_command_fails_without_the_name_of_a_file() {
+    let volume = Volume::new("redis-save-nowhere");
+    volume.write("redis.conf", "dbfilename ''");
+    succeed(&mut volume.start("--include redis.conf").1, &["SET a confirmed"]);
+    let mut command = volume.command("redis-server", "redis.conf --port 0 --unixsocket s");
+    assert_eq!(command.env("REDIS_SAVE_ONLY", "yes").output().expect("it starts").status.code(), Some(74));
+}
+
+#[test]
+fn a_copy_of_the_last_save_outlasts_the_next_save() {
+    let volume = Volume::new("redis-kept-copy");
+    let (server, mut client) = volume.start("");
+    succeed(&mut client, &["SET a deleted", "SAVE", "DEL a"]);
+    await_file_clock(&volume, &mut client);
+    volume.write("backup", read(&volume, "dump.rdb"));
+    fs::rename(volume.path("backup"), volume.path("dump.rdb")).expect("it exists");
+    assert_eq!(stop(&volume, server, ""), Some(0));
+    assert!(contains(&volume, "dump.rdb.replaced", "deleted"));
 }
 
 #[test]

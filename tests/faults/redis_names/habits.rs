@@ -30,6 +30,9 @@ fn scripts_know_only_the_new_name_of_a_command() {
     assert_eq!(client.run(&["FUNCTION", "LOAD", library]), Reply::bulk("l"));
     let script = "return(redis.call(ARGV[1],'k'))";
     let is_unknown = |reply: &Reply| format!("{reply:?}").contains("Unknown Redis command");
+    let check = "EVAL return(redis.acl_check_cmd(ARGV[1],'k')) 0";
+    assert_eq!(run(&mut client, &format!("{check} up")), Reply::Integer(1));
+    assert!(format!("{:?}", run(&mut client, &format!("{check} incr"))).contains("Invalid command"));
     let once = format!("ONCE first EVAL {script} 0 Up");
     assert_eq!([(); 2].map(|()| run(&mut client, &once)), [1, 1].map(Reply::Integer));
     for tracking in ["OFF", "ON"] {

@@ -207,6 +207,20 @@ fn the_settings_for_passwords_and_users_keep_their_meaning() {
 }
 
 #[test]
+fn saving_the_users_does_not_override_the_password_file() {
+    let volume = &Volume::new("redis-saved-password");
+    volume.write("users.acl", "");
+    volume.write("password", "old");
+    let line = "--aclfile users.acl QUORATE_PASSWORD_FILE=password";
+    let server = start(volume, line);
+    assert_eq!(send(volume, &["AUTH old", "ACL SETUSER shop", "ACL SAVE"]), Reply::ok());
+    drop(server);
+    volume.write("password", "new");
+    let _server = start(volume, line);
+    assert_eq!(["old", "new"].map(|it| accepts(volume, it)), [false, true]);
+}
+
+#[test]
 fn a_member_with_an_old_file_reverts_nothing() {
     let volumes = [Volume::new("redis-old-1"), Volume::new("redis-old-2")];
     let ([first, second], [one, two]) = (&volumes, volumes.each_ref().map(|volume| volume.0.path("p")));

@@ -224,6 +224,29 @@ fn r12_a_node_can_start_elections_until_its_removal_is_committed() {
 }
 
 #[test]
+fn r12_a_staging_member_that_leads_promotes_itself() {
+    in_each_mode(|| {
+        let mut node = Node::with_log(3, 1, &[1]);
+        let others = Membership::of_voters(&[NodeId(1), NodeId(2)]);
+        let again = Change::AddVoter { id: NodeId(0), note: "".into(), replaces: None };
+        node.receive(1, 1, appends_membership(at(1, 1), 1, &others, 1));
+        node.receive(1, 1, appends_membership(at(2, 1), 1, &others.with_change(&again, Index(3)), 1));
+        node.settle();
+        node.start_election();
+        (1..=2).for_each(|from| node.grant_pre_vote(from));
+        node.settle();
+        (1..=2).for_each(|from| node.receive(from, 2, vote_reply(true)));
+        node.settle();
+        for _ in 0..3 {
+            let last = node.last().index.0;
+            (1..=2).for_each(|from| node.acknowledge(from, last));
+            node.settle();
+        }
+        assert_eq!(role(&node, 0), Some(MemberRole::Voter));
+    });
+}
+
+#[test]
 fn r12_a_new_leader_completes_a_membership_change() {
     in_each_mode(|| {
         let mut leader = with_learner();

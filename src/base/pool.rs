@@ -5,7 +5,7 @@
 //!
 //! The pool differs between nodes, so no result of a log entry may depend on it.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The least that a node needs for the heaps and stacks of its threads, in bytes.
 pub const PROGRAM_BYTES: usize = 4 << 20;
@@ -94,9 +94,6 @@ pub struct Pool {
     held: [AtomicUsize; Account::COUNT],
     /// The part of `held` that is only reserved, so that no measurement finds it yet.
     unfilled: AtomicUsize,
-    /// The longest reply that a client has not read yet, and whether work waits for its memory.
-    longest_reply: AtomicUsize,
-    awaits_reader: AtomicBool,
     unaccounted: Unaccounted,
 }
 
@@ -114,8 +111,6 @@ impl Pool {
             total: total.min(UNLIMITED),
             held: Default::default(),
             unfilled: AtomicUsize::new(0),
-            longest_reply: AtomicUsize::new(0),
-            awaits_reader: AtomicBool::new(false),
             unaccounted: Unaccounted::default(),
         }
     }
@@ -135,26 +130,6 @@ impl Pool {
     /// Records how much of what the accounts hold is only reserved.
     pub fn set_unfilled(&self, bytes: usize) {
         self.unfilled.store(bytes, Ordering::Relaxed);
-    }
-
-    /// Records the size of the longest reply that a client has not read yet.
-    pub fn set_longest_reply(&self, bytes: usize) {
-        self.longest_reply.store(bytes, Ordering::Relaxed);
-    }
-
-    /// See [`Pool::set_longest_reply`].
-    pub fn longest_reply(&self) -> usize {
-        self.longest_reply.load(Ordering::Relaxed)
-    }
-
-    /// Records whether a snapshot or a log entry waits for the memory of that reply.
-    pub fn set_awaits_reader(&self, awaits: bool) {
-        self.awaits_reader.store(awaits, Ordering::Relaxed);
-    }
-
-    /// See [`Pool::set_awaits_reader`].
-    pub fn awaits_reader(&self) -> bool {
-        self.awaits_reader.load(Ordering::Relaxed)
     }
 
     /// How much of a measurement the accounts explain.

@@ -21,12 +21,17 @@ pub(crate) fn bytes_max() -> usize {
     BYTES_MAX.get()
 }
 
-/// Fails if a string is too long for a read that will be repeated with more room. That saves copying it. The
-/// last attempt returns a string of any length, because its reply needs no second copy.
+/// Like [`check_attempt`], and takes the memory for the copy of a long string.
 pub(crate) fn check_string(length: usize) -> Result<(), CommandError> {
     if length > READ_REPLY_BYTES {
         crate::allowance::take(length)?;
     }
+    check_attempt(length)
+}
+
+/// Fails if a string is too long for a read that will be repeated with more room. That saves copying it. The
+/// last attempt returns a string of any length, because its reply needs no second copy.
+pub(crate) fn check_attempt(length: usize) -> Result<(), CommandError> {
     let limit = bytes_max();
     if length > limit && limit < READ_REPLY_BYTES { Err(CommandError::reply_too_long()) } else { Ok(()) }
 }

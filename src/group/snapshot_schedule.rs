@@ -282,7 +282,7 @@ impl SnapshotSchedule {
         }
         match self.state {
             SnapshotState::Writing => None,
-            SnapshotState::Ready if durable < self.awaited || replica.has_string_in_reply() => None,
+            SnapshotState::Ready if durable < self.awaited => None,
             SnapshotState::Idle if self.may_have_older && self.disk.is_short(memory) => {
                 self.may_have_older = false;
                 Some(SnapshotRequest::DeleteOlder { pinned: replica.pinned_snapshots() })

@@ -146,7 +146,7 @@ impl Replica {
                 return true;
             }
             Decision::Wait => Ok(false),
-            Decision::Execute if !may_be_large && !self.may_lack_copies() => Ok(true),
+            Decision::Execute if !may_be_large && !self.shares_values() => Ok(true),
             Decision::Execute => contain(|| {
                 self.take_copies(update.commands)
                     && (!may_be_large || self.prepare_entry(at.index, update.commands))

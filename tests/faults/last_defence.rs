@@ -172,22 +172,28 @@ fn a_string_that_has_filled_a_node_can_be_read() {
 
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
-fn a_long_string_is_not_copied_again_while_it_is_in_an_unread_reply() {
-    let Some(group) = ControlGroup::new("unread-string", 64 << 20) else { return };
-    let nodes = start("unread-string", 1, &group, &[]);
-    let (mut client, part) = (nodes.client(1), "x".repeat(1 << 19));
-    (1..=48).for_each(|parts| assert_eq!(client.run(&["APPEND", "k", &part]), Reply::Integer(parts << 19)));
-    for words in [&["APPEND", "k", "x"][..], &["BGSAVE"]] {
-        wait_until("no snapshot is written", || nodes.info(1, "rdb_bgsave_in_progress") == "0");
+fn a_full_node_copies_a_long_string_beside_an_unread_reply() {
+    for mebibytes in [9, 12, 15] {
+        let Some(group) = ControlGroup::new("unread-string", 64 << 20) else { return };
+        let nodes = start("unread-string", 1, &group, &[]);
+        let (mut client, part) = (nodes.client(1), "x".repeat(1 << 20));
+        for parts in 1..=mebibytes {
+            assert_eq!(client.run(&["APPEND", "k", &part]), Reply::Integer(parts << 20));
+        }
+        fill(&mut client, 10_000);
+        let is_saved = || nodes.info(1, "rdb_bgsave_in_progress") == "0";
+        wait_until("no snapshot is written", is_saved);
         let mut reader = nodes.client(1);
         reader.send(&command(&["GET", "k"])).unwrap();
-        let line = || nodes.info(1, "memory_for_clients");
-        let buffers = || line().split(['=', ',']).nth(1).unwrap().parse::<usize>().unwrap();
-        wait_until("the reply waits", || buffers() >= 24 << 20);
-        assert!(!client.run(words).is_error(""), "{words:?}");
-        wait_until("the reader is disconnected", || buffers() < 24 << 20);
+        wait_until("the reply waits", || {
+            let line = nodes.info(1, "memory_for_clients");
+            line.split(['=', ',']).nth(1).unwrap().parse::<i64>().unwrap() >= mebibytes << 20
+        });
+        assert_eq!(client.run(&["DEL", "key:000000000000"]), Reply::Integer(1));
+        assert!(!client.run(&["BGSAVE"]).is_error(""));
+        wait_until("the snapshot has ended", is_saved);
+        assert_eq!(client.run(&["STRLEN", "k"]), Reply::Integer(mebibytes << 20));
     }
-    assert_eq!(client.run(&["STRLEN", "k"]), Reply::Integer((24 << 20) + 1));
 }
 
 #[test]

@@ -290,7 +290,9 @@ fn mget(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (mut values, mut bytes) = (Vec::with_capacity(args.len()), 0);
     for key in args.many_keys(store.version())? {
         // As in Redis, the reply is nil for a key that is not a string.
-        let value = value_of(store, &key).unwrap_or(Value::Nil);
+        let string = store.string(&key).unwrap_or(None);
+        crate::reply_room::check_attempt(string.map_or(0, <[u8]>::len))?;
+        let value = string.map_or(Value::Nil, Value::bytes);
         // MGET can name the same large key many times, so the size of the reply is limited.
         bytes += value.size();
         if crate::allowance::exceeds(bytes, crate::reply_room::bytes_max()) {
@@ -420,7 +422,9 @@ fn getrange(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (start, end) = (args.integer(1)?, args.integer(2)?);
     let key = args.key(0)?;
     let value = bytes_of(store, &key)?;
-    Ok(Value::bytes(&value[positions(value.len(), start, end)]))
+    let part = &value[positions(value.len(), start, end)];
+    crate::reply_room::check_attempt(part.len())?;
+    Ok(Value::bytes(part))
 }
 
 /// The positions from `start` to `end`, both included, in a value of this length. Negative positions count

@@ -64,11 +64,6 @@ impl SharedReplies {
         self.0.borrow().bytes
     }
 
-    /// The size of the longest reply, in bytes.
-    pub(super) fn longest(&self) -> usize {
-        self.0.borrow().replies.last_key_value().map_or(0, |(reply, _)| reply.0.len())
-    }
-
     /// The size of the replies for which parked connections wait, and that of the largest one, in bytes.
     pub(super) fn parked_bytes(&self) -> (usize, usize) {
         let table = self.0.borrow();

@@ -1,9 +1,7 @@
 //! Keeps memory free for the entries that are not executed yet.
 
 use quorate_base::limits::READ_REPLY_BYTES;
-use quorate_commands::{
-    Categories, CommandError, Commands, Invocation, Update, copied_bytes, large, read_within,
-};
+use quorate_commands::{CommandError, Commands, Invocation, Update, copied_bytes, large, read_within};
 use quorate_raft::{Index, Payload};
 use quorate_store::{Room, Value};
 
@@ -68,8 +66,8 @@ impl Replica {
         room.free_bytes().filter(|bytes| *bytes > spare / 4 && *bytes as u64 > Room::FREE_BYTES_MIN)
     }
 
-    /// Whether the next entry waits for the end of a snapshot, a large read or a long reply, because its
-    /// copies do not fit.
+    /// Whether the next entry waits for the end of a snapshot or of a large read, because its copies do not
+    /// fit.
     pub fn lacks_memory_for_copies(&self) -> bool {
         self.resources.copies.is_waiting
     }
@@ -78,20 +76,6 @@ impl Replica {
     #[inline]
     pub(crate) fn shares_values(&self) -> bool {
         (self.store.is_taking_snapshot() || self.large.has_read()) && self.is_serving()
-    }
-
-    /// Whether an entry may have to wait in [`Replica::take_copies`].
-    #[inline]
-    pub(crate) fn may_lack_copies(&self) -> bool {
-        self.shares_values() || self.has_string_in_reply()
-    }
-
-    /// Whether an unread reply has the memory that the keys leave for a copy of the longest string.
-    #[doc(hidden)]
-    #[inline]
-    pub fn has_string_in_reply(&self) -> bool {
-        self.resources.own.is_some_and(|own| self.fits_only_once(own.longest_reply))
-            && self.fits_only_once(self.store.databases().longest_string())
     }
 
     /// Whether a snapshot needs the memory that the keys leave for a copy of the longest string.
@@ -108,11 +92,10 @@ impl Replica {
 
     fn names_long_string(&self, invocation: &Invocation<'_>) -> bool {
         let mut is_long = false;
-        if invocation.command.categories().has(Categories::STRING) {
-            large::visit_keys(invocation, &mut |database, key| {
-                is_long |= self.fits_only_once(self.store.databases().memory_of(database, &key));
-            });
-        }
+        large::visit_keys(invocation, &mut |database, key| {
+            let string = self.store.databases().get(database).peek(&key).and_then(|entry| entry.string());
+            is_long |= string.is_some_and(|bytes| self.fits_only_once(bytes.len()));
+        });
         is_long
     }
 
@@ -131,8 +114,7 @@ impl Replica {
 
     /// Takes the memory for what these commands copy. Returns `false` if they must wait.
     pub(crate) fn take_copies(&mut self, commands: Commands<'_>) -> bool {
-        let is_taken = self.lacks_second_copy() || self.has_string_in_reply();
-        if is_taken && commands.into_iter().any(|it| self.names_long_string(&it)) {
+        if self.lacks_second_copy() && commands.into_iter().any(|it| self.names_long_string(&it)) {
             return self.resources.copies.take(usize::MAX);
         }
         !self.shares_values()

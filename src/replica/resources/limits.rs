@@ -1,5 +1,6 @@
 //! The limits that hold at one moment, for memory and disk. All sizes are in bytes.
 
+use quorate_base::budget::Budget;
 use quorate_base::limits::{UNCOMMITTED_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_base::lower_limits;
 use quorate_base::pool::{Pool, UNLIMITED, for_entry, to_usize};
@@ -9,6 +10,9 @@ use quorate_store::{ClusterVersion, Rule};
 
 use super::replication_limits::ReplicationLimits;
 use super::reports::{Bound, Bounds};
+
+/// The keys leave room for this many copies of the longest string: for a reply, and a snapshot or a write.
+const STRING_COPIES: usize = 2;
 
 /// A script or a transaction may exceed `maxmemory` by a quarter, or by this if that is more.
 const EXCESS_BYTES_MIN: usize = 16 << 20;
@@ -138,10 +142,7 @@ impl Limits {
         // Each command of an entry gets some memory, even if the earlier ones have kept all that was free.
         let kept_max = entry_bytes.map_or(UNLIMITED, |free| free.bytes - free.bytes / 8);
         let entry_growth = spare.saturating_sub(smallest.working_bytes() / 2).min(kept_max);
-        // A copy of the padded string must fit, too.
-        let beside_copy =
-            (spare.saturating_sub(usage.longest_string) / 2).max(spare.saturating_sub(VALUE_BYTES_MAX));
-        let padding_max = entry_growth.min(beside_copy);
+        let padding_max = entry_growth.min(padding_beside_copies(&smallest, spare, usage));
         let on_full_node = smallest.total() - smallest.planned_keys();
         Limits {
             keys: lowest,
@@ -170,13 +171,28 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
         node,
     });
     let smallest = Pool::new(bounds.present_total.map_or(UNLIMITED, |total| total.bytes));
-    // The copy may use the working memory. It is not taken from a measurement, which may contain it already.
-    let beside_copy = smallest.spare().saturating_sub(usage.longest_string).max(smallest.reserve());
-    let for_keys = |Bound { bytes, node }| Bound {
-        bytes: bytes.min(beside_copy).saturating_sub(usage.sessions).max(1),
-        node,
-    };
+    // The copies may use the working memory. They are not taken from a measurement, which may contain them.
+    let beside_copies = |count: usize| smallest.spare().saturating_sub(count * usage.longest_string);
+    let as_before = beside_copies(1).min(earlier_capacity(&smallest));
+    let most = beside_copies(STRING_COPIES).max(as_before).max(smallest.reserve());
+    let for_keys =
+        |Bound { bytes, node }| Bound { bytes: bytes.min(most).saturating_sub(usage.sessions).max(1), node };
     [planned, bounds.measured.map(for_keys), bounds.beside_others.map(for_keys)]
+}
+
+/// By how much the longest string can grow, so that its copies still fit.
+fn padding_beside_copies(smallest: &Pool, spare: usize, usage: Usage) -> usize {
+    let beside_copies = |count: usize| {
+        let left = |length: usize| spare.saturating_sub(count * length);
+        (left(usage.longest_string) / (count + 1)).max(left(VALUE_BYTES_MAX))
+    };
+    let as_before = beside_copies(1).min(earlier_capacity(smallest).saturating_sub(usage.keys));
+    beside_copies(STRING_COPIES).max(as_before)
+}
+
+/// What cluster version 7 allows the keys. An upgrade keeps it, even if only one copy of a string fits.
+fn earlier_capacity(pool: &Pool) -> usize {
+    to_usize(Budget::new(pool.total() as u64).keys_max())
 }
 
 /// `maxmemory`, or what the memory of the nodes themselves leaves of it.

@@ -69,7 +69,6 @@ pub struct Bottleneck {
 #[derive(Clone, Copy, Debug)]
 struct OwnMemory {
     spare: usize,
-    longest_reply: usize,
     old_values_max: usize,
     pressure: Pressure,
 }
@@ -155,13 +154,11 @@ impl Replica {
     /// Adapts the log to the memory of this node. To be called after each turn.
     pub fn adapt_to(&mut self, pool: &Pool, pressure: Pressure) {
         let was_paused = self.is_execution_stalled();
-        let (had_to_wait, had_long_reply) = (self.lacks_memory_for_copies(), self.has_string_in_reply());
-        let (old_values_max, longest_reply) = (pool.limit(Account::OldValues), pool.longest_reply());
-        self.resources.own = Some(OwnMemory { spare: pool.spare(), longest_reply, old_values_max, pressure });
-        self.resources.copies.renew(pool.free(), self.may_lack_copies());
-        let (must_wait, has_long_reply) = (self.lacks_memory_for_copies(), self.has_string_in_reply());
-        pool.set_awaits_reader(has_long_reply && (must_wait || self.store.is_taking_snapshot()));
-        if had_to_wait && !must_wait || had_long_reply && !has_long_reply {
+        let old_values_max = pool.limit(Account::OldValues);
+        self.resources.own = Some(OwnMemory { spare: pool.spare(), old_values_max, pressure });
+        let (had_to_wait, is_shared) = (self.lacks_memory_for_copies(), self.shares_values());
+        self.resources.copies.renew(pool.free(), is_shared);
+        if had_to_wait && !self.lacks_memory_for_copies() {
             self.next_work_at = Some(Instant(0));
         }
         if was_paused != self.is_execution_stalled() {

@@ -70,11 +70,11 @@ fn every_size_holds_at_least_the_keys_of_earlier_releases() {
 }
 
 #[test]
-fn the_keys_leave_room_for_a_copy_of_the_longest_string() {
+fn the_keys_leave_room_for_copies_of_the_longest_string() {
     let with =
         |total, size| limits(&[node(total, 4, 0); 3], Usage { longest_string: size * MIB, ..keys(size) });
-    assert_eq!([0, 17, 27].map(|size| summary(with(64, size)).0), [38, 38, 28]);
-    assert_eq!([0, 17, 27].map(|size| with(64, size).padding.unwrap() / MIB), [27, 10, 0]);
+    assert_eq!([0, 8, 12, 17, 34].map(|size| summary(with(64, size)).0), [38, 38, 31, 23, 21]);
+    assert_eq!([0, 17, 27].map(|size| with(64, size).padding.unwrap() / MIB), [23, 6, 0]);
     assert_eq!(summary(with(1_024, 64)).0, 758);
 }
 

@@ -40,8 +40,6 @@ impl Clients {
     /// Updates the accounts, and adapts all limits to the pool.
     pub(crate) fn fit_into(&mut self, pool: &Pool) {
         pool.hold(Account::RedisBuffers, self.used_bytes());
-        pool.set_longest_reply(self.shared_replies.longest());
-        self.stalls.delay_node = pool.awaits_reader();
         self.modes.buffer_bytes[0].set(self.used_bytes());
         self.account_connections(pool);
         let (mut subscriptions, mut tracking) = (self.subscriptions.borrow_mut(), self.tracking.borrow_mut());

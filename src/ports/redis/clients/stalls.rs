@@ -31,8 +31,6 @@ pub(super) const STALL_TIMEOUT: Span = Span::milliseconds(2_000);
 pub(super) struct Stalls {
     /// The memory of all backlogs and parked connections, without shared replies, in bytes.
     pub(super) bytes: usize,
-    /// Whether a snapshot or a log entry waits for the memory of their longest reply.
-    pub(super) delay_node: bool,
     /// The stalled connections that have more input, or use more than their share.
     connections: BTreeSet<ConnectionId>,
     /// `None` before the first check.
@@ -116,8 +114,7 @@ impl Clients {
         }
         self.stalls.checked_at = Some(now);
         let (has_room, supply) = (self.unread_room() > 0, self.supply());
-        let is_starving =
-            self.stalls.delay_node || supply.awaits_readers && self.reservations.is_starved(&supply);
+        let is_starving = supply.awaits_readers && self.reservations.is_starved(&supply);
         let mut is_room_needed = is_starving || self.unread_bytes() > self.unread_budget();
         let mut largest = None;
         for connection in &self.stalls.connections {

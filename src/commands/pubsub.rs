@@ -134,7 +134,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
 /// they are patterns.
 pub(super) fn channels<'w, 'a>(command: &Command, arguments: &'w [&'a [u8]]) -> (&'w [&'a [u8]], bool) {
     match command.properties.channels {
-        Some(Channels::First) => (&arguments[..1], false),
+        Some(Channels::First) => (arguments.get(..1).unwrap_or_default(), false),
         Some(Channels::All) => (arguments, false),
         Some(Channels::Patterns) => (arguments, true),
         // Commands such as UNSUBSCRIBE and PUBSUB NUMSUB need no permission for a channel.

@@ -306,8 +306,8 @@ fn check_permissions(
     }
     // If the argument with the number of keys is invalid, it is unknown which arguments are keys. The command
     // is denied, because it would fail anyway.
-    let keys =
-        command.keys_in_version(arguments, version).ok_or_else(|| Denial::Key(arguments[0].to_vec()))?;
+    let first = || Denial::Key(arguments.first().copied().unwrap_or_default().to_vec());
+    let keys = command.keys_in_version(arguments, version).ok_or_else(first)?;
     let is_denied =
         |(key, usage): &(&[u8], KeyUse)| !allows_key(permissions, key, Needs::of(command, usage, arguments));
     match keys.into_iter().find(is_denied) {

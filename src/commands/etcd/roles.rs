@@ -187,7 +187,7 @@ pub(crate) fn follow_role(users: &mut Users, role: &str) -> Result<(), Refusal> 
         && role != ROOT
         && own.commands != permissions(role, Vec::new()).commands
     {
-        return Err("only the keys of a role can be changed");
+        return Err("only the keys of a role can be changed; use resetkeys instead of reset");
     }
     let keys = Roles(users).stored_keys(role).ok().map(<[_]>::to_vec);
     if role == ROOT { Ok(()) } else { update_holders(users, role, keys.as_deref()) }

@@ -107,7 +107,8 @@ impl<'a> SortOptions<'a> {
 /// read all keys may use such a pattern, because these keys are not among the arguments. As in Redis, this
 /// also applies to `GET #`, which names no key.
 pub(crate) fn pattern_of<'a>(command: &Command, arguments: &'a [&'a [u8]]) -> Option<&'a [u8]> {
-    command.flags.has(Flags::KEY_PATTERNS).then(|| first_pattern(&Arguments::of(command, arguments)))?
+    (command.flags.has(Flags::KEY_PATTERNS) && !arguments.is_empty())
+        .then(|| first_pattern(&Arguments::of(command, arguments)))?
 }
 
 fn first_pattern<'a>(args: &Arguments<'a>) -> Option<&'a [u8]> {

@@ -78,6 +78,8 @@ pub(super) struct ClusterState {
 /// The users and settings in a configuration of Redis.
 #[derive(Clone)]
 pub(super) struct Configuration {
+    /// Whether the password of the user `default` comes from the settings of the node.
+    pub(super) follows_settings: bool,
     pub(super) context: Context,
     pub(super) users: Users,
     /// Settings of the whole cluster, with normalized values.
@@ -137,7 +139,8 @@ impl Configuration {
         for words in &declared.users {
             execute(&mut store, &Batch::one(&[&[b"acl|setuser".to_vec()], &words[..]].concat()));
         }
-        if let Some(hash) = context.password.filter(|_| store.users().default_user().needs_no_password) {
+        let password = context.password.filter(|_| store.users().default_user().needs_no_password);
+        if let Some(hash) = password {
             execute(&mut store, &quorate_commands::UserDeclaration::of_password(&hash).batch());
         }
         let (mut replicated, mut local) = (Vec::new(), Vec::new());
@@ -148,7 +151,14 @@ impl Configuration {
                 None => local.push((name, value)),
             }
         }
-        Configuration { context, users: Users::clone(store.users()), replicated, local }
+        let follows_settings = password.is_some() || context.password_use != PasswordUse::Configured;
+        Configuration { context, follows_settings, users: Users::clone(store.users()), replicated, local }
+    }
+
+    /// Whether the settings have a password that clients cannot use.
+    pub(super) fn overrides_password(&self) -> bool {
+        !self.follows_settings
+            && self.context.password.is_some_and(|it| !self.users.default_user().accepts(&it))
     }
 
     /// Whether clients will need a password.

@@ -63,6 +63,9 @@ impl Saver {
 
     /// Called when the node has its own settings from the configuration, and no clients yet.
     pub(super) fn install(self, configuration: &Configuration, node: &NodeInfo) {
+        if configuration.overrides_password() {
+            warn!("the configuration overrides the password in QUORATE_PASSWORD or QUORATE_PASSWORD_FILE");
+        }
         let of_cluster = configuration.replicated.iter().cloned().chain(configuration.defaults());
         self.saved.borrow_mut().extend(saved_settings(node).into_iter().chain(of_cluster));
         node.modes.files.get_or_init(|| Box::new(self));
@@ -72,23 +75,21 @@ impl Saver {
         let declared = self.files.read(&[])?;
         let has_all_users = match file {
             SavedFile::Configuration if !declared.has_file => {
-                return Err(Failure::usage("The server is running without a config file"));
+                return Err(refusal("The server is running without a config file"));
             }
             SavedFile::Users if !declared.has_aclfile => {
-                return Err(Failure::usage(
+                return Err(refusal(
                     "This Redis instance is not configured to use an ACL file; use CONFIG REWRITE",
                 ));
             }
             SavedFile::Configuration => !declared.has_aclfile,
             SavedFile::Users => true,
         };
+        let lacks_default = file == SavedFile::Users && !declared.has_default_line();
+        let before = Configuration::new(declared, self.context);
         // ACL SAVE also saves a password that so far only `requirepass` has set. The line would override a
         // password in the settings, and with it all later changes of that file or variable.
-        let adds_default = file == SavedFile::Users
-            && !declared.has_default_line()
-            && !node.users.needs_no_password()
-            && self.context.password.is_none();
-        let before = Configuration::new(declared, self.context);
+        let adds_default = lacks_default && !node.users.needs_no_password() && !before.follows_settings;
         // The users of `users-file` would return at each start, even after their removal from that file.
         let added = node.users.iter().filter(|_| !self.context.has_users_file);
         let names: BTreeSet<&str> = before.users.iter().chain(added).map(|(name, _)| name).collect();
@@ -113,7 +114,7 @@ impl Saver {
         if let Some(name) =
             edits.users.keys().find(|name| login(&after.users, name) != login(&node.users, name))
         {
-            return Err(Failure::usage(format!(
+            return Err(refusal(format!(
                 "nothing was saved: an option, a variable or an included file declares the user {name:?}"
             )));
         }
@@ -173,4 +174,9 @@ impl fmt::Debug for Saver {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("Saver")
     }
+}
+
+/// Unlike [`Failure::usage`], it does not refer a client to the help of the program.
+fn refusal(message: impl Into<String>) -> Failure {
+    Failure { code: quorate_console::EXIT_USAGE, message: message.into() }
 }

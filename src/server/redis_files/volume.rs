@@ -229,9 +229,12 @@ impl Volume {
         self.remove_unfinished();
         self.place_guard()?;
         let recorded = match (is_export, owns_dump) {
-            // The export may be a user's backup. A hard link keeps it when the next save replaces the file.
-            (true, _) => fs::hard_link(&self.dump, self.replaced()).and_then(|()| self.adopt_dump()),
+            // The export may be a user's backup.
+            (true, _) => self.keep_dump().and_then(|()| self.adopt_dump()),
             (_, true) => self.adopt_dump(),
+            _ if self.is_append_only && self.has_last_save() => {
+                self.keep_dump().and_then(|()| self.adopt_dump())
+            }
             _ => self.write_record(&[]),
         };
         if let Err(error) = recorded {
@@ -274,7 +277,9 @@ impl Volume {
     /// Gives the RDB file a second name, under which it outlasts the next save.
     pub(super) fn keep_dump(&self) -> io::Result<()> {
         if_present(fs::remove_file(self.replaced()))?;
+        // Linux refuses a link to the file of another user.
         fs::hard_link(&self.dump, self.replaced())
+            .or_else(|_| fs::copy(&self.dump, self.replaced()).map(drop))
     }
 
     /// Gives the unfinished file, which is synced, its name. `is_last`: no write will follow.

@@ -2,7 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
 use quorate_client::{Client, encode};
@@ -30,6 +30,10 @@ pub(super) fn download(client: Client, file: &str) -> Result<(), Failure> {
 fn replace(client: Client, path: &Path) -> io::Result<()> {
     let unfinished = path.with_added_extension(format!("{}.unfinished", quorate_runtime::arbitrary_seed()));
     let mut output = OpenOptions::new().write(true).create_new(true).mode(0o644).open(&unfinished)?;
+    if let Ok(old) = path.metadata() {
+        // The owner may be a server that has to read the file. Only root may give it away.
+        let _ = fchown(&output, Some(old.uid()), Some(old.gid()));
+    }
     let written = receive(client, &mut output).and_then(|()| output.sync_all());
     written.and_then(|()| fs::rename(&unfinished, path)).or_else(|error| {
         fs::remove_file(&unfinished)?;

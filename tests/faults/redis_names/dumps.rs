@@ -100,6 +100,7 @@ fn a_file_replaces_the_data_only_if_its_author_can_have_known_all_writes() {
         ("--appendonly yes", "stop restore", Some("saved")),
         ("", "nosave restore", Some("saved")),
         ("--appendonly yes", "nosave restore", Some("later")),
+        ("--appendonly yes", "nosave restore start write stop", Some("last")),
         ("", "save restore stop", Some("saved")),
         ("", "kill touch", Some("later")),
         ("--appendonly yes", "restore stop", Some("later")),

@@ -216,8 +216,13 @@ fn saving_the_users_does_not_override_the_password_file() {
     assert_eq!(send(volume, &["AUTH old", "ACL SETUSER shop", "ACL SAVE"]), Reply::ok());
     drop(server);
     volume.write("password", "new");
-    let _server = start(volume, line);
+    let server = start(volume, line);
     assert_eq!(["old", "new"].map(|it| accepts(volume, it)), [false, true]);
+    drop(server);
+    let _server = start(volume, &format!("--requirepass own {line}"));
+    assert!(volume.log().contains("overrides the password"), "{}", volume.log());
+    assert_eq!(send(volume, &["AUTH own", "ACL SAVE"]), Reply::ok());
+    assert!(std::fs::read_to_string(volume.path("users.acl")).unwrap().contains("user default"));
 }
 
 #[test]

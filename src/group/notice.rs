@@ -372,7 +372,7 @@ impl Notice {
             Notice::FilesReplaced => "a new snapshot has replaced the damaged data".to_owned(),
             Notice::EntriesMissing { first, last } => format!(
                 "the log has lost entries through damage: it ends before entry {}, and had entry {}. No \
-                 node that is connected has a good copy, and there is no leader. Start the members that \
+                 node that is connected can send them, and there is no leader. Start the members that \
                  are down; if all run, see 'Damaged files' in docs/repair.md",
                 first.0, last.0
             ),

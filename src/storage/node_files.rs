@@ -283,7 +283,8 @@ impl fmt::Display for FileError {
             FileError::Damaged { file } => write!(
                 formatter,
                 "the file {file:?} is damaged. Replace this node: remove it from its cluster, and add it \
-                 again with an empty data directory (see docs/operations.md)"
+                 again with an empty data directory (see docs/operations.md). If no other node has the \
+                 data, keep these files, and see docs/repair.md"
             ),
             FileError::Failed { file, error } => write!(
                 formatter,

@@ -306,3 +306,33 @@ fn a_running_node_finds_and_replaces_damaged_files() {
     assert_eq!(nodes.info(1, "file_damages"), "0");
     assert_keys(&nodes, 1);
 }
+
+#[test]
+#[ignore = "waits for the background check"]
+fn a_running_node_continues_without_a_deleted_segment() {
+    let mut nodes = Nodes::new("repair-deleted", 1).with_election_timeout(100).started();
+    write_keys(&nodes, 1);
+    fs::remove_file(&nodes.files(1, "log", ".wal")[0]).unwrap();
+    wait_until("it is repaired", || nodes.log(1).contains("a new snapshot has replaced the damaged data"));
+    write_keys(&nodes, 1);
+    nodes.kill(1);
+    nodes.restart(1);
+    assert_keys(&nodes, 1);
+}
+
+#[test]
+fn a_node_with_a_damaged_identity_is_recovered_with_its_data() {
+    let mut nodes = Nodes::new("repair-identity", 1).started();
+    write_keys(&nodes, 1);
+    for content in ["", "7 8"] {
+        nodes.kill(1);
+        fs::write(nodes.data(1).join("identity"), content).unwrap();
+        for (id, works) in [("2", false), ("1", true)] {
+            let mut command = std::process::Command::new(program());
+            let output = command.args(["recover", "--yes", "--id", id, "--data"]).arg(nodes.data(1)).output();
+            assert_eq!(output.as_ref().unwrap().status.success(), works, "{output:?}");
+        }
+        nodes.restart(1);
+        assert_keys(&nodes, 1);
+    }
+}

@@ -76,7 +76,13 @@ fn check_log_is_unused(data: &Path, identity: wal::Identity) -> Result<(), Failu
     let path = data.join(LOG_DIRECTORY);
     if path.exists() {
         let disk = lock_directory(&path)?;
-        wal::create(disk, identity, space::initial_log_sizes()).map_err(|error| wal_failure(&error))?;
+        wal::create(disk, identity, space::initial_log_sizes()).map_err(|error| {
+            let mut failure = wal_failure(&error);
+            if matches!(error, wal::OpenError::AlreadyExists { .. }) {
+                failure.message += ". If this node has lost its file 'identity', see docs/repair.md";
+            }
+            failure
+        })?;
     }
     Ok(())
 }

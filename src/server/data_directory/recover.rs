@@ -21,7 +21,8 @@ use quorate_node::recovery::journal::{Executor, FATAL_ENTRY};
 use quorate_node::recovery::{FailedEntry, Storage};
 use quorate_raft::{Index, Membership, NodeId, Payload, Position};
 use quorate_storage::disk::Directory;
-use quorate_storage::node_files::{IDENTITY, NodeFiles, NodeIdentity, PEERS, SUCCESSOR};
+use quorate_storage::node_files::{FileError, IDENTITY, NodeFiles, NodeIdentity, PEERS, SUCCESSOR};
+use quorate_storage::wal;
 use quorate_store::{Rule, Store, SupportedVersions};
 
 use super::content::{Content, Work};
@@ -156,8 +157,20 @@ fn lock(data: &Path, id: NodeId) -> Result<(NodeFiles<Directory>, Option<NodeIde
     if read_content(data)? == Content::Unfinished(Work::Recovery) {
         return Ok((files, None));
     }
-    let node = files.read_identity(id).map_err(|error| file_failure(data, &error))?;
-    Ok((files, Some(node.expect("the file exists"))))
+    let node = match files.read_identity(id) {
+        Err(error @ FileError::Damaged { .. }) => identity_in_log(data, id).ok_or(error),
+        read => read.map(|node| node.expect("the file exists")),
+    };
+    Ok((files, Some(node.map_err(|error| file_failure(data, &error))?)))
+}
+
+/// What the segments know of a damaged file `identity`. They lack the founders, which a new cluster does not
+/// need. Opening the log checks the id.
+fn identity_in_log(data: &Path, node: NodeId) -> Option<NodeIdentity> {
+    let files = fs::read_dir(data.join(LOG_DIRECTORY)).ok()?.flatten();
+    let mut segments = files.filter(|file| wal::is_segment(&file.file_name().to_string_lossy()));
+    let author = segments.find_map(|file| wal::author_of(fs::File::open(file.path()).ok()?))?;
+    Some(NodeIdentity { identity: wal::Identity { node, ..author }, founders: Vec::new() })
 }
 
 /// What the new cluster does to other clusters.
@@ -315,7 +328,7 @@ fn describe(data: &Path, node: &NodeIdentity, storage: &Storage<Directory>, unco
          {uncommitted} {entries} that may not have been confirmed to clients.\n",
         data = data.display(),
         id = node.identity.node.0,
-        voters = voters.join(", "),
+        voters = if voters.is_empty() { "of its first start".to_owned() } else { voters.join(", ") },
         entries = if uncommitted == 1 { "entry" } else { "entries" },
         index = last.index.0,
         term = last.term.0,

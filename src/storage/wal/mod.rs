@@ -93,7 +93,7 @@ use quorate_base::limits::{WAL_BATCH_BYTES, WAL_RESERVE_BYTES, WAL_SEGMENT_BYTES
 use quorate_raft::{HardState, Index, NodeId, Position};
 pub use rebuild::{DamagedLog, OpenedLog, open_for_repair};
 pub use recover::open;
-pub use segment::is_segment;
+pub use segment::{author_of, is_segment};
 pub use segment_pool::NextSegment;
 use sparse_index::SparseIndex;
 pub use sync_mark::SYNC_MARK_NAME;

@@ -133,11 +133,7 @@ impl Header {
         if version != FORMAT_VERSION {
             return Err(OpenError::Newer { file, version });
         }
-        let identity = Identity {
-            cluster: ClusterId(u64_at(bytes, 16)),
-            node: NodeId(u16_at(bytes, 12)),
-            incarnation: Incarnation(u64_at(bytes, 24)),
-        };
+        let identity = identity_in(bytes);
         if identity != expected {
             return Err(OpenError::Foreign { file, found: identity, expected });
         }
@@ -146,6 +142,23 @@ impl Header {
         }
         let link = Link { previous: u32_at(bytes, 56), batch: u64_at(bytes, 48) };
         Ok((Header { identity, number, first_index: Index(u64_at(bytes, 40)), link }, checksum))
+    }
+}
+
+/// The node that has written a segment. `None` if its header is unreadable or damaged.
+#[doc(hidden)]
+pub fn author_of(mut segment: impl std::io::Read) -> Option<Identity> {
+    let mut bytes = [0; SEGMENT_HEADER_BYTES];
+    segment.read_exact(&mut bytes).ok()?;
+    let decoded = Header::decode(&bytes, identity_in(&bytes), SegmentNumber(u64_at(&bytes, 32)));
+    decoded.ok().map(|(header, _)| header.identity)
+}
+
+fn identity_in(header: &[u8]) -> Identity {
+    Identity {
+        cluster: ClusterId(u64_at(header, 16)),
+        node: NodeId(u16_at(header, 12)),
+        incarnation: Incarnation(u64_at(header, 24)),
     }
 }
 

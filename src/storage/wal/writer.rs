@@ -531,7 +531,12 @@ impl<D: Disk> Writer<D> {
             }
             let (number, file) = (oldest.segment.number, oldest.segment.number.file_name());
             self.reader.close_below(following.number);
-            self.disk.rename(&file, &number.recycled_name()).during("rename", &file)?;
+            let renamed = self.disk.rename(&file, &number.recycled_name());
+            if renamed.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound) {
+                self.sealed.pop_front();
+                continue;
+            }
+            renamed.during("rename", &file)?;
             let is_large = oldest.length > self.options.segment_bytes;
             if !is_large && recycled.len() < self.segment_pool.recycled_room() {
                 recycled.push(number);

@@ -86,7 +86,9 @@ def _module(name: str, words: str, queue: Queue) -> Job:
 
 def _run_py(line: str, queue: Queue, folder: str, *needs: str) -> Job:
     command = [*PYTHON, "run.py", *line.split()]
-    return Job("run.py " + line, command, queue, STEP_SECONDS, _programs(folder), needs=needs)
+    # With PYTHONPATH, `tests/packaging` would hide the library of that name from the clients.
+    environment = {build.FOLDER_VARIABLE: "target/" + folder}
+    return Job("run.py " + line, command, queue, STEP_SECONDS, environment, needs=needs)
 
 
 def _build(cargo: Sequence[str], is_chosen: Filter,

@@ -149,6 +149,10 @@ fn install_takes_new_secrets_step_by_step_and_keeps_what_was_set_by_hand() {
     assert_eq!(read("etc/password"), "by hand");
     setup("other 127.0.0.1", "");
     install(&folder, "other").expect(1, "another cluster");
+    write("etc/ca.crt", &read("other/ca.crt"));
+    install(&folder, "c").expect(1, "does not trust the CA");
+    write("etc/ca.crt", &(read("other/ca.crt") + &read("c/ca.crt")).replace('\n', "\r\n"));
+    install(&folder, "c").expect(0, "installed node 1");
 }
 
 /// OpenSSL makes the same checks for Python 3.13, which `./run.py clients secured-hosts` uses.

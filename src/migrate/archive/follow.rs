@@ -69,7 +69,8 @@ impl From<io::Error> for Stop {
     fn from(error: io::Error) -> Stop {
         let text = error.to_string();
         let is_denied = ErrorKind::of(&text).is_some_and(ErrorKind::is_denial);
-        match is_denied || error.kind() == io::ErrorKind::Unsupported {
+        // A refused certificate is `InvalidData`. Only a new process reads the renewed one.
+        match is_denied || matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::InvalidData) {
             true => Stop::Refused(text),
             false => Stop::Unavailable(text),
         }

@@ -42,9 +42,10 @@ impl Change {
         Database::new(database).map(|_| Change::new(words(&[b"SELECT", database.to_string().as_bytes()])))
     }
 
-    /// The commands that empty the database of the etcd API, which FLUSHALL can leave alone.
+    /// The commands that empty the database of the etcd API, which FLUSHALL can leave alone. They
+    /// follow a FLUSHALL, whose user may lack the permission for FLUSHDB.
     pub(super) fn flush_etcd() -> [Change; 2] {
-        [words(&[b"SELECT", b"15"]), words(&[b"FLUSHDB"])].map(Change::new)
+        [words(&[b"SELECT", b"15"]), words(&[b"FLUSHALL"])].map(Change::new)
     }
 
     pub(super) fn is_select(&self) -> bool {
@@ -227,7 +228,7 @@ mod tests {
             "FUNCTION FLUSH",
             "FLUSHALL",
             "SELECT 15",
-            "FLUSHDB",
+            "FLUSHALL",
         ];
         assert_eq!(texts(&changes.expect("valid commands")), expected);
     }

@@ -8,6 +8,7 @@ settings=$etc/quorate.toml
 fail() { echo "install: $1" >&2; exit 1; }
 setting() { sed -n "s/^$1 *= *//p" "$2" | tr -d '\r'; }
 lines() { tr '\r' '\n' < "$1" | grep -av '^[[:space:]]*$'; }
+encoded() { lines "$1" | sed -n "${2:-};/^-/!p"; }
 # Whether a node with the first file of secrets accepts a node with the second one.
 accepts() {
     [ -f "$1" ] && [ -f "$2" ] && { lines "$2" | head -n 1; lines "$1"; } |
@@ -26,6 +27,12 @@ if [ -e $etc/secret ] || [ -e /var/lib/quorate/identity ]; then
 If the other hosts accept this node, copy $etc/secret to the directory of 'quorate setup', and run that again.
 If this host has missed a change of the secret, run: cp '$PWD/secret' $etc && systemctl restart quorate"
     fi
+    # These files must not bring back a CA that was replaced on the hosts.
+    [ ! -f $etc/ca.crt ] || case $(encoded $etc/ca.crt | tr -d '\n') in
+        *"$(encoded ca.crt '/^-----END/q' | tr -d '\n')"*) ;;
+        *) fail "this host does not trust the CA of these files; nothing was changed.
+If it should, first add ca.crt to $etc/ca.crt on all hosts" ;;
+    esac
 fi
 [ "${old_id:-$id}" = "$id" ] || fail "these files are for node $id, but this host has node $old_id"
 
@@ -45,7 +52,7 @@ cmp -s secret $etc/secret || action=restart
 install --mode 644 ca.crt node.crt admin.crt client.toml $etc
 install --mode 640 --group quorate secret node.key admin.key $etc
 # A password that was set by hand remains.
-if [ ! -e $etc/password ] || sha256sum < $etc/password | cut -c -64 | grep -qxFf old-passwords; then
+if [ ! -e $etc/password ] || grep -qxF "$(sha256sum < $etc/password | cut -c -64)" old-passwords; then
     install --mode 640 --group quorate password $etc
 elif ! cmp -s password $etc/password; then
     echo "install: $etc/password is not from these files, and remains" >&2

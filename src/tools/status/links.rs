@@ -96,7 +96,7 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
         } else if !found.is_empty() {
             warnings.push(not_connected(address));
         } else if lacks_leader(report) && uptime.is_none_or(|seconds| seconds >= START_SECONDS) {
-            warnings.push(not_accepted(address));
+            warnings.push(not_accepted(address) + " Or the network drops its packets.");
         }
         warnings.extend(found.iter().map(LinkFailure::describe));
     }
@@ -146,7 +146,10 @@ mod tests {
     fn a_node_that_follows_its_leader_is_not_called_rejected() {
         let row = |fields: &str| {
             let info = fields.replace(' ', "\r\n").replace("REJECTED", "problem=rejected,address=a,cause=c");
-            (Address::Unix("c".into()), Ok(Report::new(parse_info(&info.replace("INVALID", "invalid message")))))
+            (
+                Address::Unix("c".into()),
+                Ok(Report::new(parse_info(&info.replace("INVALID", "invalid message")))),
+            )
         };
         for (fields, is_reported) in [
             ("node:2 cluster_id:a leader:none", true),

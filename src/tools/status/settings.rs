@@ -59,6 +59,7 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
         format!("WARNING: the setting {name} should be equal on all nodes, but is {}.", values.join("; "))
     };
     let has_two_secrets = reports(rows).any(|report| report.text("peer_secret_file_of_node").contains('+'));
-    let unfinished = "two secrets are valid: continue with 'Change the secret' in docs/security.md";
+    let unfinished = "two secrets are valid: when all nodes of all shards have this file, continue with \
+                      'Change the secret' in docs/security.md";
     differences(rows).into_iter().map(line).chain(has_two_secrets.then(|| unfinished.to_owned())).collect()
 }

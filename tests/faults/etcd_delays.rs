@@ -73,6 +73,22 @@ fn a_free_lock_is_acquired_at_once() {
 }
 
 #[test]
+fn a_watch_that_requires_a_leader_waits_for_an_election() {
+    let mut nodes = quiet_nodes("etcd-watch-election", 3);
+    let (leader, followers) = nodes.roles();
+    connect(&nodes, followers[0]).done("/v3/kv/put", &json!({"key": "YQ=="}));
+    nodes.signal(followers[1], "STOP");
+    nodes.kill(leader);
+    wait_until("it has no leader", || nodes.info(followers[0], "leader") == "none");
+    let mut watcher = GrpcConnection::open(port(&nodes, followers[0]));
+    let stream = watcher.begin_with_field("/etcdserverpb.Watch/Watch", "hasleader", "true");
+    watcher.send(stream, &encode(&[(1, Bytes(&encode(&[(1, Bytes(b"a"))])))]));
+    watcher.call("/etcdserverpb.Maintenance/Status", &[]);
+    nodes.signal(followers[1], "CONT");
+    assert_eq!(number(&watcher.message(stream), 3), 1, "it is created");
+}
+
+#[test]
 fn a_watch_on_a_follower_gets_changes_at_once() {
     let nodes = quiet_nodes("etcd-follower-watch", 3);
     let (leader, followers) = nodes.roles();

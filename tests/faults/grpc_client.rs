@@ -109,10 +109,16 @@ impl GrpcConnection {
 
     /// Begins a call with a token, and returns its stream.
     pub(super) fn begin_with_token(&mut self, path: &str, token: &str) -> u32 {
+        self.begin_with_field(path, "token", token)
+    }
+
+    /// Begins a call with another header field, and returns its stream.
+    pub(super) fn begin_with_field(&mut self, path: &str, name: &str, value: &str) -> u32 {
         let stream = self.next_stream;
         self.next_stream += 2;
-        let length = [u8::try_from(token.len()).expect("a short token")];
-        let fields = [&head(stream, path)[9..], b"\x00\x05token", &length, token.as_bytes()].concat();
+        let literal =
+            |text: &str| [&[u8::try_from(text.len()).expect("a short text")], text.as_bytes()].concat();
+        let fields = [&head(stream, path)[9..], &[0], &literal(name), &literal(value)].concat();
         self.socket
             .get_mut()
             .write_all(&frame(HEADERS, END_HEADERS, stream, &fields))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_base::time::Now;
 use quorate_group::{
-    Administration, ClientBatch, ClusterView, ConnectionId, ConnectionKind, RequestNumber, Requester,
+    Administration, ClientBatch, ClusterView, ConnectionId, ConnectionKind, Duty, RequestNumber, Requester,
 };
 use quorate_store::Database;
 use quorate_store::etcd::EtcdKeys;
@@ -270,12 +270,13 @@ impl Handler<'_> {
         admission: &Admission,
     ) -> Result<Answer, Failure> {
         let request = stream.request();
-        let has_leader = self.cluster.status().leader.is_some();
+        // A client gives up its watches at this error, so a stream that opens during an election waits.
+        let is_cut_off = || self.cluster.status().leader.is_none() && !self.cluster.may(Duty::AwaitLog);
         let Exchange { is_grpc, is_stream, requires_leader, .. } = stream.exchange;
         if let Some(Call::Watching(_, user)) = &stream.call {
             let check = admission.check_watch(requires_leader)?;
             Ok(check.map_or_else(|| Answer::Watch(message.to_vec(), user.clone()), Answer::Check))
-        } else if is_grpc && is_stream && requires_leader && !has_leader {
+        } else if is_grpc && is_stream && requires_leader && is_cut_off() {
             // The client continues with another node.
             Err(Failure::of_reply(NO_LEADER))
         } else if is_grpc {

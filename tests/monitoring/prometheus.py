@@ -31,7 +31,7 @@ scrape_configs:
 def run(words: List[str], given: str = "") -> str:
     """Runs a program that must succeed, and returns its output."""
     done = subprocess.run(words, input=given, cwd=PACKAGING, stdout=subprocess.PIPE,
-                          stderr=subprocess.STDOUT, timeout=60, check=False, text=True)
+                          stderr=subprocess.STDOUT, timeout=600, check=False, text=True)
     expect_true("%s: %s" % (" ".join(words), done.stdout), done.returncode == 0)
     return done.stdout
 

@@ -173,7 +173,7 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
     let smallest = Pool::new(bounds.present_total.map_or(UNLIMITED, |total| total.bytes));
     // The copies may use the working memory. They are not taken from a measurement, which may contain them.
     let beside_copies = |count: usize| smallest.spare().saturating_sub(count * usage.longest_string);
-    let as_before = beside_copies(1).min(earlier_capacity(&smallest));
+    let as_before = beside_copies(1).min(earlier_capacity(&smallest, usage));
     let most = beside_copies(STRING_COPIES).max(as_before).max(smallest.reserve());
     let for_keys =
         |Bound { bytes, node }| Bound { bytes: bytes.min(most).saturating_sub(usage.sessions).max(1), node };
@@ -186,13 +186,14 @@ fn padding_beside_copies(smallest: &Pool, spare: usize, usage: Usage) -> usize {
         let left = |length: usize| spare.saturating_sub(count * length);
         (left(usage.longest_string) / (count + 1)).max(left(VALUE_BYTES_MAX))
     };
-    let as_before = beside_copies(1).min(earlier_capacity(smallest).saturating_sub(usage.keys));
-    beside_copies(STRING_COPIES).max(as_before)
+    let as_before = beside_copies(1).min(earlier_capacity(smallest, usage).saturating_sub(usage.keys));
+    // A full cache must still take small bitmaps.
+    beside_copies(STRING_COPIES).max(as_before).max(MARGIN_BYTES_MIN)
 }
 
 /// What cluster version 7 allows the keys. An upgrade keeps it, even if only one copy of a string fits.
-fn earlier_capacity(pool: &Pool) -> usize {
-    to_usize(Budget::new(pool.total() as u64).keys_max())
+fn earlier_capacity(pool: &Pool, usage: Usage) -> usize {
+    to_usize(Budget::new(pool.total() as u64).keys_max()).max(usage.maxmemory.unwrap_or(0))
 }
 
 /// `maxmemory`, or what the memory of the nodes themselves leaves of it.

@@ -280,8 +280,6 @@ rules! {
         StoredReadScripts,
         /// A batch names the commands that `rename-command` has renamed for a script.
         RenamedInScripts,
-        /// `redis.acl_check_cmd` refuses a wrong number of arguments.
-        ArityOfCheckedCalls,
         /// A shard refuses to delete more items than it can remember for a shard that is down.
         KeptTombstones,
     }

@@ -360,9 +360,6 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
         }
         let words = Words::new(words.into_iter());
         let command = find_active(self.access.store(), &words).map_err(|_| invalid())?;
-        if self.access.store().version().has(Rule::ArityOfCheckedCalls) && !command.accepts(words.len()) {
-            return Err(Error::new("Wrong number of args for redis.acl_check_cmd()"));
-        }
         let is_checked =
             command.is(Special::Select) && self.access.store().version().has(Rule::DatabasePermissions);
         if !uses_store(command, self.access.store().version()) && !is_checked {

@@ -7,6 +7,7 @@ use quorate_store::Rule;
 
 use super::message::{Answer, Formatted, Inquiry};
 use crate::Notice;
+use crate::clock_check::WallClocks;
 use crate::peers::Peers;
 use crate::roster::Roster;
 
@@ -36,7 +37,8 @@ impl Changes<'_> {
     pub(super) fn update_roster(&mut self, own: NodeId, own_list: Option<&[NodeId]>) {
         let membership = self.replica.membership();
         let mut roster = Roster::of(membership);
-        let seen_at = |id| self.peers.is_connected(id).then_some(self.now.wall);
+        let clocks = WallClocks { own: self.now.wall, agreed: self.replica.agreed_wall(self.now) };
+        let seen_at = |id| self.peers.is_connected(id).then_some(clocks.time());
         roster.name_directories(|id| self.peers.identities.known(id), seen_at);
         roster.name_addresses(membership, |id| self.peers.announced_address(id), |id| self.peers.address(id));
         roster.follow_lists(membership, |id| if id == own { own_list } else { self.peers.list_of(id) });

@@ -65,7 +65,8 @@ impl FirstState {
             let written = quorate_runtime::utc(written);
             eprintln!(
                 "WARNING: the clock of this machine is behind the last write, at {written}. Revisions may be \
-                 lower than those of a cluster that was restored before."
+                 lower than those of a cluster that was restored before, and old nodes may not stop. Correct \
+                 the clock, and repeat this."
             );
         }
         let identity = wal::Identity {

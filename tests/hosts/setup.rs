@@ -151,6 +151,8 @@ fn install_takes_new_secrets_step_by_step_and_keeps_what_was_set_by_hand() {
     install(&folder, "other").expect(1, "another cluster");
     write("etc/ca.crt", &read("other/ca.crt"));
     install(&folder, "c").expect(1, "does not trust the CA");
+    write("c/node1/ca.crt", &(read("other/ca.crt") + &read("c/ca.crt")));
+    install(&folder, "c").expect(1, "does not trust the CA");
     write("etc/ca.crt", &(read("other/ca.crt") + &read("c/ca.crt")).replace('\n', "\r\n"));
     install(&folder, "c").expect(0, "installed node 1");
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use log::{info, warn};
 use quorate_base::identity::ClusterId;
 use quorate_base::time::{Instant, Span};
-use quorate_client::{Access, Client};
+use quorate_client::{Access, Client, InvalidReply};
 use quorate_console::Failure;
 use quorate_net::Address;
 use quorate_runtime::Clock;
@@ -70,7 +70,9 @@ impl From<io::Error> for Stop {
         let text = error.to_string();
         let is_denied = ErrorKind::of(&text).is_some_and(ErrorKind::is_denial);
         // A refused certificate is `InvalidData`. Only a new process reads the renewed one.
-        match is_denied || matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::InvalidData) {
+        let is_cut_off = error.get_ref().and_then(|cause| cause.downcast_ref::<InvalidReply>()).is_some();
+        let is_untrusted = error.kind() == io::ErrorKind::InvalidData && !is_cut_off;
+        match is_denied || is_untrusted || error.kind() == io::ErrorKind::Unsupported {
             true => Stop::Refused(text),
             false => Stop::Unavailable(text),
         }
@@ -326,5 +328,21 @@ impl Follower {
             let bytes = download.bytes().unsigned_abs();
             Ok(CopiedBase { index, bytes, output: download.copy_unnamed(&archive.base_path(index))? })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reply_that_is_cut_off_is_no_refusal() {
+        let reply = b"*2\r\n$3\r\nabc\r\n:1\r\n";
+        for length in 0..reply.len() {
+            let error = quorate_client::read_reply(&mut &reply[..length]).expect_err("it is incomplete");
+            assert!(matches!(Stop::from(error), Stop::Unavailable(_)), "{length}");
+        }
+        let of_tls = io::Error::new(io::ErrorKind::InvalidData, "the certificate has expired");
+        assert!(matches!(Stop::from(of_tls), Stop::Refused(_)));
     }
 }

@@ -168,13 +168,13 @@ impl LimitedFile<'_> {
     }
 }
 
-/// Gives the unfinished file a second name, or copies it on a file system without hard links.
-pub(super) fn duplicate(volume: &Volume, to: &Path) -> io::Result<()> {
-    if fs::hard_link(volume.unfinished(), to).is_ok() {
+/// Gives a file a second name, or copies it: the file system may lack hard links, or another user own it.
+pub(super) fn duplicate(volume: &Volume, from: &Path, to: &Path) -> io::Result<()> {
+    if fs::hard_link(from, to).is_ok() {
         return Ok(());
     }
-    check_space(&volume.directory, volume.unfinished().metadata()?.len(), free_bytes_min(volume, 0))?;
-    fs::copy(volume.unfinished(), to).map(drop)
+    check_space(&volume.directory, from.metadata()?.len(), free_bytes_min(volume, 0))?;
+    fs::copy(from, to).map(drop)
 }
 
 /// Whether the RDB file takes space from the node.

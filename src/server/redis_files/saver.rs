@@ -514,7 +514,7 @@ fn complete(volume: &Volume, written: io::Result<&str>, is_automatic: bool, is_l
         if is_automatic && volume.author(&volume.dump)? == Some(Author::Other) {
             return Err(io::Error::other("another program has put that file there; SAVE replaces it"));
         }
-        volume.publish(is_last, |path| duplicate(volume, path))?;
+        volume.publish(is_last, |path| duplicate(volume, &volume.unfinished(), path))?;
         info!("DB saved on disk: {}, for at least {readers}", volume.dump.display());
         Ok(())
     });

@@ -277,9 +277,7 @@ impl Volume {
     /// Gives the RDB file a second name, under which it outlasts the next save.
     pub(super) fn keep_dump(&self) -> io::Result<()> {
         if_present(fs::remove_file(self.replaced()))?;
-        // Linux refuses a link to the file of another user.
-        fs::hard_link(&self.dump, self.replaced())
-            .or_else(|_| fs::copy(&self.dump, self.replaced()).map(drop))
+        super::output::duplicate(self, &self.dump, &self.replaced())
     }
 
     /// Gives the unfinished file, which is synced, its name. `is_last`: no write will follow.

@@ -2,7 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use quorate_client::{Client, encode};
@@ -30,15 +30,25 @@ pub(super) fn download(client: Client, file: &str) -> Result<(), Failure> {
 fn replace(client: Client, path: &Path) -> io::Result<()> {
     let unfinished = path.with_added_extension(format!("{}.unfinished", quorate_runtime::arbitrary_seed()));
     let mut output = OpenOptions::new().write(true).create_new(true).mode(0o644).open(&unfinished)?;
-    if let Ok(old) = path.metadata() {
-        // The owner may be a server that has to read the file. Only root may give it away.
-        let _ = fchown(&output, Some(old.uid()), Some(old.gid()));
-    }
+    inherit_access(&output, path);
     let written = receive(client, &mut output).and_then(|()| output.sync_all());
     written.and_then(|()| fs::rename(&unfinished, path)).or_else(|error| {
         fs::remove_file(&unfinished)?;
         Err(error)
     })
+}
+
+/// Gives a new file the owner and the mode that a write in place would keep. This can fail: only root may give
+/// a file away, and some file systems have no modes.
+fn inherit_access(new: &fs::File, path: &Path) {
+    if let Ok(old) = path.metadata() {
+        let mask = if fchown(new, Some(old.uid()), Some(old.gid())).is_ok() { 0o777 } else { 0o707 };
+        let _ = new.set_permissions(fs::Permissions::from_mode(old.mode() & mask));
+    } else if let Ok(node) = path.with_file_name("quorate").join("identity").symlink_metadata() {
+        // The node in this directory refuses to start beside a dump that it cannot read.
+        let volume = path.with_file_name(".").metadata().ok().filter(|it| it.uid() == node.uid());
+        let _ = fchown(new, volume.map(|it| it.uid()), None);
+    }
 }
 
 fn receive(mut client: Client, output: &mut impl Write) -> io::Result<()> {

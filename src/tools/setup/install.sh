@@ -8,7 +8,6 @@ settings=$etc/quorate.toml
 fail() { echo "install: $1" >&2; exit 1; }
 setting() { sed -n "s/^$1 *= *//p" "$2" | tr -d '\r'; }
 lines() { tr '\r' '\n' < "$1" | grep -av '^[[:space:]]*$'; }
-encoded() { lines "$1" | sed -n "${2:-};/^-/!p"; }
 # Whether a node with the first file of secrets accepts a node with the second one.
 accepts() {
     [ -f "$1" ] && [ -f "$2" ] && { lines "$2" | head -n 1; lines "$1"; } |
@@ -28,11 +27,13 @@ If the other hosts accept this node, copy $etc/secret to the directory of 'quora
 If this host has missed a change of the secret, run: cp '$PWD/secret' $etc && systemctl restart quorate"
     fi
     # These files must not bring back a CA that was replaced on the hosts.
-    [ ! -f $etc/ca.crt ] || case $(encoded $etc/ca.crt | tr -d '\n') in
-        *"$(encoded ca.crt '/^-----END/q' | tr -d '\n')"*) ;;
-        *) fail "this host does not trust the CA of these files; nothing was changed.
-If it should, first add ca.crt to $etc/ca.crt on all hosts" ;;
-    esac
+    if [ -f $etc/ca.crt ]; then
+        trusted=$(tr -d ' \t\r\n' < $etc/ca.crt)
+        for line in $(lines ca.crt | sed -n '/-----BEGIN/,/-----END/{/-----/!p;}'); do
+            case $trusted in *"$line"*) ;; *) fail "this host does not trust the CA of these files; nothing was changed.
+If it should, first add ca.crt to $etc/ca.crt on all hosts" ;; esac
+        done
+    fi
 fi
 [ "${old_id:-$id}" = "$id" ] || fail "these files are for node $id, but this host has node $old_id"
 

@@ -1,6 +1,7 @@
 //! The RDB file: who writes it, and when it replaces the data of the node.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
@@ -84,7 +85,9 @@ fn the_format_is_the_oldest_that_holds_the_data() {
         assert!(contains(&volume, "dump.rdb", "producer"));
         // Without fields that expire, SYNC sends its header before it has seen the stream.
         succeed(&mut client, &["DEL h"]);
+        fs::set_permissions(volume.path("copy"), fs::Permissions::from_mode(0o600)).expect("it exists");
         assert_eq!(volume.cli("--rdb copy").0, 0);
+        assert_eq!(volume.path("copy").metadata().expect("it exists").permissions().mode() & 0o777, 0o600);
         assert!(contains(&volume, "copy", "REDIS0010") && contains(&volume, "copy", "producer"));
     }
 }

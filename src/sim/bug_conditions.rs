@@ -110,8 +110,11 @@ impl Settings {
                 (network.delayed, network.duplicated, self.fault_gap) = (400, 1_000, ELECTION_TIMEOUT);
             }
             ReuseRequestNumbers => self.fault_gap = ELECTION_TIMEOUT,
-            // The old log must arrive in several parts.
-            ForgetFirstEntry => (config.append_bytes_max, config.inflight_max) = (300, 1),
+            // The old log must arrive in several parts. In later versions, it names the earlier directory.
+            ForgetFirstEntry => {
+                (config.append_bytes_max, config.inflight_max) = (300, 1);
+                self.versions.latest = quorate_store::ClusterVersion::V7;
+            }
             // Each of the first entries must have its own record.
             AskOnlyKnownMembers => (config.append_bytes_max, config.inflight_max) = (1, 1),
             CloseAtEndOfInput => network.delay = Span(1),

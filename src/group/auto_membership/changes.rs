@@ -1,8 +1,9 @@
 //! What a leader appends to the log so that the members and the [`Roster`] agree.
 
-use quorate_base::time::Now;
+use quorate_base::time::{Now, WallClock};
 use quorate_raft::{Change, ChangeOutcome, ChangeRejection, Index, Member, MemberRole, NodeId, VOTERS_MAX};
 use quorate_replica::{AdminRequest, Event, Replica, Reply, ReplyTo, Response};
+use quorate_storage::node_files::MemberIdentity;
 use quorate_store::Rule;
 
 use super::message::{Answer, Formatted, Inquiry};
@@ -32,13 +33,17 @@ impl Changes<'_> {
         self.replica.store().version().has(Rule::Rosters)
     }
 
+    /// The present time, also if the clock of this machine is wrong.
+    fn wall(&self) -> WallClock {
+        WallClocks { own: self.now.wall, agreed: self.replica.agreed_wall(self.now) }.time()
+    }
+
     /// Names the known directories and addresses in the log, and records what the settings of a majority say.
     /// `own_list` is the setting `peers` of this node if it has `auto-membership`.
     pub(super) fn update_roster(&mut self, own: NodeId, own_list: Option<&[NodeId]>) {
         let membership = self.replica.membership();
         let mut roster = Roster::of(membership);
-        let clocks = WallClocks { own: self.now.wall, agreed: self.replica.agreed_wall(self.now) };
-        let seen_at = |id| self.peers.is_connected(id).then_some(clocks.time());
+        let seen_at = |id| self.peers.is_connected(id).then(|| self.wall());
         roster.name_directories(|id| self.peers.identities.known(id), seen_at);
         roster.name_addresses(membership, |id| self.peers.announced_address(id), |id| self.peers.address(id));
         roster.follow_lists(membership, |id| if id == own { own_list } else { self.peers.list_of(id) });
@@ -90,6 +95,13 @@ impl Changes<'_> {
         if inquiry.directory.is_some_and(|directory| directory.first_entry > removed_at) {
             let change = Change::AddVoter { id: node, note: (&*inquiry.address).into(), replaces: None };
             self.replaced.take_if(|replaced| *replaced == node);
+            // Another directory with this id may have asked earlier, and could take the entry for its own.
+            let added_by = self.replica.status().last.index.next();
+            roster.name_new_member(
+                node,
+                MemberIdentity { added_by, incarnation: inquiry.incarnation },
+                self.wall(),
+            );
             return self.begin(&change, &roster, Some(Notice::Adding { node }));
         }
         let join = Answer::Join(self.peers.cluster(), removed_at.next());

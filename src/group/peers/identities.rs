@@ -11,7 +11,8 @@
 //! **A member has the data directory that the log names** in its [`Roster`]. Every node records these
 //! directories in a file, too, because its log can be damaged.
 //!
-//! The leader names the first directory that is known to contain the log entry that added the member. Until
+//! If a node has asked to be added, the entry that adds it names its directory. For any other member,
+//! the leader names the first directory that is known to contain the log entry that added it. Until
 //! then, and before cluster version 8, each node applies that rule by itself. A node says in its [`Hello`]
 //! which entry added it, and repeats the hello on open connections when it receives that entry. If the
 //! receiver's configuration agrees, the receiver records the incarnation, and rejects all others.

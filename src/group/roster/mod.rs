@@ -198,6 +198,14 @@ impl Roster {
         member.role != MemberRole::Learner && self.wants(member.id) == Some(false)
     }
 
+    /// Names the directory of the member that the entry with this roster adds.
+    pub(crate) fn name_new_member(&mut self, id: NodeId, member: MemberIdentity, now: WallClock) {
+        let seat = self.seats.entry(id).or_insert(Seat::VACANT);
+        seat.reserve();
+        (seat.since, seat.directory) = (Some(member.added_by), Some(member.incarnation));
+        seat.joined_at = Some(now);
+    }
+
     /// Names the directories that `known` returns. A member never gets another one. `seen_at` returns the
     /// present time for a node that is connected.
     pub(crate) fn name_directories(

@@ -141,3 +141,14 @@ fn a_recovery_with_a_slow_clock_is_later_than_the_members_in_its_data() {
     assert!(roster.has_joined_after(node, earlier));
     assert!(!roster.has_joined_after(node, roster.next_lineage(ClusterId(1), &store, WallClock(3))));
 }
+
+#[test]
+fn the_entry_that_adds_a_member_decides_between_two_directories() {
+    let (node, mut roster) = (NodeId(4), three());
+    let disk = |number| MemberIdentity { added_by: Index(9), incarnation: Incarnation(number) };
+    roster.name_new_member(node, disk(7), WallClock(1));
+    let members = Membership::of_voters(&ids(ALL)).with_note(&roster.to_note());
+    let mut added = Roster::of(&members.with_change(&Change::Add { id: node, note: "".into() }, Index(9)));
+    added.name_directories(|_| Some(disk(8)), |_| None);
+    assert_eq!(added.identity(node), Some(disk(7)));
+}

@@ -38,8 +38,8 @@ fn replace(client: Client, path: &Path) -> io::Result<()> {
     })
 }
 
-/// Gives a new file the owner and the mode that a write in place would keep. This can fail: only root may give
-/// a file away, and some file systems have no modes.
+/// Gives a new file the owner and the mode that a write in place would keep. This can fail: only root may
+/// give a file away, and some file systems have no modes.
 fn inherit_access(new: &fs::File, path: &Path) {
     if let Ok(old) = path.metadata() {
         let mask = if fchown(new, Some(old.uid()), Some(old.gid())).is_ok() { 0o777 } else { 0o707 };

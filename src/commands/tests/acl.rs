@@ -369,7 +369,7 @@ fn a_script_can_check_any_command_with_any_number_of_arguments() {
     for version in [quorate_store::ClusterVersion::V7, quorate_store::ClusterVersion::V8] {
         let mut shell = Shell::with_version(version);
         shell.run_script(&[("acl setuser a on nopass ~a* &a* db=0,1 +@all", "OK")]);
-        for command in crate::COMMANDS.iter() {
+        for command in &crate::COMMANDS {
             for arguments in ["", " a", " 1", " 2 a", " a 1", " a a by", " a a a a"] {
                 let name = command.name.replace('|', " ");
                 let call = format!("eval return(redis.acl_check_cmd(unpack(ARGV))) 0 {name}{arguments}");

@@ -3,7 +3,7 @@
 use quorate_base::limits::READ_REPLY_BYTES;
 use quorate_commands::{CommandError, Commands, Invocation, Update, copied_bytes, large, read_within};
 use quorate_raft::{Index, Payload};
-use quorate_store::{Room, Value};
+use quorate_store::{EntryRef, Room, Value};
 
 use crate::Replica;
 
@@ -93,7 +93,7 @@ impl Replica {
     fn names_long_string(&self, invocation: &Invocation<'_>) -> bool {
         let mut is_long = false;
         large::visit_keys(invocation, &mut |database, key| {
-            let string = self.store.databases().get(database).peek(&key).and_then(|entry| entry.string());
+            let string = self.store.databases().get(database).peek(&key).and_then(EntryRef::string);
             is_long |= string.is_some_and(|bytes| self.fits_only_once(bytes.len()));
         });
         is_long

@@ -256,6 +256,7 @@ fn large_lists_are_answered_in_turn() {
 #[test]
 fn roles_apply_to_their_users_at_both_ports() {
     let nodes = nodes("etcd-roles", 1).started();
+    wait_until("version 8 is active", || nodes.info(1, "cluster_version") == "8");
     let call = |user: &str, path: &str, request: Value| {
         let mut connection = connect(&nodes, 1);
         let (_, login) = connection.call("/v3/auth/authenticate", &json!({"name": user, "password": "x"}));

@@ -13,6 +13,8 @@
 use std::fmt::Debug;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 
+use quorate_storage::wal::LogSizes;
+
 /// Between two snapshots, the log may grow by the room divided by this. As much again is for segments without
 /// entries, and for the writes during a snapshot.
 const GROWTH_DIVISOR: u64 = 8;
@@ -24,6 +26,9 @@ const SEGMENT_BYTES_MIN: u64 = 1 << 20;
 
 /// During a snapshot, log writes must leave the room divided by this, and requests twice as much.
 const MARGIN_DIVISOR: u64 = 32;
+
+/// They also leave this many segments: the log allocates them for writes that it has accepted before.
+const PENDING_SEGMENTS: u64 = 2;
 
 /// Of the room that other programs have taken, a node counts on about this many times its snapshot. So data
 /// that is stored much later is limited by the real room.
@@ -113,6 +118,15 @@ pub trait DiskRecordFile: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     fn write(&mut self, record: DiskRecord);
 }
 
+/// A snapshot that did not fit. Sizes are in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FailedSnapshot {
+    /// The size of its data in memory.
+    pub(crate) memory: u64,
+    /// The free space afterwards.
+    pub(crate) free: u64,
+}
+
 /// The space on the disk, and what follows from it. Arguments named `memory` are the size of the store.
 #[derive(Debug, Default)]
 pub(crate) struct DiskPlan {
@@ -126,8 +140,8 @@ pub(crate) struct DiskPlan {
     pub(crate) age_seconds: u64,
     /// Whether this process has completed that snapshot.
     pub(crate) has_replaced_files: bool,
-    /// The free space after the last attempt to take a snapshot, if it has failed.
-    pub(crate) free_after_failure: Option<u64>,
+    /// The last attempt to take a snapshot, if it has failed.
+    pub(crate) failure: Option<FailedSnapshot>,
 }
 
 impl DiskPlan {
@@ -229,9 +243,9 @@ impl DiskPlan {
         }
         let (room, free) = (self.space.room(), self.space.free);
         let least = room / MARGIN_DIVISOR / 2;
-        let is_useful = match self.free_after_failure {
-            // The log of a full disk cannot grow, so more space is a reason of its own.
-            Some(before) => free > before + least,
+        let is_useful = match self.failure {
+            // The log of a full disk cannot grow, so more space and less data are reasons of their own.
+            Some(failed) => free > failed.free + least || memory + least < failed.memory,
             // Near the capacity, the size of changed data must be known, and deleted data must free its
             // space.
             None => {
@@ -260,12 +274,18 @@ impl DiskPlan {
         }
         let planned = 2 * (snapshot_bytes_max(room) + margin);
         let for_next = planned.saturating_sub(2 * snapshot).max(2 * margin).saturating_sub(growth);
-        match self.space.free.saturating_sub(rest + margin).min(for_next) {
+        match self.space.free.saturating_sub(rest + margin + pending_bytes(room)).min(for_next) {
             0 => Waiting::LogWrites,
             allowance if allowance < margin => Waiting::Requests,
             _ => Waiting::Nothing,
         }
     }
+}
+
+/// The size of the [`PENDING_SEGMENTS`], as far as they fit into the share for segments without entries.
+fn pending_bytes(room: u64) -> u64 {
+    let segment = LogSizes::for_room(room).segment_bytes;
+    (room / GROWTH_DIVISOR / segment).min(PENDING_SEGMENTS) * segment
 }
 
 /// The largest snapshot of which two fit beside the log.
@@ -368,10 +388,12 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_snapshot_is_repeated_when_there_is_more_space() {
-        for (free, is_due) in [(500, false), (525, false), (526, true)] {
-            let failed = DiskPlan { free_after_failure: Some(500 * MB), ..plan(free, 400, 400) };
-            assert_eq!(failed.needs_snapshot(0, 100 * MB), is_due);
+    fn a_failed_snapshot_is_repeated_when_there_is_more_space_or_less_data() {
+        let failure = Some(FailedSnapshot { memory: 400 * MB, free: 500 * MB });
+        for (free, data, is_due) in [(525, 400, false), (526, 400, true), (500, 375, false), (500, 374, true)]
+        {
+            let failed = DiskPlan { failure, ..plan(free, 400, 400) };
+            assert_eq!(failed.needs_snapshot(0, data * MB), is_due, "{free} free, {data} of data");
         }
     }
 
@@ -379,10 +401,10 @@ mod tests {
     fn the_log_leaves_the_space_for_the_rest_of_a_snapshot_and_for_the_next_one() {
         use Waiting::{LogWrites, Nothing, Requests};
         for (free, written, growth, data, expected) in [
-            (500, 0, 0, 400, Nothing),
-            (499, 0, 0, 400, Requests),
-            (450, 0, 0, 400, LogWrites),
-            (450, 50, 0, 400, Nothing),
+            (534, 0, 0, 400, Nothing),
+            (533, 0, 0, 400, Requests),
+            (483, 0, 0, 400, LogWrites),
+            (483, 51, 0, 400, Nothing),
             (525, 0, 0, 600, LogWrites),
             (524, 0, 0, 600, Nothing),
             (199, 100, 0, 600, LogWrites),

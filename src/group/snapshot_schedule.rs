@@ -23,7 +23,7 @@ use quorate_commands::Condition;
 use quorate_raft::{Index, LogWrite, Position, Status};
 use quorate_replica::Replica;
 
-use crate::disk_plan::{DiskPlan, DiskRecord, DiskRecordFile, MeasureDisk, Waiting};
+use crate::disk_plan::{DiskPlan, DiskRecord, DiskRecordFile, FailedSnapshot, MeasureDisk, Waiting};
 use crate::recovery::ReplicatedState;
 use crate::workers::{SnapshotReport, SnapshotRequest};
 
@@ -347,7 +347,10 @@ impl SnapshotSchedule {
             }
             SnapshotReport::NotTaken(position) => {
                 self.cancelled = Some(position.index).filter(|_| !self.is_copy);
-                self.disk.free_after_failure = self.cancelled.map(|_| self.disk.measure(memory_of(replica)));
+                self.disk.failure = self.cancelled.map(|_| FailedSnapshot {
+                    memory: self.memory_at_start.unwrap_or(0),
+                    free: self.disk.measure(memory_of(replica)),
+                });
                 self.cancel(position, replica);
             }
             SnapshotReport::Read { to, id, offset, bytes } => {
@@ -387,7 +390,7 @@ impl SnapshotSchedule {
     /// Called when the snapshot that ends at `position` is durable. If this node has cancelled it too late,
     /// the next snapshot may be in progress already, and continues.
     fn complete(&mut self, position: Position, bytes: u64) {
-        (self.last_bytes, self.may_have_older, self.disk.free_after_failure) = (bytes, true, None);
+        (self.last_bytes, self.may_have_older, self.disk.failure) = (bytes, true, None);
         (self.disk.age_seconds, self.disk.has_replaced_files) = (0, true);
         if position == self.position {
             self.state = SnapshotState::Idle;
@@ -395,7 +398,7 @@ impl SnapshotSchedule {
     }
 
     /// Ends the snapshot up to `position`, which was not completed. The next one is due when the log has
-    /// grown by as much again, or the disk has more space.
+    /// grown by as much again, the disk has more space, or the data has shrunk.
     fn cancel(&mut self, position: Position, replica: &mut Replica) {
         if position == self.position && self.is_in_progress() {
             replica.cancel_snapshot();

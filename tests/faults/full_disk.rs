@@ -209,6 +209,23 @@ fn data_that_a_small_disk_cannot_hold_is_refused_until_some_is_deleted() {
 }
 
 #[test]
+fn a_snapshot_that_did_not_fit_is_repeated_when_keys_are_deleted() {
+    let Some((mut nodes, mounts)) = on_disks("failed-snapshot", &[200]) else { return };
+    nodes.start_all();
+    let mut client = nodes.client(1);
+    (0..120).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    wait_until("the next segment is prepared", || nodes.data(1).join("log/spare").exists());
+    let rest = nodes.data(1).join("rest");
+    fs::write(&rest, vec![1; 4 << 20]).unwrap();
+    mounts[0].fill();
+    fs::remove_file(rest).unwrap();
+    wait_until("a snapshot fails", || nodes.log(1).contains("the snapshot was cancelled"));
+    assert_eq!(client.run(&["FLUSHALL"]), Reply::ok());
+    wait_until("it has taken a snapshot", || nodes.log(1).contains("took a snapshot"));
+    drop(nodes);
+}
+
+#[test]
 fn a_restart_on_a_shared_disk_changes_no_limit() {
     let Some((mut nodes, _mounts)) = on_disks("shared-disk", &[200]) else { return };
     nodes.start_all();

@@ -282,5 +282,7 @@ rules! {
         RenamedInScripts,
         /// A shard refuses to delete more items than it can remember for a shard that is down.
         KeptTombstones,
+        /// A geohash can have the two further bits that Redis sets at the eastern and northern limit.
+        GeohashLimits,
     }
 }

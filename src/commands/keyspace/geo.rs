@@ -209,8 +209,10 @@ fn to_polygon<'w, 'a>(
     Ok((Polygon(vertices.collect::<Result<_, _>>()?), rest))
 }
 
-fn position_of(set: SortedSetRef<'_>, member: &[u8]) -> Option<Position> {
-    set.score(member).map(decode_score)
+#[expect(clippy::cast_possible_truncation, reason = "a geohash is an integer")]
+fn position_of(set: SortedSetRef<'_>, member: &[u8], version: ClusterVersion) -> Option<Position> {
+    let bits = set.score(member)?.get() as u64;
+    Some(Position::decode(if version.has(Rule::GeohashLimits) { bits } else { bits % (1 << 52) }))
 }
 
 /// The position on Earth that a score stands for: the score is a geohash.
@@ -276,7 +278,7 @@ fn distance(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         _ => return Err(CommandError::syntax()),
     };
     let Some(set) = store.collection::<SortedSet>(&args.key(0)?)? else { return Ok(Value::Nil) };
-    let both = position_of(set, args[1]).zip(position_of(set, args[2]));
+    let both = position_of(set, args[1], store.version()).zip(position_of(set, args[2], store.version()));
     Ok(both.map_or(Value::Nil, |(one, other)| to_distance(one.distance(other), unit)))
 }
 
@@ -288,7 +290,7 @@ fn of_members(
     missing: &Value,
 ) -> Outcome {
     let set = store.collection::<SortedSet>(&args.key(0)?)?;
-    let position = |member: &&[u8]| set.and_then(|set| position_of(set, member));
+    let position = |member: &&[u8]| set.and_then(|set| position_of(set, member, store.version()));
     reply(args[1..].iter().map(|member| position(member).map_or_else(|| missing.clone(), show)))
         .map(Value::Array)
 }
@@ -301,10 +303,14 @@ fn around_position<'a>(args: &Arguments<'a>) -> Result<Query<'a>, CommandError> 
 }
 
 /// `GEORADIUSBYMEMBER key member radius unit [option ...]`
-fn around_member<'a>(set: Option<SortedSetRef<'_>>, args: &Arguments<'a>) -> Result<Query<'a>, CommandError> {
+fn around_member<'a>(
+    set: Option<SortedSetRef<'_>>,
+    args: &Arguments<'a>,
+    version: ClusterVersion,
+) -> Result<Query<'a>, CommandError> {
     // Without the key nothing is found, but the options must be checked.
     let Some(set) = set else { return Ok(Query::default()) };
-    let center = Some(position_of(set, args[1]).ok_or_else(no_member)?);
+    let center = Some(position_of(set, args[1], version).ok_or_else(no_member)?);
     let (shape, unit) = to_circle(args[2], args[3])?;
     Ok(Query { center, shape: Some(shape), unit, ..Query::default() })
 }
@@ -365,7 +371,8 @@ impl<'a> Query<'a> {
             }
             ("frommember", [member, rest @ ..]) if self.is_around_member != Some(false) => {
                 self.is_around_member = Some(true);
-                let center = set.map(|set| position_of(set, member).ok_or_else(no_member)).transpose()?;
+                let center =
+                    set.map(|set| position_of(set, member, version).ok_or_else(no_member)).transpose()?;
                 // If the key does not exist, nothing is found, so any position can be the center.
                 self.center = center.or(Position::new(0.0, 0.0));
                 Ok(rest)
@@ -470,7 +477,7 @@ fn parse<'s, 'a>(
     let set = store.collection::<SortedSet>(&args.key(key_at)?)?;
     let (mut query, first) = match form {
         Form::Position { .. } => (around_position(args)?, 5),
-        Form::Member { .. } => (around_member(set, args)?, 4),
+        Form::Member { .. } => (around_member(set, args, store.version())?, 4),
         _ => (Query::default(), key_at + 1),
     };
     let (mut rest, is_geosearch) = (args.from(first), matches!(form, Form::Search | Form::Store));

@@ -69,9 +69,10 @@ fn interleave(latitude: u64, longitude: u64) -> u64 {
         .fold(0, |bits, at| bits | (latitude >> at & 1) << (2 * at) | (longitude >> at & 1) << (2 * at + 1))
 }
 
-/// Returns the latitude and the longitude from which [`interleave`] has made these bits.
+/// Returns the latitude and the longitude from which [`interleave`] has made these bits. At their upper
+/// limits, Redis uses one more bit.
 fn deinterleave(bits: u64) -> (u64, u64) {
-    let collect = |bits: u64| (0..STEPS).fold(0, |number, at| number | (bits >> (2 * at) & 1) << at);
+    let collect = |bits: u64| (0..=STEPS).fold(0, |number, at| number | (bits >> (2 * at) & 1) << at);
     (collect(bits), collect(bits >> 1))
 }
 

@@ -177,6 +177,18 @@ fn lpos_and_geosearch_stop_at_their_limits() {
 }
 
 #[test]
+fn a_position_from_redis_at_the_northern_limit_stays_there() {
+    for (version, nearest) in [(ClusterVersion::V7, "south"), (ClusterVersion::V8, "north")] {
+        Shell::with_version(version).run_script(&[
+            ("geoadd g 0 85 north 0 -85 south", "2"),
+            // The score that Redis gives to `0 85.05112878`.
+            ("zadd g 6755399441055744 limit", "1"),
+            ("geosearch g FROMMEMBER limit BYRADIUS 10 km", &format!("[\"{nearest}\"]")),
+        ]);
+    }
+}
+
+#[test]
 fn the_result_of_a_search_by_position_is_stored() {
     let mut shell = Shell::new();
     let no_details =

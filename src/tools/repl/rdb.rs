@@ -29,7 +29,9 @@ pub(super) fn download(client: Client, file: &str) -> Result<(), Failure> {
 
 fn replace(client: Client, path: &Path) -> io::Result<()> {
     let unfinished = path.with_added_extension(format!("{}.unfinished", quorate_runtime::arbitrary_seed()));
-    let mut output = OpenOptions::new().write(true).create_new(true).mode(0o644).open(&unfinished)?;
+    // If the mode of the old file cannot be set, the new one stays private.
+    let mode = if path.exists() { 0o600 } else { 0o644 };
+    let mut output = OpenOptions::new().write(true).create_new(true).mode(mode).open(&unfinished)?;
     inherit_access(&output, path);
     let written = receive(client, &mut output).and_then(|()| output.sync_all());
     written.and_then(|()| fs::rename(&unfinished, path)).or_else(|error| {

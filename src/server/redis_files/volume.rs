@@ -228,13 +228,10 @@ impl Volume {
         forget_stop(&self.data)?;
         self.remove_unfinished();
         self.place_guard()?;
-        let recorded = match (is_export, owns_dump) {
-            // The export may be a user's backup.
+        let may_be_backup = is_export || !owns_dump && self.is_append_only && self.has_last_save();
+        let recorded = match (may_be_backup, owns_dump) {
             (true, _) => self.keep_dump().and_then(|()| self.adopt_dump()),
             (_, true) => self.adopt_dump(),
-            _ if self.is_append_only && self.has_last_save() => {
-                self.keep_dump().and_then(|()| self.adopt_dump())
-            }
             _ => self.write_record(&[]),
         };
         if let Err(error) = recorded {

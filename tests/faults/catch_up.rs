@@ -71,7 +71,16 @@ impl BadLink {
         };
         // The newest snapshot has 4 units, and the log has grown by almost the same amount since.
         let (first, end) = (unit * 31 / 4, unit * 33 / 4);
-        (0..first).for_each(&mut write);
+        for part in [0..2 * unit, 2 * unit..4 * unit] {
+            part.for_each(&mut write);
+            // While a node loads much data, it postpones its own snapshots.
+            let taken = format!("took a snapshot up to entry {},", nodes.info(leader, "commit"));
+            let count = || nodes.log(leader).matches("took a snapshot").count();
+            let before = count();
+            assert_eq!(nodes.client(leader).run(&["SAVE"]), Reply::ok());
+            wait_for(LONG, "it has a snapshot", || count() > before || nodes.log(leader).contains(&taken));
+        }
+        (4 * unit..first).for_each(&mut write);
         let process = nodes.process(leader);
         let (before, sent_before) = (figures::resident(process), relay.sent());
         let highest = AtomicU64::new(before);

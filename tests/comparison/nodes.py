@@ -91,6 +91,10 @@ class Node:
             text = last_line.partition(" ")[2].replace(str(self.folder), "")
             raise NodeFailed(f"has ended: {text}")
 
+    def has_reloaded(self) -> bool:
+        """Whether it has closed its connections to load a snapshot for which it had no memory."""
+        return "to load the leader's snapshot in place" in self.log.read_text(errors="replace")
+
     def ask(self, *words: object) -> object:
         with Connection((HOST, self.port), WAIT_SECONDS) as connection:
             return connection.ask(*words)
@@ -165,7 +169,9 @@ class Nodes:
             try:
                 node.ask("BGSAVE", "SCHEDULE")
             except (OSError, ReplyError) as error:
-                if "in progress" not in str(error):
+                if isinstance(error, ConnectionError) and node.has_reloaded():
+                    self.await_ready(node)
+                elif "in progress" not in str(error):
                     raise NodeFailed(f"takes no snapshot: {error}") from error
 
     def wait_until(self, condition: Callable[[], bool], seconds: float = WAIT_SECONDS) -> bool:

@@ -26,6 +26,8 @@ WHOLE_MACHINE = Queue("whole machine", 1)
 # The time limits only end what hangs.
 TEST_SECONDS = 600
 STEP_SECONDS = 3600
+# 10,000 seeds with shards need more than three hours of CPU time.
+MANY_SEEDS_SECONDS = 4 * 3600
 
 WITH_CLUSTERS = {"bench_command", "command_line", "course", "embedded", "etcd_difference",
                  "faults", "hosts", "kills", "redis_difference"}
@@ -173,8 +175,9 @@ def _third_tests(tests: list[Test]) -> Iterator[Job]:
     program = {"QUORATE_PROGRAM": os.path.join(build.REPOSITORY, "target", "release", "quorate")}
     for test in tests:
         if test.ignored is not None and not test.ignored.startswith((SLOW, NO_TEST)):
+            seconds = MANY_SEEDS_SECONDS if test.suite == "simulation" else STEP_SECONDS
             yield dataclasses.replace(_rust(test, RELEASE.name), queue=WHOLE_MACHINE,
-                                      seconds_max=STEP_SECONDS, environment=program)
+                                      seconds_max=seconds, environment=program)
     yield from (_run_py(line, WHOLE_MACHINE, "release", RELEASE.name) for line in ON_REQUEST)
     yield Job("hints in all stages of the scenarios",
               [*PYTHON, "-m", "unittest", "course.simulator.tests.slow_test_hints"], WHOLE_MACHINE,

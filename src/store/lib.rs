@@ -103,7 +103,7 @@ pub use object::{
     stream,
 };
 pub use old_items::OldItems;
-pub use room::{Room, RoomUsage};
+pub use room::{HISTORY_BYTES_MIN, Room, RoomUsage};
 pub use rules::Rule;
 pub use script_reads::{ScriptReads, UndeclaredKeys};
 pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};

@@ -30,7 +30,7 @@ const UNIT_BYTES: u64 = 64 << 10;
 const LIMIT_BYTES_MIN: usize = 1 << 20;
 
 /// The history has room for the change of the longest etcd request, with its old and its new value.
-const HISTORY_BYTES_MIN: usize = 4 << 20;
+pub const HISTORY_BYTES_MIN: usize = 4 << 20;
 
 /// An entry leaves the free memory divided by this for the rounding of allocations, and for the replies to
 /// its earlier commands.

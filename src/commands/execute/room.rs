@@ -207,7 +207,10 @@ pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
     }
     if command.properties.work.is_none() {
         // The result is as large as the largest value.
-        return has_room_for(store, sizes().max().unwrap_or(0));
+        let bytes = sizes().max().unwrap_or(0);
+        // The memory that every entry gets is only lent to it.
+        let may_remain = store.room().free_bytes().is_none() || bytes as u64 <= store.growth_bytes();
+        return may_remain && has_room_for(store, bytes);
     }
     if store.room().free_bytes().is_some() {
         // Its allowance or its temporary memory includes the result.

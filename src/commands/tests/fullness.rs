@@ -151,6 +151,17 @@ fn a_long_stream_is_delivered_in_parts() {
 }
 
 #[test]
+fn a_copy_must_fit_into_the_memory_that_may_remain() {
+    let mut shell = Shell::new();
+    shell.execute("setrange k 2000000 x");
+    for (growth, fits) in [(1 << 20, false), (5 << 19, true)] {
+        let room = Some(Room::from_pool(&shell.store, 3 << 20, growth, u64::MAX));
+        let entry = Update::encode_with(ClusterTime(1), None, None, room, &request("copy k other"));
+        assert_eq!(apply_entry(&mut shell.store, &entry) == [Value::Integer(1)], fits);
+    }
+}
+
+#[test]
 fn waiting_groups_get_single_entries_when_they_have_filled_the_room() {
     let mut shell = Shell::new();
     for group in 0..100 {

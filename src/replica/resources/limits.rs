@@ -6,13 +6,16 @@ use quorate_base::lower_limits;
 use quorate_base::pool::{Pool, UNLIMITED, for_entry, to_usize};
 use quorate_commands::Fullness;
 use quorate_raft::NodeId;
-use quorate_store::{ClusterVersion, Rule};
+use quorate_store::{ClusterVersion, HISTORY_BYTES_MIN, Rule};
 
 use super::replication_limits::ReplicationLimits;
 use super::reports::{Bound, Bounds};
 
 /// The keys leave room for this many copies of the longest string: for a reply, and a snapshot or a write.
 const STRING_COPIES: usize = 2;
+
+/// About the sum of what a port, an entry, the log and a snapshot can always use.
+const GUARANTEED_REQUESTS_BYTES: usize = 8 << 20;
 
 /// A script or a transaction may exceed `maxmemory` by a quarter, or by this if that is more.
 const EXCESS_BYTES_MIN: usize = 16 << 20;
@@ -135,13 +138,7 @@ impl Limits {
 
         // One request may exceed a capacity by an eighth.
         let left = |capacity: Bound| capacity.bytes.saturating_sub(keys) + capacity.bytes / 8;
-        let entry_bytes = bounds.free_level.map(|Bound { bytes, node }| Bound {
-            bytes: for_entry(bytes.saturating_sub(keys + sessions + usage.history)).max(spare / 4),
-            node,
-        });
-        // Each command of an entry gets some memory, even if the earlier ones have kept all that was free.
-        let kept_max = entry_bytes.map_or(UNLIMITED, |free| free.bytes - free.bytes / 8);
-        let entry_growth = spare.saturating_sub(smallest.working_bytes() / 2).min(kept_max);
+        let (entry_bytes, entry_growth) = entry_limits(bounds, &smallest, spare, usage);
         let padding_max = entry_growth.min(padding_beside_copies(&smallest, spare, usage));
         let on_full_node = smallest.total() - smallest.planned_keys();
         Limits {
@@ -173,11 +170,33 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
     let smallest = Pool::new(bounds.present_total.map_or(UNLIMITED, |total| total.bytes));
     // The copies may use the working memory. They are not taken from a measurement, which may contain them.
     let beside_copies = |count: usize| smallest.spare().saturating_sub(count * usage.longest_string);
-    let as_before = beside_copies(1).min(earlier_capacity(&smallest, usage));
+    let earlier = earlier_capacity(&smallest, usage);
+    let as_before = beside_copies(1).min(earlier);
     let most = beside_copies(STRING_COPIES).max(as_before).max(smallest.reserve());
-    let for_keys =
-        |Bound { bytes, node }| Bound { bytes: bytes.min(most).saturating_sub(usage.sessions).max(1), node };
+    let guaranteed = guaranteed_bytes(&smallest, usage);
+    let for_keys = |Bound { bytes, node }| {
+        let bytes = bytes.saturating_sub(guaranteed).max(bytes.min(earlier));
+        Bound { bytes: bytes.min(most).saturating_sub(usage.sessions).max(1), node }
+    };
     [planned, bounds.measured.map(for_keys), bounds.beside_others.map(for_keys)]
+}
+
+/// What the parts of a full node may take beyond its working memory, however little is free.
+fn guaranteed_bytes(smallest: &Pool, usage: Usage) -> usize {
+    let of_requests = GUARANTEED_REQUESTS_BYTES.min(smallest.total() / 8);
+    of_requests.saturating_sub(smallest.working_bytes()) + usage.history.min(HISTORY_BYTES_MIN)
+}
+
+/// See [`Limits::entry_bytes`] and [`Limits::entry_growth`].
+fn entry_limits(bounds: &Bounds, smallest: &Pool, spare: usize, usage: Usage) -> (Option<Bound>, usize) {
+    let growth = spare.saturating_sub(smallest.working_bytes() / 2);
+    let Some(level) = bounds.free_level else { return (None, growth) };
+    let free = level.bytes.saturating_sub(usage.keys + usage.sessions + usage.history);
+    let bytes = for_entry(free).max(spare / 4);
+    // Buffers leave that quarter only once. If entries have kept it, unread replies do not make room again.
+    let kept = bytes.min(free.max(smallest.reserve() / 4));
+    // Each command of an entry gets some memory, even if the earlier ones have kept all that was free.
+    (Some(Bound { bytes, ..level }), growth.min(kept - kept / 8))
 }
 
 /// By how much the longest string can grow, so that its copies still fit.

@@ -61,6 +61,23 @@ fn the_smallest_voter_decides_and_an_entry_can_use_all_that_is_free() {
 }
 
 #[test]
+fn entries_do_not_keep_the_memory_that_buffers_hold() {
+    let pool = Pool::new(256 * MIB);
+    pool.hold(Account::Keys, 100 * MIB);
+    pool.hold(Account::RedisBuffers, pool.limit(Account::RedisBuffers));
+    let nodes = [NodeReport { memory: Some(MemoryReport::of(&pool)), ..plain() }; 3];
+    assert_eq!([100, 130, 135].map(|size| limits(&nodes, keys(size)).entry_growth / MIB), [30, 4, 2]);
+}
+
+#[test]
+fn the_keys_of_a_small_node_leave_what_is_guaranteed_to_its_other_parts() {
+    for (overhead, history, expected) in [(9, 9, 38), (17, 0, 34), (17, 9, 30), (26, 9, 23), (35, 9, 20)] {
+        let found = limits(&[node(64, overhead, 0); 3], Usage { history: history * MIB, ..keys(1) });
+        assert_eq!(summary(found).0, expected, "{overhead} of overhead, {history} of history");
+    }
+}
+
+#[test]
 fn every_size_holds_at_least_the_keys_of_earlier_releases() {
     for total in (32..5_000).map(|total| total * MIB) {
         let earlier = quorate_base::budget::Budget::new(total as u64).earlier_keys_max();

@@ -173,18 +173,20 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
     let earlier = earlier_capacity(&smallest, usage);
     let as_before = beside_copies(1).min(earlier);
     let most = beside_copies(STRING_COPIES).max(as_before).max(smallest.reserve());
-    let guaranteed = guaranteed_bytes(&smallest, usage);
     let for_keys = |Bound { bytes, node }| {
-        let bytes = bytes.saturating_sub(guaranteed).max(bytes.min(earlier));
+        let bytes = beside_guarantees(bytes, &smallest, usage).max(bytes.min(earlier));
         Bound { bytes: bytes.min(most).saturating_sub(usage.sessions).max(1), node }
     };
     [planned, bounds.measured.map(for_keys), bounds.beside_others.map(for_keys)]
 }
 
-/// What the parts of a full node may take beyond its working memory, however little is free.
-fn guaranteed_bytes(smallest: &Pool, usage: Usage) -> usize {
+/// A capacity without what the other parts of a node may take, however little is free.
+fn beside_guarantees(capacity: usize, smallest: &Pool, usage: Usage) -> usize {
     let of_requests = GUARANTEED_REQUESTS_BYTES.min(smallest.total() / 8);
-    of_requests.saturating_sub(smallest.working_bytes()) + usage.history.min(HISTORY_BYTES_MIN)
+    let lowered = capacity.saturating_sub(of_requests.saturating_sub(smallest.working_bytes()));
+    // A node with thousands of connections must still take their writes.
+    let least = capacity.min(smallest.total() / 2);
+    lowered.max(least).saturating_sub(usage.history.min(HISTORY_BYTES_MIN))
 }
 
 /// See [`Limits::entry_bytes`] and [`Limits::entry_growth`].

@@ -71,7 +71,7 @@ fn entries_do_not_keep_the_memory_that_buffers_hold() {
 
 #[test]
 fn the_keys_of_a_small_node_leave_what_is_guaranteed_to_its_other_parts() {
-    for (overhead, history, expected) in [(9, 9, 38), (17, 0, 34), (17, 9, 30), (26, 9, 23), (35, 9, 20)] {
+    for (overhead, history, expected) in [(9, 9, 38), (17, 0, 34), (17, 9, 30), (26, 0, 29), (35, 9, 20)] {
         let found = limits(&[node(64, overhead, 0); 3], Usage { history: history * MIB, ..keys(1) });
         assert_eq!(summary(found).0, expected, "{overhead} of overhead, {history} of history");
     }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use std::{env, io, thread};
 
 use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_purge_delay};
+use quorate_base::pool::Pool;
 use quorate_base::time::{Instant, Span};
 use quorate_node::{Node, Task};
 use quorate_store::ClusterTime;
@@ -104,8 +105,8 @@ pub struct Pages {
     is_managed: bool,
     /// Whether the process may use huge pages. An administrator can forbid them.
     may_be_huge: bool,
-    /// Whether large blocks are returned without a delay.
-    returns_at_once: bool,
+    /// From which size on blocks are returned without a delay, in KiB.
+    immediate_kib: Option<c_long>,
     is_store_large: bool,
     /// Whether the store is large, and was written recently.
     wants_huge: bool,
@@ -148,14 +149,23 @@ impl Pages {
     pub(super) fn save_memory(&mut self) {
         if self.is_managed {
             self.forbid_huge();
-            self.record_spare_memory(0);
+            self.return_at_once(IMMEDIATE_PURGE_KIB);
         }
     }
 
-    /// Once the spare memory of the node has been scarce, large blocks are returned without a delay.
-    pub(super) fn record_spare_memory(&mut self, bytes: usize) {
-        if self.is_managed && bytes < SCARCE_BYTES && !std::mem::replace(&mut self.returns_at_once, true) {
-            mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_immediate_size, IMMEDIATE_PURGE_KIB);
+    /// Once the spare memory of the node has been scarce, large blocks are returned without a delay. While
+    /// hardly any is free, all are: otherwise, what the entries of a turn need one after the other adds up.
+    pub(super) fn adapt_to_pool(&mut self, pool: &Pool) {
+        if pool.free() < pool.reserve() {
+            self.return_at_once(SMALL_PURGE_KIB);
+        } else if pool.spare() < SCARCE_BYTES || self.immediate_kib.is_some() {
+            self.return_at_once(IMMEDIATE_PURGE_KIB);
+        }
+    }
+
+    fn return_at_once(&mut self, kib: c_long) {
+        if self.is_managed && self.immediate_kib.replace(kib) != Some(kib) {
+            mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_immediate_size, kib);
         }
     }
 
@@ -164,7 +174,7 @@ impl Pages {
         Pages {
             is_managed: false,
             may_be_huge: false,
-            returns_at_once: false,
+            immediate_kib: None,
             is_store_large: true,
             wants_huge: true,
             written: ClusterTime(0),

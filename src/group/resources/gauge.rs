@@ -4,7 +4,7 @@
 //! writes wait, and then the execution. What remains when the tasks have ended is *overhead*. It lowers the
 //! capacity that this node reports, so the leader refuses growth or evicts keys.
 
-use quorate_base::pool::{Account, PROGRAM_BYTES, Pool, Unaccounted};
+use quorate_base::pool::{Account, PROGRAM_BYTES, Pool, SINGLE_BYTES_MIN, Unaccounted};
 use quorate_base::time::{Instant, Span};
 use quorate_replica::Pressure;
 
@@ -137,7 +137,8 @@ impl Gauge {
             self.freeing = None;
             return Pressure::None;
         };
-        let pressure = match pool.free() {
+        // The next entry may store a value of that size, however little is free.
+        let pressure = match pool.free().saturating_sub(SINGLE_BYTES_MIN) {
             0 => Pressure::PausesExecution,
             free if free < pool.working_bytes() / 2 => Pressure::DelaysWrites,
             _ => Pressure::None,
@@ -247,7 +248,7 @@ mod tests {
         assert_eq!(node.turn(170, 190), CALM);
         assert_eq!(node.turn(170, 210), (Pressure::None, task));
         assert_eq!(node.turn(170, 240), (Pressure::DelaysWrites, task));
-        assert_eq!(node.turn(170, 246), (Pressure::PausesExecution, task));
+        assert_eq!(node.turn(170, 244), (Pressure::PausesExecution, task));
         node.gauge.end_defragmentation();
         assert_eq!((node.turn(170, 180), node.capacity()), (CALM, 225));
     }

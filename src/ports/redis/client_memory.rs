@@ -23,7 +23,7 @@ const FULL_PIPELINES: usize = 52;
 
 /// A request is in memory up to this many times at once: as a command, as a log entry, and in the buffers for
 /// the disk and for other nodes.
-const REQUEST_COPIES: usize = 4;
+pub(super) const REQUEST_COPIES: usize = 4;
 
 /// The input of a connection in one turn when the buffers have reached their limit, in bytes.
 const TURN_BYTES_MIN: usize = 2 << 10;

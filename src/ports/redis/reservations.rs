@@ -1,7 +1,8 @@
 //! Reserves memory for requests and replies that are larger than the share of their connection.
 //!
 //! A request reserves the bytes that it has announced, and asks again when it grows. The requests leave room
-//! for the largest one to reach any size, so partly received requests cannot deadlock.
+//! for the largest one to reach any size, so partly received requests cannot deadlock. They also leave free
+//! memory for its copies, which are made in the turn in which it is complete.
 //!
 //! The size of a reply is unknown in advance. So a command is tried with each [`ReplySize`] in turn, and
 //! keeps that reservation only while it is executed. Unsent replies count in `clients::stalls`.
@@ -18,6 +19,8 @@ use quorate_base::limits::{CLIENT_PERMITS_MAX, LARGE_REQUESTS_BYTES_MAX, READ_RE
 use quorate_base::pool::REPLY_COPIES;
 use quorate_base::time::Instant;
 use quorate_group::ConnectionId;
+
+use crate::client_memory::REQUEST_COPIES;
 
 /// The room with which a command is tried.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,6 +66,8 @@ impl Reservation {
 pub(super) struct Supply {
     /// For all reservations together.
     pub(super) bytes: usize,
+    /// What the pool gives them at present. It lacks what the node could free, and what an entry may use.
+    pub(super) free: usize,
     /// See [`Pool::spare`](quorate_base::pool::Pool::spare).
     pub(super) spare: usize,
     /// What they may add before the entries in the log are executed.
@@ -107,16 +112,25 @@ impl Reserved {
         let granted = Reservation { claim: None, ..own };
         match own.claim? {
             Claim::Request(bytes) => {
-                let room = (supply.bytes.saturating_sub(self.reply_bytes) / 2).min(LARGE_REQUESTS_BYTES_MAX);
-                let all = self.request_bytes - own.request_bytes + bytes;
+                let largest = self.largest_request.max(bytes);
+                let others = self.request_bytes - own.request_bytes + bytes - largest;
                 let is_largest = own.request_bytes == self.largest_request;
-                (is_largest || all - self.largest_request.max(bytes) <= room)
+                (is_largest || others <= self.room_beside(largest, supply))
                     .then_some(Reservation { request_bytes: bytes, ..granted })
             }
             Claim::Reply(size) => {
                 Some(Reservation { reply_bytes: Some(self.reply_limit(size, supply)?), ..granted })
             }
         }
+    }
+
+    /// The limit for all requests but the largest, in bytes.
+    fn room_beside(&self, largest: usize, supply: &Supply) -> usize {
+        let most = (supply.bytes.saturating_sub(self.reply_bytes) / 2).min(LARGE_REQUESTS_BYTES_MAX);
+        // The last copy is the stored value, for which the pool keeps memory free.
+        let beside_copies = supply.free.saturating_sub((REQUEST_COPIES - 1) * largest);
+        // A slow upload must not stop much smaller requests.
+        beside_copies.max(supply.spare / 16).min(most)
     }
 
     fn reply_limit(&self, size: ReplySize, supply: &Supply) -> Option<usize> {
@@ -238,6 +252,7 @@ mod tests {
     const MIB: usize = 1 << 20;
     const SUPPLY: Supply = Supply {
         bytes: 15 * MIB,
+        free: usize::MAX,
         spare: 15 * MIB,
         unpromised: usize::MAX,
         reply_max: 5 * MIB,
@@ -264,6 +279,20 @@ mod tests {
         assert!(change(all, 0, None).is_empty() && !all.is_starved(&SUPPLY));
         assert_eq!(change(all, 6, Some(Claim::Request(1_000))), [0; 0], "it would prolong the wait");
         assert_eq!(change(all, 5, None), [3, 6]);
+    }
+
+    #[test]
+    fn requests_leave_free_memory_for_the_copies_of_the_largest() {
+        let granted = |free, sizes: [usize; 4]| {
+            let mut all = Reservations::default();
+            for (number, bytes) in sizes.into_iter().enumerate() {
+                let claim = Some(Claim::Request(bytes));
+                all.set((Instant(0), ConnectionId(number)), Reservation { claim, ..Reservation::default() });
+            }
+            all.grant(&Supply { free, ..SUPPLY }).len()
+        };
+        assert_eq!([0, 7, 8, 10].map(|free| granted(free * MIB, [2 * MIB; 4])), [1, 1, 2, 3]);
+        assert_eq!(granted(0, [3 * MIB, 300_000, 300_000, 300_000]), 4);
     }
 
     #[test]

@@ -85,6 +85,7 @@ impl Clients {
         let allows_short = parked - largest < unread_max.min(by_settings);
         Supply {
             bytes: spare.saturating_sub(self.unreserved_bytes()),
+            free: self.memory.room.saturating_sub(self.unreserved_bytes()),
             spare,
             unpromised: UNLIMITED,
             reply_max: self.memory.reply_max(),

@@ -66,7 +66,7 @@ impl Reservation {
 pub(super) struct Supply {
     /// For all reservations together.
     pub(super) bytes: usize,
-    /// What the pool gives them at present. It lacks what the node could free, and what an entry may use.
+    /// For all requests, and the copies of the largest.
     pub(super) free: usize,
     /// See [`Pool::spare`](quorate_base::pool::Pool::spare).
     pub(super) spare: usize,

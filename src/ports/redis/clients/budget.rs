@@ -19,6 +19,9 @@ const FREEING_TIME: Span = Span::milliseconds(500);
 /// How long a claim waits for entries in the log. Without a majority, they are not executed.
 const EXECUTION_TIME: Span = Span::milliseconds(5_000);
 
+/// How long other requests wait for an upload, if their memory is spare but not free.
+const UPLOAD_TIME: Span = Span::milliseconds(5_000);
+
 /// The missing bytes of further requests count as received, so that a turn stays short.
 const EXAMINED_HOLDERS_MAX: usize = 64;
 
@@ -83,9 +86,10 @@ impl Clients {
         }
         let by_settings = self.modes.unread_limit().0.saturating_add(CLIENTS_BYTES_MAX);
         let allows_short = parked - largest < unread_max.min(by_settings);
+        let bytes = spare.saturating_sub(self.unreserved_bytes());
         Supply {
-            bytes: spare.saturating_sub(self.unreserved_bytes()),
-            free: self.memory.room.saturating_sub(self.unreserved_bytes()),
+            bytes,
+            free: bytes,
             spare,
             unpromised: UNLIMITED,
             reply_max: self.memory.reply_max(),
@@ -100,6 +104,9 @@ impl Clients {
         let Some((since, _)) = self.reservations.first_waiting() else { return };
         let mut supply = self.supply();
         self.close_overdue_request(now, &supply);
+        if self.request_slower_than(UPLOAD_TIME, now).is_none() {
+            supply.free = self.memory.room.saturating_sub(self.unreserved_bytes());
+        }
         if now - since < EXECUTION_TIME {
             supply.unpromised = self.memory.unpromised;
         }
@@ -123,15 +130,18 @@ impl Clients {
         self.reservations.first_waiting().map(|_| now + pause)
     }
 
-    /// Disconnects a client that has not finished its request in time, if others wait for the memory. The
-    /// time in which it has waited for this node does not count.
-    fn close_overdue_request(&mut self, now: Instant, supply: &Supply) {
-        let old = self.reservations.holders().take_while(|(since, _)| now - *since >= TRANSFER_TIMEOUT);
-        let overdue = old.map(|(_, connection)| connection).find(|connection| {
+    /// A client that has not finished its request in this time. Its waits for this node do not count.
+    fn request_slower_than(&self, time: Span, now: Instant) -> Option<ConnectionId> {
+        let old = self.reservations.holders().take_while(|(since, _)| now - *since >= time);
+        old.map(|(_, connection)| connection).find(|connection| {
             let client = &self.connections[connection];
-            !client.waits_for_node() && client.reserved_at + client.waited + TRANSFER_TIMEOUT <= now
-        });
-        if let Some(connection) = overdue
+            !client.waits_for_node() && client.reserved_at + client.waited + time <= now
+        })
+    }
+
+    /// Disconnects a client that has not finished its request in time, if others wait for the memory.
+    fn close_overdue_request(&mut self, now: Instant, supply: &Supply) {
+        if let Some(connection) = self.request_slower_than(TRANSFER_TIMEOUT, now)
             && !supply.awaits_readers
             && self.reservations.is_starved(supply)
         {

@@ -605,6 +605,15 @@ fn a_transaction_that_is_too_large_is_rejected() {
 }
 
 #[test]
+fn a_transaction_is_discarded_when_the_keys_have_taken_its_memory() {
+    let mut client = TestClient::new(Some(2));
+    client.check(&[("MULTI", "+OK"), (&format!("SET a {}", "x".repeat(3 << 20)), "+QUEUED")]);
+    client.node.modes.request_bytes_max.set(Some(2 << 20));
+    assert!(client.ask("EXEC").starts_with("-EXECABORT Transaction discarded because of: OOM "));
+    client.check(&[("GET a", "$-1")]);
+}
+
+#[test]
 fn a_transaction_has_a_limited_number_of_commands_that_visit_all_keys() {
     let mut client = TestClient::new(Some(2));
     client.check(&[("MULTI", "+OK")]);

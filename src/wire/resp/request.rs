@@ -421,33 +421,37 @@ impl RequestParser {
             self.missing_arguments = argument_count(count, bounds)?;
         }
         while self.missing_arguments > 0 {
-            let length = match self.next_length {
-                Some(length) => length,
-                None => match self.bulk_length(bytes, bounds)? {
-                    Some(length) => length,
-                    None => return Ok(None),
-                },
+            let length = match self.next_length.take() {
+                None => self.bulk_length(bytes, bounds)?,
+                known => known,
             };
+            let Some(length) = length.filter(|length| self.admit(*length, bounds)) else { return Ok(None) };
             let end = self.cursor + length + END_BYTES;
             if bytes.len() < end {
                 self.next_length = Some(length);
                 return Ok(None);
             }
             self.spans.push(Span::new(self.cursor, length));
-            (self.cursor, self.scanned, self.next_length) = (end, end, None);
+            (self.cursor, self.scanned) = (end, end);
             self.missing_arguments -= 1;
         }
         Ok(Some(self.cursor))
     }
 
-    /// Parses the header of the next argument and checks its length. `None` if the header is incomplete, or
-    /// if the argument is too large: then [`RequestParser::discard`] continues.
+    /// Like [`RequestParser::bulk_header`], with the limit for clients that have not authenticated.
     fn bulk_length(&mut self, bytes: &[u8], bounds: &Bounds) -> Result<Option<usize>, ProtocolError> {
         let Some(length) = self.bulk_header(bytes)? else { return Ok(None) };
         let end = self.cursor + length + END_BYTES;
         if end > RESP_UNAUTHENTICATED_REQUEST_BYTES_MAX && !bounds.authenticated {
             return Err(ProtocolError::UnauthenticatedBulkLength);
         }
+        Ok(Some(length))
+    }
+
+    /// Whether the next argument is within the limits, which can fall while it arrives. If not,
+    /// [`RequestParser::discard`] continues.
+    fn admit(&mut self, length: usize, bounds: &Bounds) -> bool {
+        let end = self.cursor + length + END_BYTES;
         // The size of the request if all further arguments are empty.
         let request_bytes_min = end + (self.missing_arguments - 1) * ARGUMENT_BYTES_MIN;
         let why = if length > bounds.bulk_bytes_max {
@@ -455,13 +459,13 @@ impl RequestParser {
         } else if request_bytes_min > bounds.request_bytes_max.min(RESP_REQUEST_BYTES_MAX) {
             Oversized::Request(request_bytes_min)
         } else {
-            return Ok(Some(length));
+            return true;
         };
         self.discarded = Some(Discarded { why, bytes: end });
         self.missing_arguments -= 1;
         // When these bytes are dropped, the next header is at the start of the input.
         (self.cursor, self.scanned) = (0, 0);
-        Ok(None)
+        false
     }
 
     /// Parses the header of the next argument. Returns the length of the argument if the header is complete.

@@ -579,6 +579,25 @@ fn a_slow_upload_is_ended_only_if_another_one_lacks_the_spare_memory() {
 }
 
 #[test]
+fn an_upload_is_dropped_when_the_keys_have_taken_its_memory() {
+    let mut all = on_small_node(&[0], 20);
+    let send = |all: &mut (Clients, Vec<Sender>), bytes: &[u8]| {
+        all.1[0].unsent = bytes.to_vec();
+        all.0.mark_readable(ConnectionId(0));
+        run_for(all, Instant(0), Span(0), Some(0));
+    };
+    send(&mut all, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$4000000\r\n");
+    send(&mut all, &vec![b'v'; 3_999_999]);
+    assert!(all.0.used_bytes() > 4_000_000);
+    all.0.fit_into(&pool(9));
+    send(&mut all, b"v");
+    assert!(all.0.used_bytes() < 100_000);
+    send(&mut all, b"\r\nPING\r\n");
+    let replies = String::from_utf8_lossy(&all.1[0].replies);
+    assert!(replies.starts_with("-OOM nothing was done") && replies.ends_with("+PONG\r\n"), "{replies}");
+}
+
+#[test]
 fn an_upload_waits_for_the_entries_that_may_use_its_memory() {
     let (mut all, pool) = (on_small_node(&[0], 9), pool(9));
     begin_upload(&mut all, 0);

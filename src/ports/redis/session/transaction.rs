@@ -91,6 +91,14 @@ const WATCHED_KEY_BYTES: usize = 32;
 const SAVES_OWN_CHANGES: &str =
     "EXECABORT Transaction discarded because of: ERR send CONFIG REWRITE and ACL SAVE after EXEC";
 
+/// The error for a transaction above this size, in bytes.
+fn lacks_memory(limit: usize) -> String {
+    format!(
+        "OOM this node has memory for a transaction of {limit} bytes (setting memory-budget); no command is \
+         executed"
+    )
+}
+
 impl Transaction {
     /// Whether it changes users or settings, and saves them. This node would write the files before the store
     /// has executed the changes.
@@ -134,11 +142,7 @@ impl Session {
         } else if transaction.bytes > transaction.bytes_max {
             too_large(format!("{} bytes, and depends on the setting value-bytes-max", transaction.bytes_max))
         } else if transaction.bytes > transaction.memory_max {
-            let limit = transaction.memory_max;
-            format!(
-                "OOM this node has memory for a transaction of {limit} bytes (setting memory-budget); no \
-                 command is executed"
-            )
+            lacks_memory(transaction.memory_max)
         } else {
             return self.reply(output, |writer| writer.simple("QUEUED"));
         };
@@ -227,6 +231,11 @@ impl Session {
         if transaction.has_error {
             let error = "EXECABORT Transaction discarded because of previous errors.";
             return self.reply(output, |writer| writer.error(error));
+        }
+        // The limit may have fallen since MULTI, and the commands are copied next.
+        if let Some(limit) = node.modes.request_bytes_max.get().filter(|limit| transaction.bytes > *limit) {
+            let error = format!("EXECABORT Transaction discarded because of: {}", lacks_memory(limit));
+            return self.reply(output, |writer| writer.error(&error));
         }
         if node.modes.files.get().is_some() && transaction.saves_own_changes() {
             return self.reply(output, |writer| writer.error(SAVES_OWN_CHANGES));

@@ -3,7 +3,7 @@
 use quorate_base::budget::Budget;
 use quorate_base::limits::{UNCOMMITTED_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_base::lower_limits;
-use quorate_base::pool::{Pool, SINGLE_BYTES_MIN, UNLIMITED, for_entry, to_usize};
+use quorate_base::pool::{Pool, REPLY_COPIES, SINGLE_BYTES_MIN, UNLIMITED, for_entry, to_usize};
 use quorate_commands::Fullness;
 use quorate_raft::NodeId;
 use quorate_store::{ClusterVersion, HISTORY_BYTES_MIN, Rule};
@@ -182,8 +182,8 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
 
 /// A capacity without what the other parts of a node may take, however little is free.
 fn beside_guarantees(capacity: usize, smallest: &Pool, usage: Usage) -> usize {
-    // The log and the old values of a snapshot can each exceed their limit by one value.
-    let of_values = 2 * usage.longest_string.min(SINGLE_BYTES_MIN);
+    // The log and the old values of a snapshot can each exceed their limit by one value, and so can a reply.
+    let of_values = (2 + REPLY_COPIES) * usage.longest_string.min(SINGLE_BYTES_MIN);
     let of_requests = GUARANTEED_REQUESTS_BYTES.min(smallest.total() / 8) + of_values;
     let lowered = capacity.saturating_sub(of_requests.saturating_sub(smallest.working_bytes()));
     // A node with thousands of connections must still take their writes.

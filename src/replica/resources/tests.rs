@@ -76,7 +76,7 @@ fn the_keys_of_a_small_node_leave_what_is_guaranteed_to_its_other_parts() {
         assert_eq!(summary(found).0, expected, "{overhead} of overhead, {history} of history");
     }
     let beside = |size| limits(&[node(64, 13, 0); 3], Usage { longest_string: size * MIB, ..keys(size) });
-    assert_eq!([0, 1, 2, 3].map(|size| summary(beside(size)).0), [38, 36, 34, 34]);
+    assert_eq!([0, 1, 2, 3].map(|size| summary(beside(size)).0), [38, 34, 32, 32]);
 }
 
 #[test]

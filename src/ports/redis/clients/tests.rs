@@ -580,7 +580,9 @@ fn a_slow_upload_is_ended_only_if_another_one_lacks_the_spare_memory() {
 
 #[test]
 fn an_upload_is_dropped_when_the_keys_have_taken_its_memory() {
-    let mut all = on_small_node(&[0], 20);
+    let mut all = senders(&[0]);
+    all.0.bounds.bulk_bytes_max = 16 << 20;
+    all.0.fit_into(&pool(20));
     let send = |all: &mut (Clients, Vec<Sender>), bytes: &[u8]| {
         all.1[0].unsent = bytes.to_vec();
         all.0.mark_readable(ConnectionId(0));

@@ -145,11 +145,11 @@ impl Pages {
     }
 
     /// For a process with little memory: forbids huge pages, whose gaps are resident, and returns large
-    /// blocks without a delay.
+    /// blocks without a delay. A size that [`Pages::adapt_to_pool`] has chosen stays.
     pub(super) fn save_memory(&mut self) {
         if self.is_managed {
             self.forbid_huge();
-            self.return_at_once(IMMEDIATE_PURGE_KIB);
+            self.return_at_once(self.immediate_kib.unwrap_or(IMMEDIATE_PURGE_KIB));
         }
     }
 
@@ -273,6 +273,8 @@ fn resident_bytes() -> usize {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::pool::Account;
+
     use super::*;
 
     #[test]
@@ -288,5 +290,17 @@ mod tests {
         assert_eq!(pages.deadline(), Some(deadline));
         pages.adapt(deadline, 0, ClusterTime(2));
         assert_eq!(pages.deadline(), Some(deadline + OWN_INTERVAL), "a past deadline would be a busy loop");
+    }
+
+    #[test]
+    fn an_urgent_defragmentation_does_not_delay_the_return_of_small_blocks() {
+        let mut pages = Pages { is_managed: true, ..Pages::unmanaged() };
+        let pool = Pool::new(64 << 20);
+        for (held, kib) in [(64 << 20, SMALL_PURGE_KIB), (0, IMMEDIATE_PURGE_KIB)] {
+            pool.hold(Account::RedisBuffers, held);
+            pages.adapt_to_pool(&pool);
+            pages.save_memory();
+            assert_eq!(pages.immediate_kib, Some(kib));
+        }
     }
 }

@@ -127,7 +127,7 @@ impl Reserved {
     /// The limit for all requests but the largest, in bytes.
     fn room_beside(&self, largest: usize, supply: &Supply) -> usize {
         let most = (supply.bytes.saturating_sub(self.reply_bytes) / 2).min(LARGE_REQUESTS_BYTES_MAX);
-        // The last copy is the stored value, for which the pool keeps memory free.
+        // One copy fits into the memory that the pool keeps free for the execution.
         let beside_copies = supply.free.saturating_sub((REQUEST_COPIES - 1) * largest);
         // A slow upload must not stop much smaller requests.
         beside_copies.max(supply.spare / 16).min(most)

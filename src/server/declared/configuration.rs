@@ -244,7 +244,10 @@ impl Configuration {
         let declared = self.settings_for(cluster).into_iter().filter(|pair @ (name, _)| {
             let new = setting_digest(pair);
             let present = cluster.settings.value(name).map(|value| parts::of_setting(name, &value));
-            present.is_none() || applies(new, present, cluster.has_replaced(new) == Some(true))
+            // Not even the only member guesses here, because an outdated limit would evict keys.
+            let is_in_doubt = !replaces_all && record.digests.is_none() && self.memory_limit().contains(pair);
+            present.is_none()
+                || !is_in_doubt && applies(new, present, cluster.has_replaced(new) == Some(true))
         });
         let settings = declared.filter(|(name, value)| {
             let mut changed = cluster.settings;
@@ -397,6 +400,30 @@ mod tests {
             }
             for (user, is_set) in [("default >0", false), ("default >99", false), ("default >0", true)] {
                 assert_eq!(start(store, Some(record), &[user], None), is_set, "{user}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_node_with_peers_replaces_the_memory_limit_only_if_its_own_has_changed() {
+        let configuration = |bytes, replaces_all| {
+            let mut context = Context::new(&Settings::default(), None, false);
+            context.memory_limit.bytes = bytes;
+            Configuration::new(Declared::default(), Context { replaces_all, ..context })
+        };
+        for mut store in [Store::with_version(ClusterVersion::V7), Store::latest()] {
+            execute(&mut store, &Batch::one(&["_config", "maxmemory", "9000000"]));
+            execute(&mut store, &Batch::one(&["_config", "maxmemory-policy", "allkeys-lru"]));
+            for (bytes, has_other_members) in [(0, false), (2 << 20, false), (2 << 20, true)] {
+                let (cluster, mut record) = (ClusterState::of(&store, has_other_members), Record::default());
+                assert_eq!(configuration(bytes, true).plan(&cluster, &record).settings.len(), 2);
+                let member = configuration(bytes, false);
+                for start in ["first", "second"] {
+                    assert_eq!(member.plan(&cluster, &record).settings, [], "{start} start with {bytes}");
+                    record.digests = Some(member.next_record(&record));
+                }
+                let changes = configuration(5_000_000, false).plan(&cluster, &record).settings;
+                assert_eq!(changes, [("maxmemory".into(), "5000000".into())]);
             }
         }
     }

@@ -60,6 +60,8 @@ pub struct RedisPort {
     pub(crate) postponed: Vec<(ConnectionId, Outcome)>,
     /// Reads with EVAL_RO that wait for the log entry which stores their scripts.
     reads_after_scripts: BTreeMap<ConnectionId, ClientBatch>,
+    /// Their clients whose log entry has an outcome.
+    ready_readers: Vec<ConnectionId>,
     /// The latest denied requests.
     denials: Arc<DenialLog>,
     pub(crate) known_shard: KnownShard,
@@ -80,6 +82,7 @@ impl RedisPort {
             up_to_date: UpToDateCheck::default(),
             postponed: Vec::new(),
             reads_after_scripts: BTreeMap::new(),
+            ready_readers: Vec::new(),
             denials: Arc::default(),
             known_shard: KnownShard::default(),
             shard_logins: ShardLogins::default(),
@@ -184,6 +187,21 @@ impl RedisPort {
     fn count_script_calls(&self, cluster: &ClusterView<'_>) {
         for (row, count) in cluster.store().interpreter().calls.take_counts() {
             self.clients.statistics.borrow_mut().record_script_calls(&COMMANDS[row], count);
+        }
+    }
+
+    /// After a pause of the process, they wait like new requests: their clients may have given up.
+    fn submit_reads_after_scripts(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        if self.ready_readers.is_empty() || cluster.is_resuming() {
+            return;
+        }
+        for client in self.ready_readers.drain(..) {
+            if let Some(reads) = self.reads_after_scripts.remove(&client)
+                && let Some(reader) = self.clients.get_mut(client)
+            {
+                let reads_own_node = reader.state().is_tracking;
+                reader.in_progress = Some(cluster.submit_for_session(now, client, reads, reads_own_node));
+            }
         }
     }
 
@@ -343,13 +361,10 @@ impl ClientPort for RedisPort {
         mut outcome: Outcome,
         cluster: &mut ClusterView<'_>,
     ) {
-        if let Some(reads) = self.reads_after_scripts.remove(&client)
-            && let Some(reader) = self.clients.get_mut(client)
-        {
+        if self.reads_after_scripts.contains_key(&client) {
             // The outcome is ignored, so that EVAL_RO also works while writes are refused.
-            let reads_own_node = reader.state().is_tracking;
-            reader.in_progress = Some(cluster.submit_for_session(now, client, reads, reads_own_node));
-            return;
+            self.ready_readers.push(client);
+            return self.submit_reads_after_scripts(now, cluster);
         }
         if let Some(shard) = cluster.store().shard()
             && self.clients.get(client).is_some_and(|client| client.state().is_tls)
@@ -378,6 +393,7 @@ impl ClientPort for RedisPort {
     }
 
     fn deliver_changes(&mut self, now: Now, changes: &Changes, cluster: &mut ClusterView<'_>) {
+        self.submit_reads_after_scripts(now, cluster);
         self.check_shard_logins(now.monotonic, cluster);
         self.deliver_monitored(now, cluster);
         self.count_script_calls(cluster);

@@ -64,6 +64,8 @@ pub(crate) struct Machine {
     pub(super) turn_began: Option<Now>,
     /// The number of consecutive turns that were each followed by another turn without a pause.
     pub(super) busy_turns: u32,
+    /// The last entry that its node had executed after its last turn.
+    pub(super) last_applied: Index,
     pub(super) is_paused: bool,
     /// The heartbeats of a process that counts as paused because it executes a long script.
     pub(super) busy: Option<BusyHeartbeats>,
@@ -190,6 +192,7 @@ impl Machine {
             busy_until: Instant(0),
             turn_began: None,
             busy_turns: 0,
+            last_applied: Index(0),
             is_paused: false,
             busy: None,
             is_slow: false,

@@ -474,9 +474,13 @@ impl World {
         let machine = &mut self.machines[at];
         let Some(process) = &machine.process else { return Ok(()) };
         let Some(deadline) = process.node.deadline(now.monotonic) else { return Ok(()) };
+        let status = process.replica().status();
+        // A backlog of committed entries can have any length.
+        let is_catching_up = std::mem::replace(&mut machine.last_applied, status.applied) < status.applied
+            && status.applied < status.commit;
         if deadline > now.monotonic {
             machine.busy_turns = 0;
-        } else {
+        } else if !is_catching_up {
             machine.busy_turns += 1;
         }
         if machine.busy_turns > BUSY_TURNS_MAX {

@@ -123,6 +123,24 @@ fn a_move_to_a_busy_shard_ends() {
     run_clean(4_187, Some((2, 5)));
 }
 
+/// Each of these occurs in fewer than one of a thousand seeds.
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn rare_orders_of_events_violate_no_invariant() {
+    // A pause between the two steps of an EVAL_RO.
+    run_clean(1_372, None);
+    let seeds = [
+        2_156, // A new shard knows only replaced nodes.
+        2_180, // A removed shard calls replaced nodes.
+        2_993, // Replaced nodes publish with later times than the new ones.
+        3_041, // A removed shard knows only a node that is cut off.
+        4_321, // A recovered shard is to leave before its confirmation.
+    ];
+    for seed in seeds {
+        run_clean(seed, Some((2, 5)));
+    }
+}
+
 /// The conditions of this bug have frequent recoveries.
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.

@@ -51,6 +51,8 @@ named! {
     SlowerThanMoves = "slower-than-moves",
     /// A recovery of a shard is left out.
     NoShardToAsk = "no-shard-to-ask",
+    /// An administrator sends `SHARD.JOIN` again.
+    ShardStranded = "shard-stranded",
     /// An administrator sends `SHARD.RESUME`.
     SlotsResumed = "slots-resumed",
 }
@@ -87,6 +89,9 @@ impl Excuse {
             Excuse::ShardRecovered => "A recovered shard lacks the writes that only its old nodes have.",
             Excuse::SlowerThanMoves => "A follower that is slower than the writes needs further snapshots.",
             Excuse::NoShardToAsk => "To confirm its slots, it must know a shard that was never recovered.",
+            Excuse::ShardStranded => {
+                "A new or recovered shard that knows no working node of the others needs quorate shard add."
+            }
             Excuse::SlotsResumed => "Slots whose arrival it has missed wait for quorate shard resume.",
             Excuse::WrongClocks => {
                 "After all nodes were down, the leader uses the wall clocks if a majority agrees"

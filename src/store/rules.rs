@@ -234,6 +234,8 @@ rules! {
         DeclarationHistory,
         /// A shard knows which items all shards have, and can set them to the same values without the others.
         ConfirmedItems,
+        /// A recovered shard leaves only after its confirmation, and its old nodes adopt no slots then.
+        RemovalAfterRecovery,
         /// Sizes in memory are those of short lists in records, and of integers in lists as numbers.
         CompactListSizes,
         /// A transaction or a script that reaches a limit is undone as a whole. Large replies need a permit.

@@ -80,8 +80,8 @@ impl Announcements {
 
     /// Repeats the announcements that were refused.
     pub(crate) fn retry(&mut self, shard: &Shard) {
-        // A removed shard is not told of a recovery, so it must ask the others for the new nodes.
-        let asks_all = shard.has_left() && self.problem(shard).is_some();
+        // A removed shard is not told of new nodes, so it must ask the others for them.
+        let asks_all = shard.has_left() && (self.problem(shard).is_some() || !shard.unreachable.is_empty());
         self.informed.retain(|other| !asks_all && !self.refusals.contains_key(other));
     }
 

@@ -119,6 +119,10 @@ impl Contacts {
         self.shards.contains_key(&id)
     }
 
+    pub(crate) fn awaits_reply(&self) -> bool {
+        self.contacts.values().any(|contact| !contact.awaited.is_empty())
+    }
+
     pub(crate) fn reads(&self) -> impl Iterator<Item = Read> {
         self.contacts.values().filter_map(|contact| contact.connection.as_ref()?.link.read())
     }

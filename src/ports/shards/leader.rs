@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_group::{ClusterView, Notice};
 use quorate_raft::Term;
+use quorate_store::Value;
 use quorate_store::shards::{Exchange, Operation, Shard, ShardId};
 
 use crate::announcements::{Announcements, own_nodes};
@@ -25,7 +26,7 @@ const ARRIVAL_TIMEOUT: Span = Span::milliseconds(15_000);
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(crate) term: Term,
-    contacts: Contacts,
+    pub(crate) contacts: Contacts,
     pub(crate) own: OwnRequests,
     pub(crate) departures: Departures,
     pub(crate) announcements: Announcements,
@@ -71,25 +72,7 @@ impl Leader {
     }
 
     pub(crate) fn turn(&mut self, now: Now, shard: &Shard, cluster: &mut ClusterView<'_>) {
-        for (task, reply) in self.own.take_ended(now.monotonic) {
-            match task {
-                Task::Move => self.departures.handle_own(reply.as_ref()),
-                Task::Share => self.sharing.handle_own(reply.as_ref()),
-                _ => {}
-            }
-        }
-        for Response { from, purpose, reply } in self.contacts.turn(now.monotonic, shard.id, shard, cluster) {
-            match purpose {
-                Purpose::Announcement => self.announcements.handle(from, reply, shard),
-                Purpose::Move(_) | Purpose::Verdict(_) => {
-                    let state = (cluster.store(), shard);
-                    self.departures.handle(now.monotonic, (purpose, reply), state, &mut self.contacts);
-                }
-                Purpose::Sharing => self.sharing.handle(from, reply.as_ref(), cluster.store()),
-                Purpose::Relay => self.relay.handle(from, reply.as_ref()),
-                Purpose::Change(_) | Purpose::Probe | Purpose::None => {}
-            }
-        }
+        self.handle_responses(now, shard, cluster);
         if let Some(witness) = self.probes.turn(now.monotonic, shard, cluster) {
             self.announcements.repeat(witness);
         }
@@ -130,6 +113,33 @@ impl Leader {
         let is_joining = cluster.store().versions().is_joining;
         if is_joining && self.sharing.is_complete() && self.announcements.is_known_to_all(shard) {
             self.own.submit(now, Task::Join, &Operation::Share(Exchange::Complete), cluster);
+        }
+    }
+
+    fn handle_responses(&mut self, now: Now, shard: &Shard, cluster: &mut ClusterView<'_>) {
+        for (task, reply) in self.own.take_ended(now.monotonic) {
+            match task {
+                Task::Move => self.departures.handle_own(reply.as_ref()),
+                Task::Share => self.sharing.handle_own(reply.as_ref()),
+                _ => {}
+            }
+        }
+        let is_removed = shard.has_left() && !shard.directory.is_forgotten(shard.id);
+        for Response { from, purpose, reply } in self.contacts.turn(now.monotonic, shard.id, shard, cluster) {
+            // These nodes may have been replaced after they had accepted the announcement.
+            if is_removed && purpose != Purpose::Announcement && matches!(reply, Some(Value::Error(_))) {
+                self.announcements.repeat(from);
+            }
+            match purpose {
+                Purpose::Announcement => self.announcements.handle(from, reply, shard),
+                Purpose::Move(_) | Purpose::Verdict(_) => {
+                    let state = (cluster.store(), shard);
+                    self.departures.handle(now.monotonic, (purpose, reply), state, &mut self.contacts);
+                }
+                Purpose::Sharing => self.sharing.handle(from, reply.as_ref(), cluster.store()),
+                Purpose::Relay => self.relay.handle(from, reply.as_ref()),
+                Purpose::Change(_) | Purpose::Probe | Purpose::None => {}
+            }
         }
     }
 

@@ -78,6 +78,11 @@ impl ShardPort {
         self.successor.has_given_up_on(shard)
     }
 
+    /// Whether this node leads, and has sent an operation to another shard that has not replied yet.
+    pub fn awaits_reply(&self) -> bool {
+        self.leader.as_ref().is_some_and(|leader| leader.contacts.awaits_reply())
+    }
+
     /// See [`Changes::announced_moves`].
     pub fn announced_moves(&self) -> u64 {
         self.leader.as_ref().map_or(0, |leader| leader.announcements.known_moves)

@@ -46,7 +46,8 @@ enum Receiver {
         /// The position that they follow, and when they were sent. `None` if it asks for the position.
         after: Option<(RelayPosition, ClusterTime)>,
     },
-    /// A skip notice up to this position is on the way. Before cluster version 7, the reply ignores it.
+    /// A skip notice up to this position is on the way. The reply ignores it before cluster version 7, and
+    /// after a later message of nodes that a recovery has replaced.
     Skipping(RelayPosition),
     /// The connection has failed.
     Unknown,
@@ -57,11 +58,11 @@ enum Receiver {
 impl Relay {
     pub(crate) fn handle(&mut self, from: ShardId, reply: Option<&Value>) {
         let skipped = match self.0.get(&from) {
-            Some(Receiver::Skipping(position)) => *position,
-            _ => RelayPosition::default(),
+            Some(Receiver::Skipping(position)) => Some(*position),
+            _ => None,
         };
         let position =
-            |reply| decode_reply(reply).map_or(Receiver::Paused, |it| Receiver::At(skipped.max(it)));
+            |reply| decode_reply(reply).map_or(Receiver::Paused, |it| Receiver::At(skipped.unwrap_or(it)));
         self.0.insert(from, reply.map_or(Receiver::Unknown, position));
     }
 

@@ -3,8 +3,8 @@
 
 use quorate_base::codec;
 use quorate_base::time::Span;
-use quorate_store::Database;
 use quorate_store::shards::{Shard, ShardId, SlotSet};
+use quorate_store::{Database, Rule};
 
 use super::checker::{id_of, slot_of};
 use super::set::ShardSet;
@@ -12,6 +12,7 @@ use super::workload::{Kind, Request, words};
 use crate::bug::Bug;
 use crate::events::Event;
 use crate::excuse::Excuse;
+use crate::wires::address_of;
 
 impl ShardSet {
     /// The next command, if there is something to do.
@@ -35,8 +36,9 @@ impl ShardSet {
     }
 
     /// After the faults, does what the manual leaves to the operator.
-    pub(super) fn help_shards(&mut self) {
-        if let Some((at, command)) = self.resume_shard().or_else(|| self.connect_successor()) {
+    pub(super) fn help_shards(&mut self, majorities: &[Vec<usize>]) {
+        let help = self.resume_shard().or_else(|| self.connect_successor());
+        if let Some((at, command)) = help.or_else(|| self.connect_stranded(majorities)) {
             self.administer(at, command);
         }
         for at in self.checker.members() {
@@ -66,8 +68,28 @@ impl ShardSet {
     fn connect_successor(&self) -> Option<(usize, Vec<Vec<u8>>)> {
         self.checker.members().into_iter().find_map(|at| {
             let shard = self.checker.shard(at).filter(|it| it.problem.contains("old nodes still work"))?;
-            Some((at, [words(&format!("shard.join {}", shard.id)), vec![codec::encode(shard)]].concat()))
+            Some((at, join(shard.id, shard)))
         })
+    }
+
+    /// The same for a new or recovered shard, if neither it nor the others know a working node to call.
+    fn connect_stranded(&self, majorities: &[Vec<usize>]) -> Option<(usize, Vec<Vec<u8>>)> {
+        let members = self.checker.members().into_iter().filter_map(|at| Some((at, self.checker.shard(at)?)));
+        let (new, others): (Vec<_>, Vec<_>) = members.partition(|(at, shard)| {
+            shard.recovery.is_unconfirmed || self.checker.store(*at).versions().is_joining
+        });
+        let can_call = |(_, caller): &(usize, &Shard), (at, shard): &(usize, &Shard)| {
+            let known = caller.directory.claim(shard.id).map_or(&[][..], |claim| &claim.nodes);
+            self.worlds[*at].members_among(&majorities[*at]).into_iter().any(|machine| {
+                known.iter().any(|node| *node.peer_address == address_of(Some(*at), machine).to_string())
+            })
+        };
+        let (at, shard) = new.iter().find(|one @ (_, shard)| {
+            !shard.problem.is_empty() && !others.iter().any(|it| can_call(one, it) || can_call(it, one))
+        })?;
+        let (_, known) = others.first()?;
+        self.checker.coverage.excuse(Excuse::ShardStranded);
+        Some((*at, join(shard.id, known)))
     }
 
     fn add_shard(&mut self) -> Option<(usize, Vec<Vec<u8>>)> {
@@ -82,9 +104,7 @@ impl ShardSet {
         let known = self.checker.shard(self.prng.pick(&self.checker.members()))?;
         let has_addresses = known.directory.claim(known.id).is_some_and(|claim| !claim.nodes.is_empty());
         let is_due = has_addresses && (new < self.settings.first_shards || self.prng.chance(300));
-        is_due.then(|| {
-            (new, [words(&format!("shard.join {}", id_of(new))), vec![codec::encode(known)]].concat())
-        })
+        is_due.then(|| (new, join(id_of(new), known)))
     }
 
     /// The shard that is to leave by now.
@@ -96,6 +116,11 @@ impl ShardSet {
         let leaver = self.checker.cluster_of(id_of(self.leaver()?));
         let shard = self.checker.shard(leaver).filter(|shard| !shard.has_left())?;
         if shard.slots().is_empty() {
+            let is_protected = self.checker.store(leaver).version().has(Rule::RemovalAfterRecovery);
+            if shard.recovery.is_unconfirmed && !is_protected {
+                self.checker.coverage.excuse(Excuse::OlderVersion);
+                return None;
+            }
             return Some((leaver, words("shard.leave")));
         }
         let slots = unplanned_slots(shard);
@@ -139,6 +164,10 @@ impl ShardSet {
 
 fn administration(at: usize, command: Vec<Vec<u8>>) -> Request {
     Request { tag: 0, commands: vec![command], kind: Kind::Administration(at) }
+}
+
+fn join(id: ShardId, known: &Shard) -> Vec<Vec<u8>> {
+    [words(&format!("shard.join {id}")), vec![codec::encode(known)]].concat()
 }
 
 fn unplanned_slots(shard: &Shard) -> SlotSet {

@@ -212,7 +212,14 @@ impl ShardSet {
                     return fail("M9", "the nodes stay busy after the last fault".to_owned());
                 }
             }
-            self.help_shards();
+            self.help_shards(majorities);
+            // A request to a node that is cut off is repeated after a long timeout.
+            let clusters = self.worlds.iter().zip(majorities);
+            let mut processes =
+                clusters.flat_map(|(world, nodes)| nodes.iter().flat_map(|at| &world.machines[*at].process));
+            if processes.any(|it| it.node.ports.shards.awaits_reply()) {
+                self.links.last_traffic = self.now;
+            }
             let mut result = self.check_recovery(majorities).and_then(|()| self.check_directories());
             if result.is_ok() && self.now < self.links.last_traffic + idle {
                 result = fail("M9", format!("the last message was sent at {:?}", self.links.last_traffic));

@@ -109,7 +109,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// If there are other shards, and this one owns slots.
+    /// If there are other shards, and this one owns slots, or may own some that its recovery has missed.
     pub fn leave_shards(&mut self) -> Result<(), ShardError> {
         self.check_not_replaced()?;
         let shard = self.shard().ok_or_else(ShardError::no_shard)?;
@@ -120,6 +120,11 @@ impl Store {
         }
         if !shard.slots().is_empty() {
             return Err(ShardError::new(format!("the shard {} still owns slots", shard.id)));
+        }
+        if self.version().has(Rule::RemovalAfterRecovery)
+            && let Some(problem) = shard.recovery_problem()
+        {
+            return Err(ShardError::new(problem));
         }
         self.change_shard(|shard| {
             shard.refuse_arrival();

@@ -1,9 +1,11 @@
-//! Tests of copies that need exact times, or a snapshot at a certain moment.
+//! Tests of copies that need exact times, or a snapshot or a recovery at a certain moment.
 
+use quorate_base::codec;
+use quorate_base::time::WallClock;
 use quorate_wire::resp::hash_slot::hash_slot;
 
-use super::{Exchange, Move, Operation, SetId, ShardId, SlotCopy, SlotSet};
-use crate::{ClusterTime, Database, Expiry, Key, Restorer, Store};
+use super::{Exchange, Move, Operation, RelayPosition, RelayedMessage, SetId, ShardId, SlotCopy, SlotSet};
+use crate::{ClusterTime, Database, Expiry, Key, Restorer, Store, Value};
 
 fn put(store: &mut Store, name: &str, bytes: usize, expiry: Expiry) -> Key {
     let key = Key::from(name);
@@ -106,4 +108,47 @@ fn a_copy_that_cannot_catch_up_proposes_fewer_slots_unless_one_has_all_changes()
             |slots| keys.iter().filter(|key| usize::from(hash_slot(key.as_bytes())) < slots).count();
         assert_eq!(copy.fewer_slots(ClusterTime(51)).map(count_keys), tag.is_empty().then_some(11));
     }
+}
+
+#[test]
+fn old_nodes_take_no_slots_after_their_recovered_shard_has_left() {
+    let merge = |store: &mut Store, other: &Store| {
+        store.execute_on_shard(Operation::Merge(other.shard().unwrap().directory.clone())).unwrap();
+    };
+    let (mut sender, mut old, mut copy) = begin(Store::latest(), 0);
+    let mut new = old.clone();
+    new.replace_nodes_of_shard(WallClock(0)).unwrap();
+    let number = sender.shard().unwrap().departure.as_ref().unwrap().number;
+    sender.execute_on_shard(Operation::Seal(number)).unwrap();
+    let mut part = copy.next_part(&sender, ClusterTime(0));
+    part.is_last = true;
+    old.execute_on_shard(Operation::Store(part)).unwrap();
+    assert_eq!(old.shard().unwrap().slots(), SlotSet::all());
+
+    assert!(new.leave_shards().is_err(), "it cannot know yet whether it owns slots");
+    new.execute_on_shard(Operation::Confirm).unwrap();
+    new.leave_shards().unwrap();
+    merge(&mut sender, &new);
+    assert_eq!(sender.shard().unwrap().sealed(), None);
+    merge(&mut sender, &old);
+    assert_eq!(sender.shard().unwrap().slots(), SlotSet::all());
+}
+
+#[test]
+fn a_message_that_one_of_the_old_nodes_has_overtaken_causes_a_gap() {
+    let (mut receiver, mut old, _) = begin(Store::latest(), 0);
+    let mut new = old.clone();
+    new.replace_nodes_of_shard(WallClock(0)).unwrap();
+    let mut position = RelayPosition::default();
+    for (sender, time) in [(&mut old, ClusterTime(20)), (&mut new, ClusterTime(10))] {
+        sender.advance(time);
+        sender.relay(b"news", b"text");
+        let messages = sender.messages_after(RelayPosition::default(), time);
+        let Value::Bytes(reply) = receiver.receive_messages(ShardId(2), &messages) else { panic!() };
+        position = codec::decode(&reply).unwrap();
+    }
+    assert_eq!(receiver.relay_gaps(), 0);
+    let missed = new.last_message_after(position).expect("the receiver has ignored it");
+    receiver.receive_messages(ShardId(2), &[RelayedMessage::skipping(missed)]);
+    assert_eq!(receiver.relay_gaps(), 1);
 }

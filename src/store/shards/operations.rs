@@ -254,6 +254,7 @@ impl Store {
         }
         self.check_not_replaced()?;
         let knows_recoveries = self.version().has(Rule::ShardRecoveries);
+        let outdoes_removed = self.version().has(Rule::RemovalAfterRecovery);
         let has_new_slots = self.change_shard(|shard| {
             if knows_recoveries && shard.yield_to_successor(other) {
                 return true;
@@ -266,6 +267,9 @@ impl Store {
                 shard.change_claim(|merged| merged.nodes = claim.nodes);
             }
             let after = shard.slots();
+            if outdoes_removed {
+                shard.outdo_removed_receiver();
+            }
             shard.end_impossible_moves(&before, &after);
             if knows_recoveries {
                 shard.follow_recoveries(&earlier);

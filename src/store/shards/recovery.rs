@@ -79,6 +79,17 @@ impl Shard {
         true
     }
 
+    /// A receiver that has left has refused the sealed slots, but its old nodes may have adopted them.
+    pub(super) fn outdo_removed_receiver(&mut self) {
+        let is_removed = |id| !self.directory.contains(id) && !self.directory.is_forgotten(id);
+        if let Some(departure) = self.departure.as_ref().filter(|it| it.is_sealed && is_removed(it.to))
+            && departure.slots.without(&self.slots()).is_empty()
+            && !self.recovery.is_unconfirmed
+        {
+            self.directory.outdo_adoption(&departure.slots, self.id);
+        }
+    }
+
     /// Called after a merge, with the directory before it.
     pub(super) fn follow_recoveries(&mut self, before: &Directory) {
         // The new nodes of the sender must be able to rely on the directory that they get now.
@@ -125,15 +136,19 @@ impl Store {
     pub fn replace_nodes_of_shard(&mut self, now: WallClock) -> Result<bool, ShardError> {
         self.forget_moves()?;
         let can_wait = self.version().has(Rule::ShardRecoveries);
-        self.change_shard(|shard| {
+        let (waits, generation) = self.change_shard(|shard| {
             shard.recovery.is_replaced = false;
             if !shard.has_left() {
                 let seconds = now.0.saturating_sub(FIRST_GENERATION_AT.0) / 1_000;
                 shard.directory.begin_generation(shard.id, seconds);
                 shard.recovery.is_unconfirmed = can_wait;
             }
-            shard.recovery.is_unconfirmed
-        })
+            (shard.recovery.is_unconfirmed, shard.directory.generation(shard.id))
+        })?;
+        if waits {
+            self.relay.begin_generation(generation);
+        }
+        Ok(waits)
     }
 
     /// Serves all slots of this shard, whatever its recovery has missed.

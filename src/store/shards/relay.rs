@@ -117,6 +117,12 @@ impl Relay {
         }
     }
 
+    /// Continues with numbers that earlier generations do not reach. Their nodes can still send messages with
+    /// later times, behind which a receiver ignores ours. Its low number then causes a skip notice.
+    pub(super) fn begin_generation(&mut self, generation: u64) {
+        self.positions.published = self.positions.published.max(generation.min(u32::MAX.into()) << 31);
+    }
+
     fn add(&mut self, time: ClusterTime, channel: &[u8], payload: &[u8]) {
         self.positions.published = self.positions.published.wrapping_add(1);
         let position = RelayPosition { time, number: self.positions.published };

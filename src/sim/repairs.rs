@@ -71,7 +71,14 @@ impl World {
             self.grow_log_of_shard();
         }
         let damaged = self.damaged_among(nodes);
+        let leader = (0..self.machines.len()).find(|at| self.leads(*at));
+        let is_rejected = |at: &usize| leader.is_some_and(|leader| self.has_stranger(&[leader, *at]));
         match has_leader {
+            // Without a roster, the leader cannot tell such a node from one with another disk.
+            true if self.bug.is_none() && !self.has_roster() && damaged.iter().all(is_rejected) => {
+                self.coverage.excuse(Excuse::OlderVersion);
+                Ok(false)
+            }
             true => fail("L14", format!("the files of nodes {damaged:?} are still damaged")),
             false => fail("L13", format!("nodes {nodes:?} have no leader; {damaged:?} have damaged files")),
         }

@@ -238,7 +238,11 @@ impl ReferenceModel {
                 self.serve_waiting(index, &mut events)?;
             }
             // A command whose reply needs a permit is undone, and proposed again.
-            update.commands.skip(values.len()).for_each(|it| self.note_scripts_of_undone(&it));
+            for undone in update.commands.skip(values.len()) {
+                // Its script remains, and a read may have seen the state without it.
+                self.state += 1;
+                self.note_scripts_of_undone(&undone);
+            }
             if let Some(event) = events.next() {
                 let text = format!("the store reports {event:?}, but no client should be served");
                 return fail("C15", format!("entry {index}: {text}"));

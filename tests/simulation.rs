@@ -129,6 +129,8 @@ fn a_move_to_a_busy_shard_ends() {
 fn rare_orders_of_events_violate_no_invariant() {
     // A pause between the two steps of an EVAL_RO.
     run_clean(1_372, None);
+    // All nodes crash before a leader whose time is behind has committed its first entry.
+    run_clean(11_211, None);
     let seeds = [
         2_156, // A new shard knows only replaced nodes.
         2_180, // A removed shard calls replaced nodes.

@@ -244,6 +244,14 @@ impl ClusterClock {
         Some(offset)
     }
 
+    /// The offset that a new leader stores before it has applied the entries of earlier terms, if a delayed
+    /// message has set its time back. Otherwise a restart of all nodes would let its keys expire early.
+    pub(super) fn early_correction(&self, now: Now, raft: &Raft, stored: WallOffset) -> Option<WallOffset> {
+        let wall = self.agreed_wall(now, raft).filter(|_| self.allows_writes())?;
+        let time = self.time(now.monotonic);
+        (stored.time(wall).0.saturating_sub(time.0) > AGREEMENT_MS).then(|| WallOffset::between(time, wall))
+    }
+
     /// Determines cluster time from wall clocks, because no message contained it. Returns whether it is known
     /// now.
     fn determine_time(&mut self, now: Now, agreed: Option<WallClock>, store: Option<&Store>) -> bool {
@@ -434,6 +442,16 @@ mod tests {
         append(&mut raft, LEADER, term, Vec::new());
         clock.reset();
         assert_eq!(clock.reading(now, &raft).time, None);
+    }
+
+    #[test]
+    fn a_new_leader_whose_time_is_far_behind_corrects_the_offset_at_once() {
+        for (wall, correction) in [(2_000, None), (6_000, None), (9_000, Some(4_000))] {
+            let (mut clock, wall) = (clock(false), WallClock(wall));
+            let (raft, monotonic) = elect(&mut clock, ClockReading { wall, ..reading(1, 5_000) });
+            let offset = clock.early_correction(Now { monotonic, wall }, &raft, WallOffset::default());
+            assert_eq!(offset.map(|it| it.milliseconds), correction);
+        }
     }
 
     #[test]

@@ -604,7 +604,9 @@ impl Replica {
         let Some(leadership) = self.leadership.as_mut().filter(|_| is_due) else { return };
         let is_idle = leadership.record_clock_check(self.raft.status().last.index);
         let store = self.has_applied_term().then_some(&self.store);
-        if let Some(offset) = self.clock.check(now, &self.raft, store, is_idle) {
+        let offset = self.clock.check(now, &self.raft, store, is_idle);
+        let stored = store.is_none().then(|| self.store.wall_offset());
+        if let Some(offset) = offset.or_else(|| self.clock.early_correction(now, &self.raft, stored?)) {
             self.propose_internal(now, &commands::new_wall_offset(offset));
         }
     }

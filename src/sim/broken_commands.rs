@@ -148,8 +148,14 @@ impl World {
 
     /// Whether the right state must win. With changes of the membership, a wrong node can be a majority.
     pub(crate) fn must_end_right(&self) -> bool {
+        // `SCRIPT FLUSH` removes what distinguishes the changed stores, so they can form a majority, too.
+        let may_agree = 2 * self.broken.changed.len() > self.machines.len()
+            && self.oracle.successful_commands().contains("script|flush");
         self.broken.changed.is_empty()
-            || !self.broken.may_be_wrong && !self.settings.changes_members() && self.settings.nodes > 1
+            || !self.broken.may_be_wrong
+                && !may_agree
+                && !self.settings.changes_members()
+                && self.settings.nodes > 1
     }
 
     /// C21: checks that an alarm has a reason.

@@ -448,7 +448,8 @@ mod tests {
     fn a_new_leader_whose_time_is_far_behind_corrects_the_offset_at_once() {
         for (wall, correction) in [(2_000, None), (6_000, None), (9_000, Some(4_000))] {
             let (mut clock, wall) = (clock(false), WallClock(wall));
-            let (raft, monotonic) = elect(&mut clock, ClockReading { wall, ..reading(1, 5_000) });
+            let (raft, monotonic) = elect(&mut clock, reading(1, 5_000));
+            clock.walls.values_mut().for_each(|it| *it = (monotonic, wall));
             let offset = clock.early_correction(Now { monotonic, wall }, &raft, WallOffset::default());
             assert_eq!(offset.map(|it| it.milliseconds), correction);
         }

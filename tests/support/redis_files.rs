@@ -140,9 +140,12 @@ pub fn expected(path: &Path) -> Json {
             let entries = stream["entries"].as_array().expect("a list").len();
             stream.entry("entries_added").or_insert_with(|| json!(entries));
             stream.entry("max_deleted_id").or_insert_with(|| json!("0-0"));
+            let last_id = stream["last_id"].clone();
             let groups = stream["groups"].as_array_mut().expect("a list");
             groups.iter_mut().for_each(|group| {
-                group.as_object_mut().expect("a map").entry("entries_read").or_insert(Json::Null);
+                // Redis derives it for a group that has read everything.
+                let read = json!((group["last_id"] == last_id).then_some(entries));
+                group.as_object_mut().expect("a map").entry("entries_read").or_insert(read);
             });
             let consumers =
                 groups.iter_mut().flat_map(|group| group["consumers"].as_array_mut().expect("a list"));

@@ -162,6 +162,7 @@ def in_temporary_directory(options: argparse.Namespace,
     # 1,000 connections need more file descriptors than the default limit. Servers inherit it.
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    options.machine = usage.Machine()
     progress = Progress()
     folder = options.dir or (
         hardware.folder_in_memory() if options.section in SIMULATED else DIRECTORY)
@@ -185,7 +186,7 @@ def method(options: argparse.Namespace, pace: Optional[rounds.Pace], versions: s
     """Describes a run that has just ended."""
     versions = versions or subprocess.check_output(
         [build.BINARY, "--version"], text=True).strip() + "."
-    return "%s %s" % (versions, pages.method(usage.machine(), pace, options.options))
+    return "%s %s" % (versions, pages.method(options.machine.describe(), pace, options.options))
 
 
 def save(results: Results, options: argparse.Namespace) -> None:

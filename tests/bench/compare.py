@@ -10,7 +10,7 @@ from clients.install import NotAvailable
 from developer import build
 from developer.command_options import UsageError
 
-from . import build_size, install, loads, open_loop, rounds, usage, variants
+from . import build_size, install, loads, open_loop, rounds, variants
 from .progress import Progress
 from .results import Results
 from .systems.etcd import PROGRAM as ETCD
@@ -98,7 +98,7 @@ def systems_for(cells: Sequence[variants.Cell], options: argparse.Namespace, hom
 def measure(options: argparse.Namespace, home: str, progress: Progress,
             wrap: Wrap = lambda program: program) -> Results:
     """Starts the systems, measures them, and stops them."""
-    pace, results = pace_of(options), Results(machine=usage.machine())
+    pace, results = pace_of(options), Results()
     results.settings = {"rounds": pace.rounds, "seconds": pace.seconds,
                         "node_options": options.options, "other_build": options.other_build,
                         "taken": time.strftime("%Y-%m-%d %H:%M")}
@@ -114,4 +114,5 @@ def measure(options: argparse.Namespace, home: str, progress: Progress,
         if not options.only:
             open_loop.run(build.BINARY, started, pace, results, progress)
             run.restart()
+    results.machine = options.machine.describe()
     return results

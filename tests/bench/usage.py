@@ -4,13 +4,15 @@ import contextlib
 import glob
 import os
 import time
-from typing import Dict, Iterable, List, Optional, Tuple
+from typing import Dict, Iterable, List, Optional
 
 TICKS = os.sysconf("SC_CLK_TCK")
 # The unit of /proc/diskstats, whatever the sector size of the disk is.
 SECTOR_BYTES = 512
 # How long to measure the load of other processes.
 PAUSE = 1.0
+# Columns of /proc/stat: idle or waiting for disks, and taken by other virtual machines.
+IDLE, STEAL = slice(3, 5), slice(7, 8)
 
 
 def cpu_seconds(pids: Iterable[int]) -> float:
@@ -81,29 +83,40 @@ def _number(path: str, name: str) -> int:
     return 0
 
 
-def machine() -> Dict[str, object]:
-    """A description of the machine."""
-    with open("/proc/cpuinfo", encoding="utf-8", errors="replace") as info:
-        models = [line.partition(":")[2].strip() for line in info if line.startswith("model name")]
-    return {
-        "cpu": models[0] if models else os.uname().machine,
-        "cores": len(os.sched_getaffinity(0)),
-        "memory_bytes": os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"),
-        "kernel": "%s %s" % (os.uname().sysname, os.uname().release),
-        "busy_before": busy_share(PAUSE),
-    }
+class Machine:
+    """Observes the machine during a run, which begins when this is created."""
+
+    def __init__(self) -> None:
+        self._busy_before = busy_share(PAUSE)
+        self._ticks = _processor_ticks()
+
+    def describe(self) -> Dict[str, object]:
+        with open("/proc/cpuinfo", encoding="utf-8", errors="replace") as info:
+            models = [line.partition(":")[2].strip() for line in info
+                      if line.startswith("model name")]
+        return {
+            "cpu": models[0] if models else os.uname().machine,
+            "cores": len(os.sched_getaffinity(0)),
+            "memory_bytes": os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"),
+            "kernel": "%s %s" % (os.uname().sysname, os.uname().release),
+            "busy_before": self._busy_before,
+            "steal": _share_since(self._ticks, STEAL),
+        }
 
 
 def busy_share(seconds: float) -> float:
     """The fraction of all cores that other processes and virtual machines use during this time."""
-    idle, whole = _processor_ticks()
+    before = _processor_ticks()
     time.sleep(seconds)
-    idle_after, whole_after = _processor_ticks()
-    return 1.0 - (idle_after - idle) / max(whole_after - whole, 1)
+    return 1.0 - _share_since(before, IDLE)
 
 
-def _processor_ticks() -> Tuple[int, int]:
-    """Idle ticks (with waiting for disks) and all ticks of all cores since the start."""
+def _share_since(before: List[int], columns: slice) -> float:
+    now = _processor_ticks()
+    return (sum(now[columns]) - sum(before[columns])) / max(sum(now) - sum(before), 1)
+
+
+def _processor_ticks() -> List[int]:
+    """The ticks of all cores since boot, by their use."""
     with open("/proc/stat", encoding="ascii") as stat:
-        ticks = [int(field) for field in stat.readline().split()[1:9]]
-    return ticks[3] + ticks[4], sum(ticks)
+        return [int(field) for field in stat.readline().split()[1:9]]

@@ -13,7 +13,7 @@ from cluster.ports import HOST
 from cluster.resp import Connection, ReplyError
 from developer import build, interruption
 
-from .. import rounds, usage
+from .. import rounds
 from ..drivers.outcome import LoadFailed
 from ..latency import hardware
 from ..latency import measure as latency
@@ -127,7 +127,7 @@ def order(cells: List[Cell], count: int) -> List[Cell]:
 def measure(options: argparse.Namespace, home: str, progress: Progress) -> LatencyResults:
     cells, usual = plan.cells(options), QUICK if options.quick else FULL
     pace = rounds.Pace(options.rounds or usual.rounds, options.seconds or usual.seconds)
-    results = LatencyResults(method(usage.machine(), pace, options.options))
+    results = LatencyResults()
     progress.expect(len(order(cells, pace.rounds)))
     for profile in dict.fromkeys(cell.profile for cell in cells):
         results.round_trip_ms[profile.name] = hardware.measure_round_trip_ms(profile)
@@ -153,4 +153,5 @@ def measure(options: argparse.Namespace, home: str, progress: Progress) -> Laten
         versions = [system.version() for system in systems.values()]
         results.versions = list(dict.fromkeys([*results.versions, *versions]))
         shutil.rmtree(folder)
+    results.method = method(options.machine.describe(), pace, options.options)
     return results

@@ -10,7 +10,6 @@ from typing import Dict, List, Tuple
 
 from developer import build, servers
 
-from .. import usage
 from ..drivers.outcome import LoadFailed, run_all
 from ..progress import Progress
 from ..report.pages import method
@@ -141,7 +140,7 @@ def run_rounds(systems: Dict[Cell, DelayedSystem], pace: Pace, results: LatencyR
 def measure(options: argparse.Namespace, home: str, progress: Progress) -> LatencyResults:
     cells, usual = plan.cells(options), plan.QUICK if options.quick else plan.FULL
     pace = Pace(options.rounds or usual.rounds, options.seconds or usual.seconds)
-    results = LatencyResults(method(usage.machine(), pace, options.options))
+    results = LatencyResults()
     progress.expect(len(cells) * pace.rounds)
     for profile in dict.fromkeys(cell.profile for cell in cells):
         results.round_trip_ms[profile.name] = hardware.measure_round_trip_ms(profile)
@@ -151,4 +150,5 @@ def measure(options: argparse.Namespace, home: str, progress: Progress) -> Laten
             selected = [cell for cell in cells if cell.profile == profile]
             run_rounds(start(selected, options, folder, results, stack), pace, results, progress)
         shutil.rmtree(folder)
+    results.method = method(options.machine.describe(), pace, options.options)
     return results

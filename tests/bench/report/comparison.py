@@ -1,6 +1,6 @@
 """The tables of a comparison: results for each load, and resources of each system."""
 
-from typing import List, Optional
+from typing import Any, Dict, List, Optional
 
 from .. import open_loop
 from ..bare_disk import RECORD_BYTES
@@ -14,6 +14,8 @@ from .table import Table, figure, mebibytes, milliseconds, rate, ratio
 REASON_MAX = 150
 # If other processes use more than this fraction of the cores, the results are marked.
 BUSY_MAX = 0.1
+# The same for other virtual machines. They stop a core for milliseconds, so less is noticeable.
+STEAL_MAX = 0.02
 SPREAD_NOTE = "± is the largest distance of a round from the median."
 
 
@@ -88,18 +90,26 @@ def tables(results: Results) -> List[Table]:
     return [table for table in made if table.rows]
 
 
+def disturbances(machine: Dict[str, Any]) -> List[str]:
+    """What makes the results of a run unreliable."""
+    found = []
+    if machine["busy_before"] > BUSY_MAX:
+        found.append("Other programs were using the CPU just before the run.")
+    # Results saved by earlier releases lack this.
+    if machine.get("steal", 0.0) > STEAL_MAX:
+        found.append("Other virtual machines took %.0f %% of the CPU time in this run."
+                     % (100 * machine["steal"]))
+    return found
+
+
 def notes(results: Results) -> List[str]:
     """Notes about the conditions of the measurement."""
     machine, settings = results.machine, results.settings
-    lines = [
-        "%s, cores: %s; medians of %s interleaved rounds of %s s; other programs used %.0f %% "
-        "of the CPU before." % (
-            machine["cpu"], machine["cores"], settings["rounds"],
-            settings["seconds"], 100.0 * machine["busy_before"])]
+    lines = ["%s, cores: %s; medians of %s interleaved rounds of %s s." % (
+        machine["cpu"], machine["cores"], settings["rounds"], settings["seconds"])]
     if settings["rounds"] > 1:
         lines.append(SPREAD_NOTE)
-    if machine["busy_before"] > BUSY_MAX:
-        lines.append("Other programs were using the CPU, so these results are unreliable.")
+    lines += disturbances(machine)
     bare = results.bare_disk_p50()
     if bare is not None:
         lines.append("A write of %d bytes and fdatasync on the same disk takes %.3f ms (p50), or"

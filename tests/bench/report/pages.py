@@ -9,12 +9,12 @@ from ..rounds import Pace
 from ..systems.system import Route
 from ..variants import BY_NAME, OTHER_BUILD
 from . import documents
-from .comparison import BUSY_MAX, SPREAD_NOTE
+from .comparison import SPREAD_NOTE, disturbances
 from .table import Table, figure, mebibytes, rate, spread
 
 
 def method(machine: Dict[str, Any], pace: Optional[Pace], node_options: Sequence[str]) -> str:
-    """Describes a run. `machine` is from `usage.machine`."""
+    """Describes a run. `machine` is from `usage.Machine`."""
     text = f"{machine['cpu']}, cores: {machine['cores']}; "
     if pace is None:
         text += "one run."
@@ -24,9 +24,7 @@ def method(machine: Dict[str, Any], pace: Optional[Pace], node_options: Sequence
         text += f"medians of {pace.rounds} alternating rounds of {pace.seconds:g} s. {SPREAD_NOTE}"
     if node_options:
         text += f" The nodes had the options {' '.join(node_options)}."
-    if machine["busy_before"] > BUSY_MAX:
-        text += " Other programs were using the CPU."
-    return text
+    return " ".join([text, *disturbances(machine)])
 
 
 def versions(results: Results) -> str:

@@ -4,9 +4,10 @@ import os
 import sys
 import tempfile
 import unittest
+from unittest import mock
 from xml.etree import ElementTree
 
-from bench import bench_command, compare, loads, scaling, variants
+from bench import bench_command, compare, loads, scaling, usage, variants
 from bench.measurement import Measurement, Sample
 from bench.report import comparison, documents, pages, picture, targets
 from bench.results import Footprint, Results
@@ -161,6 +162,17 @@ class Pages(unittest.TestCase):
         found.cells[loads.SET.name, "quorate"] = measurement(sample(210), sample(150), sample(200))
         found.cells[loads.GET.name, "quorate"] = measurement(sample(300))
         self.assertEqual(pages.comparison(found)[0].rows[0][1:3], ("200 ±25%", "300"))
+
+    def test_steal_time_during_a_run_is_reported(self):
+        found = results()
+        note = "Other virtual machines took 8 % of the CPU time in this run."
+        self.assertEqual(comparison.disturbances(found.machine), [])
+        ticks = [[0, 0, 0, 100, 0, 0, 0, 500], [92, 0, 0, 100, 0, 0, 0, 508]]
+        with mock.patch.object(usage, "busy_share", return_value=0.0), \
+                mock.patch.object(usage, "_processor_ticks", side_effect=ticks):
+            found.machine = usage.Machine().describe()
+        self.assertIn(note, comparison.notes(found))
+        self.assertIn(note, pages.method(found.machine, None, []))
 
     def test_the_documentation_contains_the_marks(self):
         for name, page in documents.PAGES.items():

@@ -91,9 +91,13 @@ class Node:
             text = last_line.partition(" ")[2].replace(str(self.folder), "")
             raise NodeFailed(f"has ended: {text}")
 
-    def has_reloaded(self) -> bool:
+    def last_start(self) -> int:
+        """The position in its log at which it has last begun to accept clients."""
+        return max(self.log.read_bytes().rfind(b"listening for clients at"), 0)
+
+    def has_reloaded(self, since: int) -> bool:
         """Whether it has closed its connections to load a snapshot for which it had no memory."""
-        return "to load the leader's snapshot in place" in self.log.read_text(errors="replace")
+        return b"to load the leader's snapshot in place" in self.log.read_bytes()[since:]
 
     def ask(self, *words: object) -> object:
         with Connection((HOST, self.port), WAIT_SECONDS) as connection:
@@ -166,10 +170,11 @@ class Nodes:
     def begin_snapshots(self) -> None:
         """etcd has no command for it."""
         for node in self.all if self.program.name != ETCD else ():
+            start = node.last_start()
             try:
                 node.ask("BGSAVE", "SCHEDULE")
             except (OSError, ReplyError) as error:
-                if isinstance(error, ConnectionError) and node.has_reloaded():
+                if isinstance(error, ConnectionError) and node.has_reloaded(start):
                     self.await_ready(node)
                 elif "in progress" not in str(error):
                     raise NodeFailed(f"takes no snapshot: {error}") from error

@@ -28,7 +28,8 @@ def check_archive(folder: str) -> None:
     for name in DOCUMENTATION:
         expect_true(name, os.path.isfile(os.path.join(documentation, name)))
     program = os.path.join(folder, "bin", "quorate")
-    expect_true("it is small", os.path.getsize(program) < BYTES_MAX)
+    size = os.path.getsize(program)
+    expect_true(f"its {size:,} bytes are fewer than {BYTES_MAX:,}", size < BYTES_MAX)
     headers = run("readelf", "--program-headers", "--dynamic", program)
     expect_true("it needs no interpreter and no libraries",
                 "INTERP" not in headers and "(NEEDED)" not in headers)

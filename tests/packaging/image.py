@@ -49,6 +49,7 @@ class Podman:
     def __init__(self, folder: str):
         system_package("podman", "podman")
         system_package("runc", "runc")
+        system_package("procps", "pgrep")
         system_package("iptables", "iptables")
         # Containers find each other by their names.
         system_package("netavark aardvark-dns", "/usr/lib/podman/aardvark-dns")
@@ -71,6 +72,9 @@ class Podman:
 
     def __exit__(self, *words: Any) -> None:
         self.run("podman", "rm", "--all", "--force")
+        # Helpers of the containers clean up in the background, and create files in the folder.
+        wait_for(lambda: run("sh", "-c", '! pgrep --full --list-full "$FOLDER"',
+                             env=dict(os.environ, FOLDER=self.folder)))
         self._network.__exit__(*words)
 
     def run(self, *words: str) -> str:

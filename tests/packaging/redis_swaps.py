@@ -119,7 +119,9 @@ def check_scripts(service: Service) -> None:
     service.start(OURS)
     service.ask(*WRITES)
     for backup, restore in zip(BACKUPS, RESTORES):
-        service.shell(f"rm -f backup.rdb\n{backup}\ncli flushall\n{restore}")
+        # With appendonly, a copy of the last save does not replace later writes, as in Redis.
+        save = "cli save" if service.options and "nosave" in restore else ""
+        service.shell(f"rm -f backup.rdb\n{backup}\ncli flushall\n{save}\n{restore}")
         wait_for(lambda: service.shell("cli dbsize"))
         service.check_and_write()
 

@@ -79,6 +79,7 @@ impl ShardPort {
     }
 
     /// Whether this node leads, and has sent an operation to another shard that has not replied yet.
+    #[doc(hidden)]
     pub fn awaits_reply(&self) -> bool {
         self.leader.as_ref().is_some_and(|leader| leader.contacts.awaits_reply())
     }

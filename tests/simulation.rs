@@ -131,6 +131,8 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(1_372, None);
     // All nodes crash before a leader whose time is behind has committed its first entry.
     run_clean(11_211, None);
+    // The only snapshot is from before the damaged nodes were added.
+    run_clean(11_975, None);
     let seeds = [
         2_156, // A new shard knows only replaced nodes.
         2_180, // A removed shard calls replaced nodes.

@@ -124,11 +124,15 @@ impl Group {
 
     /// Handles a message of another node, or of this one.
     pub(crate) fn receive_repair(&mut self, now: Instant, from: NodeId, message: RepairMessage) {
-        let election_timeout = self.integrity.election_timeout;
+        let (election_timeout, own_id) = (self.integrity.election_timeout, self.id());
         match message {
             RepairMessage::Request(outline, lost_end) => {
                 let (repair, new) = (&mut self.log_repair, lost_end.map(|end| (end, now + election_timeout)));
                 repair.needed_by_others = repair.needed_by_others.max(new);
+                // The log of this node may end before the entry that added the damaged one.
+                if new.is_some() && from != own_id && !repair.peers.contains(&from) {
+                    repair.peers.push(from);
+                }
                 // A leader sends the entries by itself, to the nodes that can have it as their leader.
                 if self.replica.status().leader.is_none() && repair.reading.insert(from) {
                     self.log_requests.push_back(LogRequest::ReadFragment(from, outline));

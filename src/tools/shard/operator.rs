@@ -17,7 +17,7 @@ use super::progress::{Progress, note};
 use super::requests::{POLL_INTERVAL, change, failed, failure_of, repeat};
 use super::survey::Survey;
 
-const AFTER_TIMEOUT: &str = "The shards keep trying. Run this command again to wait for them; \
+const AFTER_TIMEOUT: &str = "Moves that have begun continue. Run this command again to finish; \
 'quorate shard cancel' ends the moves, and 'quorate shard forget' removes a shard that is lost for good";
 
 /// The shards, and how long to wait for them.

@@ -208,6 +208,13 @@ impl World {
         };
         members.iter().all(|at| state(at).is_some() && state(at) == state(&members[0]))
     }
+
+    /// Counts a run in which L11 has accepted a wrong state.
+    pub(crate) fn excuse_wrong_state(&mut self, nodes: &[usize]) {
+        if !self.must_end_right() && self.members_among(nodes).iter().any(|at| !self.has_right_state(*at)) {
+            self.coverage.excuse(Excuse::WrongDataWins);
+        }
+    }
 }
 
 /// Injects bugs into a report that arrives at a node. Returns whether the node handles the message.

@@ -55,6 +55,8 @@ named! {
     ShardStranded = "shard-stranded",
     /// An administrator sends `SHARD.RESUME`.
     SlotsResumed = "slots-resumed",
+    /// The nodes end with equal, wrong data, because most of them had it, or an administrator has chosen it.
+    WrongDataWins = "wrong-data-wins",
 }
 
 impl Excuse {
@@ -81,6 +83,7 @@ impl Excuse {
                 "A node does not start if damage hides who it is, or where its log has ended."
             }
             Excuse::DisputedData => "Nodes whose data differs wait if neither has a majority.",
+            Excuse::WrongDataWins => "The data of a majority, or of the node that you choose, always wins.",
             Excuse::UndecidedEntry => {
                 "An entry that no voter can execute waits if a client may have got its reply."
             }
@@ -99,7 +102,7 @@ impl Excuse {
             Excuse::InexactTime => {
                 "The nodes share a cluster time, which advances with the leader's monotonic clock"
             }
-            Excuse::OlderVersion => "These protections are complete from cluster version 8 on.",
+            Excuse::OlderVersion => "The protections on this page need cluster version 8 to be complete.",
             Excuse::ReleaseTooOld => "A node whose release does not support the cluster's version stays out.",
         }
     }

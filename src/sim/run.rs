@@ -148,6 +148,7 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
         }
     }
     *recovery_time = world.now - stopped_at;
+    world.excuse_wrong_state(&majority);
     check_recovered_cluster(world, &majority)
 }
 

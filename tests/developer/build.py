@@ -17,6 +17,10 @@ PROGRAMS = (BINARY, SIMULATOR, FLOOR)
 LAUNCHER = os.path.join(REPOSITORY, "bin", "3700kvstore")
 # Some users have CARGO_TARGET_DIR in their environment, but the programs are needed here.
 CARGO_BUILD = ["cargo", "build", "--locked", "--target-dir", "target"]
+# What shortens the build of a profile, and has no place in Cargo.toml: huge pages for the
+# compiler's memory, and less inlining. Variables that the user has set win.
+FASTER_BUILD = {"cluster": {"MALLOC_CONF": "thp:always,metadata_thp:always",
+                            "CARGO_BUILD_RUSTFLAGS": "-Cllvm-args=-inline-threshold=75"}}
 
 
 def _sources() -> Iterator[str]:
@@ -37,9 +41,10 @@ def is_outdated(programs: Sequence[str]) -> bool:
     return any(os.path.getmtime(path) > built for path in _sources() if os.path.exists(path))
 
 
-def _run_cargo(options: List[str], programs: Sequence[str]) -> int:
+def _run_cargo(options: List[str], programs: Sequence[str], **variables: str) -> int:
     try:
-        status = subprocess.call(CARGO_BUILD + options, cwd=REPOSITORY, stdout=sys.stderr)
+        status = subprocess.call(CARGO_BUILD + options, cwd=REPOSITORY, stdout=sys.stderr,
+                                 env={**variables, **os.environ})
     except FileNotFoundError:
         print("run.py: cargo is not installed (https://rustup.rs)", file=sys.stderr)
         return 1
@@ -75,4 +80,4 @@ def build_profile_if_needed(profile: str, notice: str) -> int:
         return 0
     print(notice, file=sys.stderr)
     options = ["--profile", profile, "--package", "quorate", "--no-default-features"]
-    return _run_cargo(options, [binary_of(profile)])
+    return _run_cargo(options, [binary_of(profile)], **FASTER_BUILD.get(profile, {}))

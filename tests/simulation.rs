@@ -106,7 +106,8 @@ fn shards_recover_from_crashes() {
 fn many_seeds_violate_no_invariant() {
     let sum = run_all(number("QUORATE_SEEDS").unwrap_or(5_000), None);
     println!("{sum:#?}");
-    assert_eq!(sum.sometimes.missing(), [""; 0], "these situations never occurred");
+    let only_in_violations = ["client histories too complex to check"];
+    assert_eq!(sum.sometimes.missing(), only_in_violations, "these situations never occurred");
 }
 
 #[test]

@@ -179,6 +179,18 @@ fn only_maxmemory_evicts_whatever_the_capacities_are() {
 }
 
 #[test]
+fn the_etcd_history_leaves_small_disks_to_the_keys() {
+    let mut leader = Leader::new();
+    leader.replica.update_room(1 << 30);
+    leader.execute(&["set", "a", &"x".repeat(7_500_000)]);
+    let mebibytes = [0, 8, 32, 1_024].map(|disks| {
+        leader.replica.set_disk_capacity(disks << 20);
+        leader.replica.store().room().history_bytes_max() >> 20
+    });
+    assert_eq!(mebibytes, [128, 4, 28, 128]);
+}
+
+#[test]
 fn one_entry_of_version_7_leaves_spare_memory_to_the_other_consumers() {
     let mut leader = Leader::in_version(Rule::EntryRooms.since());
     let mebibytes = [1 << 30, 16 << 30].map(|total| {

@@ -219,6 +219,15 @@ impl Room {
         limit(self.either(Shares::replies, |free| free / ACCUMULATED_DIVISOR), usual)
     }
 
+    /// Lowers the limit for the history of the etcd API in a room from [`Room::from_pool`].
+    #[must_use]
+    pub fn with_history_up_to(mut self, bytes: usize) -> Room {
+        if let Memory::Pool { .. } = self.memory {
+            self.etcd_history = Units(self.etcd_history.0.min(Units::of(bytes as u64).0));
+        }
+        self
+    }
+
     /// The limit for the history of the etcd API, in bytes.
     pub fn history_bytes_max(self) -> usize {
         let bytes = to_usize(self.etcd_history.bytes()).max(HISTORY_BYTES_MIN);

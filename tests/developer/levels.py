@@ -64,6 +64,8 @@ ON_REQUEST = [
     "compare --first 0 --seeds 30", "compare --seeds 20",
     # A cache on shared disks is upgraded while a node of release 0.5.0 leads.
     "compare --first 46 --seeds 1",
+    # The history of etcd and its keys compete for small disks.
+    "compare --first 2082352939 --seeds 1",
     # Only a build with assertions can be stopped in each step of a move.
     "shards resize --program target/checked/quorate",
 ]

@@ -303,7 +303,9 @@ impl Replica {
             ((bytes + own) as u64 + self.store.charged_bytes()).saturating_sub(keys)
         });
         if let Some(free) = limits.entry_bytes.filter(|_| self.version().has(Rule::MemoryPool)) {
-            return Room::from_pool(&self.store, free.bytes, limits.entry_growth.max(growth_min), allowed);
+            // Snapshots contain the history, so it would take the space of the keys on the disks.
+            return Room::from_pool(&self.store, free.bytes, limits.entry_growth.max(growth_min), allowed)
+                .with_history_up_to(limits.disk_bytes.unwrap_or(usize::MAX));
         }
         let budget = Budget::new(bounds.total.map_or(0, |total| total.bytes as u64)).with_keys(keys);
         let survivable = budget.survivable_keys(self.memory_limit().bytes);

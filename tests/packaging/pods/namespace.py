@@ -96,6 +96,11 @@ class Namespace:
     def roll_back(self, revision: int) -> None:
         self.run(f"helm rollback {self.release} {revision} {HELM_WAIT}")
 
+    def roll_back_crashing_pod(self, revision: int) -> None:
+        """With `--wait`, Helm 4 fails if it still sees the pod that the rollback replaces."""
+        self.run(f"helm rollback {self.release} {revision}")
+        self.run(f"kubectl rollout status statefulset/{self.prefix} --timeout {SECONDS_MAX}s")
+
     def uninstall(self) -> None:
         self.run(f"helm uninstall {self.release}")
 

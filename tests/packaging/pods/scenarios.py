@@ -95,7 +95,7 @@ def upgrade(namespace: Namespace) -> None:
         namespace.begin("settings.nonsense=1 skipUpgradeChecks=true")
         namespace.await_log(namespace.pod(2), "QUORATE_NONSENSE")
         writer.await_writes()
-        namespace.roll_back(1)
+        namespace.roll_back_crashing_pod(1)
         expect("old pods", len(set(namespace.ready_pods().values()) & set(after.values())), 2)
         expect_majority_kept(writer)
 

@@ -106,6 +106,8 @@ class Rendered(Namespace):
     def roll_back(self, revision: int) -> None:
         self._change(self._history[revision - 1])
 
+    roll_back_crashing_pod = roll_back
+
     def uninstall(self) -> None:
         self.run(f"{self._render(self._history[-1])} | kubectl delete --ignore-not-found -f -")
         self._history.clear()

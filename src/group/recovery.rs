@@ -244,15 +244,25 @@ impl<D: Disk> Storage<D> {
     /// # Errors
     ///
     /// If the files cannot be read again.
-    pub fn apply_all_except(
+    pub fn apply_all_except(&mut self, left_out: BTreeSet<Index>) -> Result<Vec<FailedEntry>, StorageError> {
+        self.apply_all_within(None, left_out)
+    }
+
+    /// Like [`Storage::apply_all_except`], and defragments the store if gaps fill the measured memory.
+    ///
+    /// # Errors
+    ///
+    /// If the files cannot be read again.
+    pub fn apply_all_within(
         &mut self,
+        memory: Option<MeasureMemory>,
         mut left_out: BTreeSet<Index>,
     ) -> Result<Vec<FailedEntry>, StorageError> {
         let Recovered { start, entries, applied, membership, snapshot, .. } = &mut self.recovered;
         let (last, mut failures) = (Index(start.index.0 + entries.len() as u64), Vec::new());
         left_out.extend(entries.drain(..).filter_map(|entry| skipped_by(&entry)));
         let journal = &mut self.findings.journal;
-        let mut plan = Plan { snapshot: *start, applied: last, last, left_out, memory: None };
+        let mut plan = Plan { snapshot: *start, applied: last, last, left_out, memory };
         let mut state =
             ReplicatedState { store: std::mem::take(&mut self.store), membership: membership.take() };
         loop {

@@ -9,13 +9,13 @@ use quorate_commands as commands;
 use quorate_commands::Update;
 use quorate_raft::{Entry, Index, Membership, Payload, Position};
 use quorate_replica::journal::Journal;
-use quorate_replica::{Skip, describe, execute_entry, hold_store};
+use quorate_replica::{Headroom, Skip, describe, execute_entry, hold_store};
 use quorate_storage::disk::Disk;
 use quorate_storage::wal::{ReadError, Writer};
-use quorate_store::Defragmentation;
+use quorate_store::{Defragmentation, Room, Store};
 
 use crate::recovery::ReplicatedState;
-use crate::resources::gauge::{Gauge, MeasureMemory};
+use crate::resources::gauge::{Gauge, MeasureMemory, Task};
 
 /// Maximum size of the log entries that are read at a time, in bytes.
 const REPLAY_BYTES: usize = 256 << 10;
@@ -65,6 +65,47 @@ pub(crate) struct Replay {
     pub(crate) bytes: u64,
     /// The entry that has ended the replay.
     pub(crate) failure: Option<FailedEntry>,
+    gaps: Gaps,
+}
+
+/// Defragments the store when a running node would.
+#[derive(Default)]
+struct Gaps {
+    source: Option<MeasureMemory>,
+    gauge: Gauge,
+    pool: Pool,
+    headroom: Headroom,
+    now: Instant,
+}
+
+impl Gaps {
+    /// `awaited`: see [`Gauge::set_awaited`].
+    fn close(&mut self, store: &mut Store, awaited: Option<usize>) {
+        let Gaps { source: Some(source), gauge, pool, headroom, now } = self else { return };
+        while store.databases_mut().free_garbage() {}
+        hold_store(pool, store);
+        gauge.set_awaited(awaited);
+        // After a defragmentation, the gauge accepts what remains.
+        loop {
+            gauge.measure(*now, pool, *source);
+            gauge.judge(*now, pool, || None);
+            if gauge.task() != Some(Task::Defragmentation) {
+                break;
+            }
+            let mut progress = Defragmentation::default();
+            while progress.step(store.databases_mut()) {}
+            gauge.end_defragmentation();
+        }
+        *headroom = gauge.headroom(pool);
+        headroom.grant(awaited.unwrap_or(0));
+    }
+
+    /// Frees the memory that the next entry may use.
+    fn make_room(&mut self, store: &mut Store, room: Room) {
+        if let Some(bytes) = self.headroom.uncovered_bytes(store, room) {
+            self.close(store, Some(bytes));
+        }
+    }
 }
 
 /// Finds all `_skip` entries in the log. The skipped entries may end the process, so they must be known
@@ -89,14 +130,16 @@ impl Replay {
         journal: &mut Journal,
     ) -> Result<Replay, ReadError> {
         let (commands, entries) = (Vec::new(), Vec::new());
-        let mut replay = Replay { state, applied: plan.snapshot, commands, entries, bytes: 0, failure: None };
+        let gaps = Gaps { source: plan.memory, ..Gaps::default() };
+        let mut replay =
+            Replay { state, applied: plan.snapshot, commands, entries, bytes: 0, failure: None, gaps };
         // No client waits for these entries. With any id, blocked readers do not get a reply each.
         replay.state.store.blocked_mut().keep_replies_of(u16::MAX);
         let mut next = plan.snapshot.index.next();
-        let (mut gauge, mut pool) = (Gauge::default(), Pool::default());
         while next <= plan.last && replay.failure.is_none() {
-            if let Some(source) = plan.memory.filter(|_| next <= plan.applied) {
-                replay.close_gaps(&mut gauge, &mut pool, source);
+            if next <= plan.applied {
+                replay.gaps.now = Instant(replay.bytes / BYTES_PER_MICROSECOND);
+                replay.gaps.close(&mut replay.state.store, None);
             }
             for entry in writer.read(next, REPLAY_BYTES)?.entries {
                 replay.bytes += entry.size() as u64;
@@ -110,19 +153,6 @@ impl Replay {
         }
         replay.execute(journal);
         Ok(replay)
-    }
-
-    /// Defragments the store if a running node would.
-    fn close_gaps(&mut self, gauge: &mut Gauge, pool: &mut Pool, source: MeasureMemory) {
-        let (store, now) = (&mut self.state.store, Instant(self.bytes / BYTES_PER_MICROSECOND));
-        hold_store(pool, store);
-        gauge.measure(now, pool, source);
-        gauge.judge(now, pool, || None);
-        if gauge.task().is_some() {
-            let mut progress = Defragmentation::default();
-            while progress.step(store.databases_mut()) {}
-            gauge.end_defragmentation();
-        }
     }
 
     /// Applies the next entry. Short commands are collected, and executed together.
@@ -153,6 +183,7 @@ impl Replay {
             let store = &mut self.state.store;
             commands::prefetch(store, updates.iter().map(|(_, update)| update.commands));
             self.failure = updates.iter().find_map(|(index, update)| {
+                self.gaps.make_room(store, update.commands.room());
                 let cause = journal.begin_entry(*index).and_then(|()| execute_entry(store, update)).err()?;
                 Some(FailedEntry { index: *index, request: describe(update.commands), cause })
             });

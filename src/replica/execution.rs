@@ -146,6 +146,7 @@ impl Replica {
                 return true;
             }
             Decision::Wait => Ok(false),
+            Decision::Execute if !self.take_room(at.index, update.commands.room()) => Ok(false),
             Decision::Execute if !may_be_large && !self.shares_values() => Ok(true),
             Decision::Execute => contain(|| {
                 self.take_copies(update.commands)

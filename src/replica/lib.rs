@@ -78,7 +78,7 @@ use quorate_raft::{
 };
 use quorate_store::{BlockingEvent, ClusterTime, ClusterVersion, OutdatedKey, Rule, Store};
 pub use resources::{
-    Bottleneck, MemoryReport, NodeReport, Pressure, ReplicationLimits, Resource, hold_store,
+    Bottleneck, Headroom, MemoryReport, NodeReport, Pressure, ReplicationLimits, Resource, hold_store,
 };
 pub use skips::{Skip, Skips};
 pub use upgrade::UpgradeNote;

@@ -1,7 +1,9 @@
 //! Short requests that need more memory than the smallest voter has, or than `maxmemory` allows.
 
 use super::client::{Reply, command};
+use super::control_group::ControlGroup;
 use super::nodes::{Nodes, wait_until};
+use super::small_restarts::succeed_in_group;
 
 const ENDLESS: &str = "local text = ('x'):rep(50000) while true do redis.call('rpush', 'list', text) end";
 
@@ -40,6 +42,46 @@ fn all_nodes_refuse_what_does_not_fit_into_the_smallest_one() {
         followers.iter().all(|id| state(*id) == state(leader))
     });
     wait_until("there is room again", || client.run(&["COPY", "a", "new"]) == Reply::Integer(1));
+}
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_node_that_executes_an_entry_late_first_closes_its_gaps() {
+    let Some(group) = ControlGroup::new("late-entry", 256 << 20) else { return };
+    let nodes = Nodes::new("late-entry", 3).with(&["--snapshot-bytes", "1g"]).with_long_timeouts();
+    let mut nodes = nodes.on_disk("late-entry").started();
+    let (leader, followers) = nodes.roles();
+    let (mut client, late, value) = (nodes.client(leader), followers[0], "v".repeat(1_000));
+    nodes.kill(late);
+    nodes.set_prelude(&format!("echo $$ > {}", group.processes().display()));
+    nodes.restart(late);
+    let capacity = || nodes.info(leader, "memory_capacity").parse::<u64>().unwrap();
+    wait_until("the leader knows the small node", || (1..256 << 20).contains(&capacity()));
+    let keys: Vec<String> = (0..105_000).map(|key| key.to_string()).collect();
+    for keys in keys.chunks(500) {
+        let pairs = keys.iter().flat_map(|key| [key.as_str(), &value]);
+        let words: Vec<&str> = ["MSET"].into_iter().chain(pairs).collect();
+        wait_until("the keys are written", || client.run(&words) == Reply::ok());
+    }
+    let await_keys = |nodes: &Nodes, count| {
+        wait_until("the node has the keys", || nodes.client(late).run(&["DBSIZE"]) == Reply::Integer(count));
+    };
+    await_keys(&nodes, 105_000);
+    nodes.signal(late, "STOP");
+    let words: Vec<&str> = ["DEL"].into_iter().chain(keys.iter().step_by(2).map(String::as_str)).collect();
+    assert_eq!(client.run(&words), Reply::Integer(52_500));
+    // It uses all of its room, for which the frozen node has reported no gaps.
+    let script =
+        "local s = ('x'):rep(1e5) while true do redis.call('del', 'x') redis.call('rpush', 'l', s) end";
+    assert!(client.run(&["EVAL", script, "0"]).is_error("OOM"));
+    assert_eq!(client.run(&["SET", "last", "1"]), Reply::ok());
+    nodes.signal(late, "CONT");
+    await_keys(&nodes, 52_501);
+    nodes.kill(late);
+    nodes.restart(late);
+    await_keys(&nodes, 52_501);
+    (1..=3).for_each(|id| nodes.kill(id));
+    succeed_in_group(&nodes, &group, &format!("recover --id {late} --data d{late} --yes"));
 }
 
 #[test]

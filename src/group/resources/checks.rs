@@ -72,6 +72,7 @@ impl Group {
         let (replica, resources) = (&mut self.replica, &mut self.resources);
         let Resources { pool, gauge, source, .. } = resources;
         hold_store(pool, replica.store());
+        gauge.set_awaited(replica.awaited_bytes());
         gauge.measure(now, pool, |trims| source.map_or_else(|| measurement_of(read()), |it| it(trims)));
         let running = || {
             (replica.free_garbage().then_some(Task::Deletion))
@@ -83,6 +84,7 @@ impl Group {
             gauge.cancel_tasks();
             (Pressure::None, MemoryReport::nominal(pool.total()))
         };
+        replica.set_headroom(gauge.headroom(pool), pressure);
         self.has_new_requests |= std::mem::replace(&mut resources.pressure, pressure) > pressure;
         let tolerance = (pool.free() / 16).max(REPORTED_CHANGE_BYTES_MIN);
         if resources.own.memory.map_or(pool.total() < UNLIMITED, |last| last.differs(report, tolerance)) {

@@ -3,10 +3,12 @@
 //! What the accounts miss is at first *excess*, which a [`Task`] may free. If little is free meanwhile,
 //! writes wait, and then the execution. What remains when the tasks have ended is *overhead*. It lowers the
 //! capacity that this node reports, so the leader refuses growth or evicts keys.
+//!
+//! The execution also waits for the tasks if the next entry may use more than the [`Headroom`].
 
 use quorate_base::pool::{Account, PROGRAM_BYTES, Pool, SINGLE_BYTES_MIN, Unaccounted};
 use quorate_base::time::{Instant, Span};
-use quorate_replica::Pressure;
+use quorate_replica::{Headroom, Pressure};
 
 /// After this time, nothing waits for the tasks any more.
 const DEADLINE: Span = Span::milliseconds(10_000);
@@ -66,6 +68,7 @@ struct Reading {
     /// What the accounts held.
     accounted: usize,
     used: usize,
+    free: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -87,9 +90,23 @@ pub(crate) struct Gauge {
     /// The lowest excess since then, which the tasks could not free.
     kept_excess: usize,
     freeing: Option<Freeing>,
+    /// What the entry that waits may use.
+    awaited: Option<usize>,
 }
 
 impl Gauge {
+    /// Sets what an entry may use that has exceeded the headroom. A change makes a measurement due.
+    pub(crate) fn set_awaited(&mut self, bytes: Option<usize>) {
+        if std::mem::replace(&mut self.awaited, bytes) != bytes && bytes.is_some() {
+            self.last = None;
+        }
+    }
+
+    /// What entries can use until the next measurement.
+    pub(crate) fn headroom(&self, pool: &Pool) -> Headroom {
+        self.last.map_or_else(Headroom::default, |last| Headroom::new(pool, last.free))
+    }
+
     /// Measures if that is due, and updates the pool.
     pub(crate) fn measure(&mut self, now: Instant, pool: &mut Pool, source: impl Fn(bool) -> Measurement) {
         let change = |pool: &Pool| (pool.free() / 8).max(CHANGE_BYTES_MIN);
@@ -116,7 +133,7 @@ impl Gauge {
         let excess = used.saturating_sub(pool.explained() + overhead);
         let foreign = total.saturating_sub(used).saturating_sub(available);
         pool.set_measured(total, Unaccounted { overhead, excess, foreign });
-        self.last = Some(Reading { at, accounted: pool.accounted(), used });
+        self.last = Some(Reading { at, accounted: pool.accounted(), used, free: pool.free() });
         self.settled_use = self.settled_use.min(used);
         self.kept_excess = self.kept_excess.min(excess);
         excess
@@ -129,9 +146,13 @@ impl Gauge {
         pool: &mut Pool,
         running: impl FnOnce() -> Option<Task>,
     ) -> Pressure {
-        let task = if pool.held(Account::OldValues) > pool.limit(Account::OldValues) {
+        let lacks_room = self.awaited.is_some_and(|bytes| !self.headroom(pool).covers(bytes));
+        // A room leaves an eighth of the free memory, so less than that is not the cause of its lack.
+        let tolerated = pool.free() / if lacks_room { 8 } else { 2 };
+        let old_values = pool.held(Account::OldValues);
+        let task = if old_values > pool.limit(Account::OldValues) || lacks_room && old_values > tolerated {
             Task::Snapshot
-        } else if self.is_excess_large(pool) {
+        } else if self.is_excess_above(pool, tolerated) {
             running().unwrap_or(Task::Defragmentation)
         } else {
             self.freeing = None;
@@ -139,7 +160,7 @@ impl Gauge {
         };
         // The next entry may store a value of that size, however little is free.
         let pressure = match pool.free().saturating_sub(SINGLE_BYTES_MIN) {
-            0 => Pressure::PausesExecution,
+            free if free == 0 || lacks_room => Pressure::PausesExecution,
             free if free < pool.working_bytes() / 2 => Pressure::DelaysWrites,
             _ => Pressure::None,
         };
@@ -168,10 +189,10 @@ impl Gauge {
         self.freeing.take_if(|freeing| freeing.task != Task::Snapshot);
     }
 
-    /// Whether the excess threatens the node, and is worth copying all values.
-    fn is_excess_large(&self, pool: &Pool) -> bool {
+    /// Whether the excess is above this size, and is worth copying all values.
+    fn is_excess_above(&self, pool: &Pool, tolerated: usize) -> bool {
         let worthwhile = (pool.reserve() / 4).max(pool.held(Account::Keys) / 64);
-        pool.unaccounted().excess > (pool.free() / 2).max(self.kept_excess + worthwhile)
+        pool.unaccounted().excess > tolerated.max(self.kept_excess + worthwhile)
     }
 
     /// The task that must free memory.
@@ -251,6 +272,31 @@ mod tests {
         assert_eq!(node.turn(170, 244), (Pressure::PausesExecution, task));
         node.gauge.end_defragmentation();
         assert_eq!((node.turn(170, 180), node.capacity()), (CALM, 225));
+    }
+
+    #[test]
+    fn an_entry_waits_for_gaps_and_old_values_that_have_taken_its_room() {
+        for (old_values, task) in [(0, Task::Defragmentation), (50, Task::Snapshot)] {
+            let mut node = Node::default();
+            node.pool.hold(Account::OldValues, old_values * MIB);
+            node.gauge.set_awaited(Some(130 * MIB));
+            assert_eq!(node.turn(50, 104), CALM);
+            node.gauge.set_awaited(Some(165 * MIB));
+            assert_eq!(node.turn(50, 104), (Pressure::PausesExecution, Some(task)));
+            node.pool.hold(Account::OldValues, 0);
+            assert_eq!((node.turn(50, 80), node.capacity()), (CALM, 225));
+        }
+    }
+
+    #[test]
+    fn an_entry_does_not_wait_for_memory_that_no_task_frees() {
+        let mut node = Node::default();
+        node.gauge.set_awaited(Some(165 * MIB));
+        node.pool.hold(Account::RedisBuffers, 40 * MIB);
+        assert_eq!(node.turn(50, 104), CALM);
+        assert_eq!(node.turn(50, 124).0, Pressure::PausesExecution);
+        node.gauge.end_defragmentation();
+        assert_eq!([node.turn(50, 124), node.turn(50, 124)], [CALM; 2]);
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 mod admission;
 mod execution;
+mod headroom;
 mod limits;
 mod queue;
 mod released;
@@ -16,6 +17,7 @@ mod waiting;
 mod write_window;
 
 pub(crate) use admission::{Admission, WaitReason};
+pub use headroom::Headroom;
 pub use limits::Resource;
 use quorate_base::budget::Budget;
 use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_MAX};
@@ -28,6 +30,7 @@ pub use replication_limits::ReplicationLimits;
 pub use reports::{MemoryReport, NodeReport};
 
 use self::execution::Copies;
+use self::headroom::RoomCheck;
 use self::limits::{Limits, Usage, WAKING_BYTES};
 use self::queue::WriteQueue;
 use self::reports::Bounds;
@@ -79,6 +82,7 @@ pub(crate) struct Resources {
     bounds: Bounds,
     own: Option<OwnMemory>,
     copies: Copies,
+    room_check: RoomCheck,
     /// The memory limit in the configuration of this node. It applies until CONFIG SET changes it.
     configured: MemoryLimit,
     /// See [`Replica::delay_growth`].
@@ -98,6 +102,7 @@ impl Resources {
             bounds: Bounds::default(),
             own: None,
             copies: Copies::default(),
+            room_check: RoomCheck::default(),
             configured: MemoryLimit::default(),
             awaits_disk: false,
             full_at: None,

@@ -282,7 +282,8 @@ fn apply_rest(storage: &mut Storage<Directory>, skipped: &BTreeSet<Index>) -> Re
         }
         text += &format!("Log entry {index} is left out, as requested.\n");
     }
-    for failed in storage.apply_all_except(skipped.clone()).map_err(super::storage_failure)? {
+    let failures = storage.apply_all_within(Some(crate::process_info::measure_memory), skipped.clone());
+    for failed in failures.map_err(super::storage_failure)? {
         let FailedEntry { index: Index(index), request, cause } = failed;
         if cause == FATAL_ENTRY {
             let message = format!(

@@ -173,12 +173,12 @@ fn a_string_that_has_filled_a_node_can_be_read() {
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_full_node_copies_a_long_string_beside_an_unread_reply() {
-    for mebibytes in [9, 12, 15] {
+    for kibibytes in [9 << 10, (10 << 10) - 64, 12 << 10, 15 << 10] {
         let Some(group) = ControlGroup::new("unread-string", 64 << 20) else { return };
         let nodes = start("unread-string", 1, &group, &[]);
-        let (mut client, part) = (nodes.client(1), "x".repeat(1 << 20));
-        for parts in 1..=mebibytes {
-            assert_eq!(client.run(&["APPEND", "k", &part]), Reply::Integer(parts << 20));
+        let (mut client, part) = (nodes.client(1), "x".repeat(64 << 10));
+        for length in (64..=kibibytes).step_by(64) {
+            assert_eq!(client.run(&["APPEND", "k", &part]), Reply::Integer(length << 10));
         }
         fill(&mut client, 10_000);
         let is_saved = || nodes.info(1, "rdb_bgsave_in_progress") == "0";
@@ -187,12 +187,12 @@ fn a_full_node_copies_a_long_string_beside_an_unread_reply() {
         reader.send(&command(&["GET", "k"])).unwrap();
         wait_until("the reply waits", || {
             let line = nodes.info(1, "memory_for_clients");
-            line.split(['=', ',']).nth(1).unwrap().parse::<i64>().unwrap() >= mebibytes << 20
+            line.split(['=', ',']).nth(1).unwrap().parse::<i64>().unwrap() >= kibibytes << 10
         });
         assert_eq!(client.run(&["DEL", "key:000000000000"]), Reply::Integer(1));
         assert!(!client.run(&["BGSAVE"]).is_error(""));
         wait_until("the snapshot has ended", is_saved);
-        assert_eq!(client.run(&["STRLEN", "k"]), Reply::Integer(mebibytes << 20));
+        assert_eq!(client.run(&["STRLEN", "k"]), Reply::Integer(kibibytes << 10));
     }
 }
 

@@ -168,11 +168,13 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
         node,
     });
     let smallest = Pool::new(bounds.present_total.map_or(UNLIMITED, |total| total.bytes));
-    // The copies may use the working memory. They are not taken from a measurement, which may contain them.
+    // The copies are not taken from a measurement, which may contain them.
     let beside_copies = |count: usize| smallest.spare().saturating_sub(count * usage.longest_string);
     let earlier = earlier_capacity(&smallest, usage);
     let as_before = beside_copies(1).min(earlier);
-    let most = beside_copies(STRING_COPIES).max(as_before).max(smallest.reserve());
+    // The length is rounded down, and the log and the other blocks of a snapshot need memory meanwhile.
+    let beside_work = beside_copies(STRING_COPIES).saturating_sub(smallest.working_bytes());
+    let most = beside_work.max(as_before).max(smallest.reserve());
     let for_keys = |Bound { bytes, node }| {
         let bytes = beside_guarantees(bytes, &smallest, usage).max(bytes.min(earlier));
         Bound { bytes: bytes.min(most).saturating_sub(usage.sessions).max(1), node }
@@ -205,13 +207,14 @@ fn entry_limits(bounds: &Bounds, smallest: &Pool, spare: usize, usage: Usage) ->
 
 /// By how much the longest string can grow, so that its copies still fit.
 fn padding_beside_copies(smallest: &Pool, spare: usize, usage: Usage) -> usize {
-    let beside_copies = |count: usize| {
+    let beside_copies = |count: usize, spare: usize| {
         let left = |length: usize| spare.saturating_sub(count * length);
         (left(usage.longest_string) / (count + 1)).max(left(VALUE_BYTES_MAX))
     };
-    let as_before = beside_copies(1).min(earlier_capacity(smallest, usage).saturating_sub(usage.keys));
+    let as_before = beside_copies(1, spare).min(earlier_capacity(smallest, usage).saturating_sub(usage.keys));
+    let beside_work = beside_copies(STRING_COPIES, spare.saturating_sub(smallest.working_bytes()));
     // A full cache must still take small bitmaps.
-    beside_copies(STRING_COPIES).max(as_before).max(MARGIN_BYTES_MIN)
+    beside_work.max(as_before).max(MARGIN_BYTES_MIN)
 }
 
 /// What cluster version 7 allows the keys. An upgrade keeps it, even if only one copy of a string fits.

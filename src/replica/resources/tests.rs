@@ -92,7 +92,7 @@ fn every_size_holds_at_least_the_keys_of_earlier_releases() {
 fn the_keys_leave_room_for_copies_of_the_longest_string() {
     let with =
         |total, size| limits(&[node(total, 4, 0); 3], Usage { longest_string: size * MIB, ..keys(size) });
-    assert_eq!([0, 8, 12, 17, 34].map(|size| summary(with(64, size)).0), [38, 38, 31, 23, 21]);
+    assert_eq!([6, 8, 12, 17, 34].map(|size| summary(with(64, size)).0), [38, 35, 27, 23, 21]);
     assert_eq!([0, 17, 27].map(|size| with(64, size).padding.unwrap() / MIB), [23, 6, 1]);
     let cache = Usage { longest_string: 12 * MIB, maxmemory: Some(42 * MIB), can_evict: true, ..keys(42) };
     let cache = limits(&[node(64, 4, 0); 3], cache);

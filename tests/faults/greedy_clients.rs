@@ -16,7 +16,8 @@ use super::nodes::Nodes;
 fn the_memory_of_all_clients_together_is_bounded() {
     const CLIENTS: usize = 300;
     const REPLIES: usize = 12;
-    let mut nodes = Nodes::new("greedy-memory", 1).started();
+    // All replies would fit into this budget. With it, freed buffers do not stay resident for seconds.
+    let mut nodes = Nodes::new("greedy-memory", 1).with(&["--memory-budget", "2g"]).started();
     let process = nodes.process(1);
     let mut small = nodes.client(1);
     let large = "x".repeat(100_000);

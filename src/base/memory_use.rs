@@ -55,7 +55,7 @@ impl MemoryUse {
 fn accounts_of(consumer: Consumer) -> &'static [Account] {
     match consumer {
         Consumer::Clients => &[Account::RedisBuffers, Account::EtcdBuffers, Account::Connections],
-        Consumer::Replication => &[Account::Replication, Account::OldValues],
+        Consumer::Replication => &[Account::Replication, Account::LogReads, Account::OldValues],
         // No other command runs on the thread of the node at the same time.
         Consumer::Execution => &[],
         Consumer::EtcdHistory => &[Account::EtcdHistory],

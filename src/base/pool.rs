@@ -57,6 +57,8 @@ pub enum Account {
     EtcdBuffers,
     /// Log entries, and messages for other nodes.
     Replication,
+    /// A reservation for large entries that will be read from the disk.
+    LogReads,
     /// Replaced and deleted values that a snapshot still needs.
     OldValues,
 }
@@ -134,7 +136,7 @@ impl Pool {
 
     /// How much of a measurement the accounts explain.
     pub fn explained(&self) -> usize {
-        self.accounted().saturating_sub(self.unfilled.load(Ordering::Relaxed))
+        self.accounted().saturating_sub(self.unfilled.load(Ordering::Relaxed) + self.held(Account::LogReads))
     }
 
     /// What an account holds.

@@ -371,6 +371,9 @@ impl Group {
 
     /// Handles a report of the log worker.
     pub fn log_report(&mut self, now: Now, report: LogReport) {
+        if let LogReport::Read(to, _, Some(range)) = &report {
+            self.resources.log_reads.record_read(now.monotonic, *to, range);
+        }
         match report {
             LogReport::Written { ack, envelopes, written_bytes, .. } => {
                 self.replica.write_completed(ack);
@@ -384,6 +387,7 @@ impl Group {
                 }
             }
             LogReport::Read(to, first, entries) => self.replica.entries_loaded(now, to, first, entries),
+            LogReport::LargeRecord(to, bytes) => self.resources.log_reads.claim(now.monotonic, to, bytes),
             LogReport::Fragment(to, fragment) => self.fragment_read(now.monotonic, to, fragment),
             LogReport::Checked(progress) => self.log_checked(now.monotonic, progress),
             LogReport::Damaged(damage) => self.file_checks.note_log_damage(damage),

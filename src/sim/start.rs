@@ -213,6 +213,7 @@ impl World {
         };
         let damage = writer.damage();
         let mut workers = Workers::new(settings, writer, snapshots);
+        workers.log = workers.log.with_reservations();
         workers.log_requests_max = self.settings.log_requests_max;
         let setup = quorate_node::Setup {
             config: settings.config.clone(),

@@ -85,6 +85,37 @@ fn a_node_that_executes_an_entry_late_first_closes_its_gaps() {
 }
 
 #[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_full_leader_reads_large_entries_for_a_follower_while_scripts_use_their_rooms() {
+    let Some(group) = ControlGroup::new("read-back", 256 << 20) else { return };
+    let options = ["--snapshot-bytes", "2g", "--memory-budget", "256m", "--value-bytes-max", "32m"];
+    let mut nodes =
+        Nodes::new("read-back", 3).with(&options).with_long_timeouts().on_disk("read-back").started();
+    let (leader, followers) = nodes.roles();
+    wait_until("the cluster has its version", || nodes.info(leader, "cluster_version") != "3");
+    std::fs::write(group.processes(), nodes.process(leader).to_string()).unwrap();
+    nodes.kill(followers[0]);
+    let (mut client, value) = (nodes.client(leader), "v".repeat(22 << 20));
+    for _ in 0..3 {
+        wait_until("the value is written", || client.run(&["SET", "large", &value]) == Reply::ok());
+    }
+    let applied = |nodes: &Nodes, id| nodes.info(id, "applied").parse::<u64>().unwrap();
+    let missed = applied(&nodes, leader);
+    assert_eq!(client.run(&["DEL", "large"]), Reply::Integer(1));
+    for key in (0..2_800).map(|key| key.to_string()) {
+        wait_until("the key is written", || client.run(&["SET", &key, &value[..60_000]]) == Reply::ok());
+    }
+    nodes.restart(followers[0]);
+    let script = "local all = {} for i = 1, 700 do all[i] = ('x'):rep(60000 + i) end for i = 1, 5e6 do end return #all";
+    wait_until("the follower has the large entries", || {
+        let reply = client.run(&["EVAL_RO", script, "0"]);
+        assert!(reply == Reply::Integer(700) || reply.is_error("OOM"), "{reply:?}");
+        applied(&nodes, followers[0]) >= missed
+    });
+    wait_until("the reservation has ended", || client.run(&["EVAL_RO", script, "0"]) == Reply::Integer(700));
+}
+
+#[test]
 fn scripts_cannot_exceed_maxmemory_without_end() {
     let nodes = Nodes::new("script-memory", 1).with(&["--maxmemory", "2m"]).started();
     wait_until("the cluster has its version", || nodes.info(1, "cluster_version") != "3");

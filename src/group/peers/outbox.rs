@@ -73,6 +73,12 @@ impl Outbox {
         self.unsent().len() + self.shared.iter().map(|entry| entry.following.len()).sum::<usize>()
     }
 
+    /// The size of the large entries that only this outbox has, such as those from the disk, in bytes.
+    pub(super) fn unshared_entry_bytes(&self) -> usize {
+        let unshared = self.shared.iter().filter(|entry| Arc::strong_count(&entry.content) == 1);
+        unshared.map(|entry| entry.content.len()).sum()
+    }
+
     /// By how many bytes the output exceeds its limit; `None` if there is room. `bytes_max` is the limit for
     /// [`Outbox::own_bytes`]. One long message does not count, so that short ones can follow it.
     pub(super) fn excess(&self, bytes_max: usize) -> Option<usize> {

@@ -24,6 +24,11 @@ impl Peers {
         self.outgoing.values().map(|it| it.outbox.own_bytes()).sum::<usize>() + self.incoming.input_bytes()
     }
 
+    /// The size of the large entries that are in memory only because they are not sent yet, in bytes.
+    pub(crate) fn unshared_entry_bytes(&self) -> usize {
+        self.outgoing.values().map(|it| it.outbox.unshared_entry_bytes()).sum()
+    }
+
     /// Whether much output waits for a node.
     pub(crate) fn is_congested(&self, to: NodeId) -> bool {
         self.outgoing.get(to).is_some_and(|it| it.outbox.own_bytes() >= self.output_bytes_max / 2)

@@ -11,6 +11,7 @@ use quorate_store::Rule;
 use super::{MeasureMemory, Measured, Measurement, Resources, Task};
 use crate::peers::Peers;
 use crate::records::Report;
+use crate::workers::LogRequest;
 use crate::{Group, Notice};
 
 /// How often the disk is measured while little is written, and reports are checked for their age.
@@ -162,10 +163,14 @@ impl Group {
     }
 
     /// Adapts the log and the output for other nodes to the pool. To be called at the end of each turn.
-    pub(crate) fn adapt_to_pool(&mut self, peers: &mut Peers) {
-        let Resources { pool, pressure, .. } = &self.resources;
-        let old_values = self.replica.store().old_values_bytes();
-        pool.hold(Account::Replication, self.replication_bytes(peers) - old_values);
+    pub(crate) fn adapt_to_pool(&mut self, now: Instant, peers: &mut Peers) {
+        let (old_values, unsent) = (self.replica.store().old_values_bytes(), peers.unshared_entry_bytes());
+        self.pool().hold(Account::Replication, self.replication_bytes(peers) - old_values + unsent);
+        let Resources { pool, pressure, log_reads, .. } = &mut self.resources;
+        if let Some(limit) = log_reads.update(now, pool, unsent, || self.replica.promised_bytes()) {
+            self.log_requests.push_back(LogRequest::LimitRecords(limit));
+            self.has_new_requests = true;
+        }
         self.replica.adapt_to(pool, *pressure);
         peers.limit_output(self.replica.replication_limits().output_bytes);
     }

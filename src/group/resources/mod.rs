@@ -3,6 +3,7 @@
 
 mod checks;
 pub(crate) mod gauge;
+mod log_reads;
 mod refusals;
 
 pub use gauge::{MeasureMemory, Measurement, Task};
@@ -12,6 +13,7 @@ use quorate_raft::{Index, SnapshotId};
 use quorate_replica::{MemoryReport, Pressure};
 
 use self::gauge::Gauge;
+use self::log_reads::LogReads;
 
 /// Small values need up to this many times as much memory as space in a snapshot.
 const LOADED_FACTOR: usize = 4;
@@ -47,6 +49,7 @@ impl Warning {
 pub(crate) struct Resources {
     pool: Pool,
     gauge: Gauge,
+    pub(crate) log_reads: LogReads,
     source: Option<MeasureMemory>,
     pressure: Pressure,
     /// The last entry of a snapshot that arrives. Its keys need memory before an account holds them.
@@ -89,6 +92,6 @@ impl Resources {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.gauge.deadline(&self.pool)
+        self.gauge.deadline(&self.pool).into_iter().chain(self.log_reads.deadline()).min()
     }
 }

@@ -14,6 +14,8 @@ use std::io;
 
 use log::{info, warn};
 use quorate_base::limits::WAL_ZEROS_SYNC_BYTES;
+use quorate_base::lower_limits;
+use quorate_base::pool::SINGLE_BYTES_MIN;
 use quorate_base::time::Span;
 use quorate_raft::{EntryRange, Envelope, Index, LogFragment, LogOutline, LogWrite, NodeId, WriteAck};
 use quorate_storage::disk::{CheckProgress, Disk, ZEROS_PER_CALL};
@@ -29,6 +31,11 @@ const STEPS_BETWEEN_BATCHES: u64 = WAL_ZEROS_SYNC_BYTES / ZEROS_PER_CALL + 1;
 /// matter.
 pub const IDLE: Span = Span::milliseconds(3_600_000);
 
+/// A record up to this size is read without a reservation of memory, in bytes.
+pub(crate) fn unreserved_record_bytes() -> usize {
+    lower_limits::for_large(SINGLE_BYTES_MIN)
+}
+
 /// A request to the log worker.
 #[derive(Debug)]
 pub enum LogRequest {
@@ -42,6 +49,8 @@ pub enum LogRequest {
     ReadFragment(NodeId, LogOutline),
     /// Verify this many further bytes of the log.
     Check(usize),
+    /// Read records up to this size from now on, in bytes. Answers [`LogReport::LargeRecord`].
+    LimitRecords(usize),
 }
 
 /// A report of the log worker.
@@ -72,6 +81,8 @@ pub enum LogReport {
     Checked(CheckProgress<LogDamage>),
     /// A read has met damage. [`LogRequest::Read`] is answered when the start of the log has moved.
     Damaged(LogDamage),
+    /// The read for this follower waits, because it needs a record of this size, in bytes.
+    LargeRecord(NodeId, usize),
 }
 
 /// The log and the requests for it.
@@ -81,7 +92,7 @@ pub struct LogWorker<D: Disk> {
     writes: Vec<LogWrite>,
     /// Requested reads: the follower, and the first entry that it needs.
     reads: VecDeque<(NodeId, Index)>,
-    /// The reads that have met damage.
+    /// The reads that have met damage or a large record.
     blocked_reads: Vec<(NodeId, Index)>,
     /// Requested fragments: the node, and its log.
     fragments: VecDeque<(NodeId, LogOutline)>,
@@ -97,6 +108,8 @@ pub struct LogWorker<D: Disk> {
     is_next_segment_ready: bool,
     /// Maximum size of the entries that are read in one step.
     read_bytes_max: usize,
+    /// See [`LogRequest::LimitRecords`].
+    record_bytes_max: usize,
 }
 
 impl LogReport {
@@ -124,7 +137,15 @@ impl<D: Disk> LogWorker<D> {
             steps_since_write: 0,
             is_next_segment_ready: false,
             read_bytes_max,
+            record_bytes_max: usize::MAX,
         }
+    }
+
+    /// Lets large records wait for memory. The caller must execute [`crate::Group::log_requests`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_reservations(self) -> LogWorker<D> {
+        LogWorker { record_bytes_max: unreserved_record_bytes(), ..self }
     }
 
     /// Adds a request. [`LogWorker::work`] executes it.
@@ -135,6 +156,10 @@ impl<D: Disk> LogWorker<D> {
             LogRequest::Continue => {}
             LogRequest::ReadFragment(to, outline) => self.fragments.push_back((to, outline)),
             LogRequest::Check(bytes) => self.check_bytes = Some(bytes),
+            LogRequest::LimitRecords(bytes) => {
+                self.record_bytes_max = bytes;
+                self.retry_blocked_reads();
+            }
         }
     }
 
@@ -201,7 +226,7 @@ impl<D: Disk> LogWorker<D> {
         let (start, _) = self.writer.range();
         let durable = self.writer.write(&mut self.writes);
         if self.writer.range().0 != start {
-            self.reads.extend(self.blocked_reads.drain(..));
+            self.retry_blocked_reads();
         }
         let durable = durable?;
         // Even on a full disk, a write succeeds if it fits into the current segment. Only a prepared segment
@@ -230,23 +255,30 @@ impl<D: Disk> LogWorker<D> {
         Ok(())
     }
 
+    /// They come first, so that none replaces a later read for the same follower.
+    fn retry_blocked_reads(&mut self) {
+        self.blocked_reads.drain(..).rev().for_each(|read| self.reads.push_front(read));
+    }
+
     /// Executes the next read.
     fn read(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
         let Some((to, first)) = self.reads.pop_front() else { return Ok(()) };
-        let range = match self.writer.read(first, self.read_bytes_max) {
-            Ok(range) => Some(range),
-            Err(ReadError::Compacted { .. }) => None,
+        let result = match self.writer.read_within(first, self.read_bytes_max, self.record_bytes_max) {
+            Ok(Ok(range)) => LogReport::Read(to, first, Some(range)),
+            Ok(Err(bytes)) => LogReport::LargeRecord(to, bytes),
+            Err(ReadError::Compacted { .. }) => LogReport::Read(to, first, None),
             Err(ReadError::Damaged { file, offset, .. }) if self.writer.can_repair() => {
-                // A follower waits for one read only. The archives of this node wait for each of theirs.
-                self.blocked_reads.retain(|(other, _)| *other != to || to == self.writer.node());
-                self.blocked_reads.push((to, first));
                 let what = format!("{file} is damaged at byte {offset}");
-                report(LogReport::Damaged(LogDamage { what, last: first }));
-                return Ok(());
+                LogReport::Damaged(LogDamage { what, last: first })
             }
             Err(error) => return Err(io::Error::other(error.to_string())),
         };
-        report(LogReport::Read(to, first, range));
+        if !matches!(result, LogReport::Read(..)) {
+            // A follower waits for one read only. The archives of this node wait for each of theirs.
+            self.blocked_reads.retain(|(other, _)| *other != to || to == self.writer.node());
+            self.blocked_reads.push((to, first));
+        }
+        report(result);
         Ok(())
     }
 
@@ -380,6 +412,26 @@ mod tests {
             has_space
         });
         assert!(has_space);
+    }
+
+    #[test]
+    fn a_large_record_is_read_only_when_the_limit_allows_it() {
+        let mut worker = full().1.with_reservations();
+        let mut execute = |request| {
+            worker.add(request);
+            let mut reports = Vec::new();
+            (0..3).for_each(|_| worker.work(&mut |report| reports.push(report)).unwrap());
+            reports.pop()
+        };
+        execute(entry_with(2, 3 << 20));
+        let before = execute(LogRequest::Read(NodeId(2), Index(1)));
+        assert!(matches!(before, Some(LogReport::Read(_, _, Some(range))) if range.entries.len() == 1));
+        let Some(LogReport::LargeRecord(_, bytes)) = execute(LogRequest::Read(NodeId(2), Index(2))) else {
+            panic!("the record was read");
+        };
+        assert!(matches!(execute(LogRequest::LimitRecords(bytes - 1)), Some(LogReport::LargeRecord(..))));
+        let allowed = execute(LogRequest::LimitRecords(bytes));
+        assert!(matches!(allowed, Some(LogReport::Read(NodeId(2), Index(2), Some(_)))));
     }
 
     #[test]

@@ -8,5 +8,6 @@
 mod log_worker;
 mod snapshot_worker;
 
+pub(crate) use log_worker::unreserved_record_bytes;
 pub use log_worker::{IDLE, LogReport, LogRequest, LogWorker};
 pub use snapshot_worker::{SnapshotReport, SnapshotRequest, SnapshotWorker};

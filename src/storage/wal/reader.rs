@@ -21,6 +21,8 @@ use super::sparse_index::{IndexedEntry, RecordLocation, SparseIndex};
 use super::writer::{ActiveSegment, SealedSegment, Segment};
 use crate::disk::{Disk, DiskFailure, During};
 
+const UNREADABLE: &str = "a durable record cannot be read";
+
 /// Finds log entries with the sparse index, and reads them from the segment files.
 #[derive(Debug)]
 pub(super) struct Reader<F> {
@@ -68,17 +70,37 @@ pub(super) struct PendingRead {
     /// The position before `first`. `None` until it was read.
     previous: Option<Position>,
     entries: Vec<Entry>,
-    /// Whether `bytes_max` is reached.
+    /// Whether a limit is reached.
     is_full: bool,
+    /// A larger record ends the read, in bytes.
+    record_bytes_max: usize,
+    /// The size of such a record.
+    large_record: Option<usize>,
 }
 
 impl PendingRead {
     /// A request for the entries from `first` on. The log starts after `start`, ends before `next`, and must
     /// contain `first`.
-    pub(super) fn new(first: Index, start: Position, next: Index, bytes_max: usize) -> PendingRead {
+    pub(super) fn new(
+        first: Index,
+        start: Position,
+        next: Index,
+        bytes_max: usize,
+        record_bytes_max: usize,
+    ) -> PendingRead {
         // The position before the first entry of the log is known. Otherwise, it has to be read.
         let previous = (first == start.index.next()).then_some(start);
-        PendingRead { first, next, bytes_max, bytes: 0, previous, entries: Vec::new(), is_full: false }
+        PendingRead {
+            first,
+            next,
+            bytes_max,
+            bytes: 0,
+            previous,
+            entries: Vec::new(),
+            is_full: false,
+            record_bytes_max,
+            large_record: None,
+        }
     }
 
     /// The first entry to read, which can be the entry before `first`.
@@ -110,11 +132,14 @@ impl PendingRead {
         self.is_full = bytes >= self.bytes_max;
     }
 
-    /// The result, after all requested entries were read.
-    fn finish(self) -> EntryRange {
+    /// The entries, or the size of the record that has ended the read before the first one.
+    fn finish(self) -> Result<EntryRange, usize> {
+        if let Some(bytes) = self.large_record.filter(|_| self.entries.is_empty()) {
+            return Err(bytes);
+        }
         let previous = self.previous.expect("the read started with the previous entry");
         assert!(!self.entries.is_empty(), "the read includes the first entry");
-        EntryRange { previous, entries: self.entries }
+        Ok(EntryRange { previous, entries: self.entries })
     }
 }
 
@@ -143,7 +168,7 @@ impl<F> Reader<F> {
         disk: &mut D,
         segments: &Segments<'_, F>,
         mut request: PendingRead,
-    ) -> Result<EntryRange, ReadError> {
+    ) -> Result<Result<EntryRange, usize>, ReadError> {
         let mut index = request.first_to_read();
         while index < request.next && !request.is_full {
             let (start, next_indexed) = self.sparse_index.find_entry(index);
@@ -166,8 +191,16 @@ impl<F> Reader<F> {
         let IndexedEntry { mut index, mut location, mut part_offset } = start;
         let source = segments.find(disk, &mut self.open_segment, location.segment)?;
         while index < range.end && !request.is_full {
-            let record = self.buffer.record(disk, &source, location, self.read_bytes_min)?;
+            let bytes = self.buffer.record_bytes(disk, &source, location, self.read_bytes_min)?;
+            if bytes > request.record_bytes_max {
+                (request.is_full, request.large_record) = (true, Some(bytes));
+                break;
+            }
             let invalid = |what| source.damaged(location.offset, what);
+            let bytes = self.buffer.bytes_at(disk, &source, location.offset, bytes, self.read_bytes_min)?;
+            let record = Record::parse(bytes, source.segment.header_checksum)
+                .filter(|record| record.link == location.link)
+                .ok_or_else(|| invalid(UNREADABLE))?;
             let mut parts =
                 record.parts.get(part_offset..).ok_or_else(|| invalid("the record is too short"))?;
             while !parts.is_empty() && index < range.end && !request.is_full {
@@ -229,27 +262,21 @@ impl<F> SegmentFile<'_, F> {
 }
 
 impl Buffer {
-    /// Reads and verifies the record at this location.
-    fn record<D: Disk>(
+    /// The size of the record at this location, according to its header.
+    fn record_bytes<D: Disk>(
         &mut self,
         disk: &mut D,
         source: &SegmentFile<'_, D::File>,
         location: RecordLocation,
         read_bytes_min: u64,
-    ) -> Result<Record<'_>, ReadError> {
-        let invalid = || source.damaged(location.offset, "a durable record cannot be read");
+    ) -> Result<usize, ReadError> {
+        let invalid = || source.damaged(location.offset, UNREADABLE);
         let remaining = usize::try_from(source.end - location.offset).unwrap_or(usize::MAX);
         if remaining < RECORD_HEADER_BYTES {
             return Err(invalid());
         }
         let header = self.bytes_at(disk, source, location.offset, RECORD_HEADER_BYTES, read_bytes_min)?;
-        let record_bytes = Record::claimed_bytes(header);
-        if record_bytes > remaining {
-            return Err(invalid());
-        }
-        let bytes = self.bytes_at(disk, source, location.offset, record_bytes, read_bytes_min)?;
-        let record = Record::parse(bytes, source.segment.header_checksum);
-        record.filter(|record| record.link == location.link).ok_or_else(invalid)
+        Some(Record::claimed_bytes(header)).filter(|bytes| *bytes <= remaining).ok_or_else(invalid)
     }
 
     /// Returns `count` bytes at `offset`, which must be within the segment. If the buffer does not contain

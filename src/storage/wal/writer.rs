@@ -280,6 +280,22 @@ impl<D: Disk> Writer<D> {
     /// errors are final, as for [`Writer::write`]: a node must not use a log that it cannot read (D5, D6).
     /// Only a writer from [`open_for_repair`](super::open_for_repair) continues after [`ReadError::Damaged`].
     pub fn read(&mut self, first: Index, bytes_max: usize) -> Result<EntryRange, ReadError> {
+        Ok(self.read_within(first, bytes_max, usize::MAX)?.expect("no record exceeds this limit"))
+    }
+
+    /// Like [`Writer::read`], but stops before a record above `record_bytes_max`. If it has no entry by then,
+    /// it returns the size of that record.
+    ///
+    /// # Errors
+    ///
+    /// See [`Writer::read`].
+    #[doc(hidden)]
+    pub fn read_within(
+        &mut self,
+        first: Index,
+        bytes_max: usize,
+        record_bytes_max: usize,
+    ) -> Result<Result<EntryRange, usize>, ReadError> {
         if let Some(failure) = &self.failed {
             return Err(ReadError::Failed(failure.clone()));
         }
@@ -291,7 +307,7 @@ impl<D: Disk> Writer<D> {
             return Err(ReadError::Unavailable { next });
         }
         let segments = Segments { sealed: &self.sealed, active: &self.active };
-        let request = PendingRead::new(first, start, next, bytes_max);
+        let request = PendingRead::new(first, start, next, bytes_max, record_bytes_max);
         let result = self.reader.read(&mut self.disk, &segments, request);
         self.reader.shrink(2 * self.options.batch_bytes);
         let can_repair = self.protection.is_some() && matches!(result, Err(ReadError::Damaged { .. }));

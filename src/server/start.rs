@@ -180,8 +180,7 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
     let poll = Poll::new()?;
     let (to_node, reports) = mailbox(MAILBOX_BATCHES_MAX, Some(Waker::new(poll.registry(), WAKE)?));
     let (to_snapshots, for_snapshots) = mailbox(SNAPSHOT_REQUESTS_MAX, None);
-    let worker = LogWorker::new(writer, ENTRY_READ_BYTES).with_reservations();
-    let log = start_log(&host, setup.placement, worker, &to_node, clock)?;
+    let log = start_log(&host, setup.placement, LogWorker::new(writer, ENTRY_READ_BYTES), &to_node, clock)?;
     let snapshots = SnapshotWorker::new(snapshots, SNAPSHOT_CHUNK_BYTES);
     let snapshot_thread = SnapshotThread::new(snapshots, for_snapshots, to_node.clone(), clock);
     start_snapshots(&host, snapshot_thread)?;
@@ -350,6 +349,7 @@ fn start_log(
     node: &MailboxSender<Report>,
     clock: Clock,
 ) -> io::Result<LogHandle> {
+    let worker = worker.with_reservations();
     if placement == Placement::Fused {
         return Ok(LogHandle::Fused(Box::new(worker)));
     }

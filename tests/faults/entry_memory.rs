@@ -106,7 +106,8 @@ fn a_full_leader_reads_large_entries_for_a_follower_while_scripts_use_their_room
         wait_until("the key is written", || client.run(&["SET", &key, &value[..60_000]]) == Reply::ok());
     }
     nodes.restart(followers[0]);
-    let script = "local all = {} for i = 1, 700 do all[i] = ('x'):rep(60000 + i) end for i = 1, 5e6 do end return #all";
+    let script =
+        "local t = {} for i = 1, 700 do t[i] = ('x'):rep(60000 + i) end for i = 1, 5e6 do end return #t";
     wait_until("the follower has the large entries", || {
         let reply = client.run(&["EVAL_RO", script, "0"]);
         assert!(reply == Reply::Integer(700) || reply.is_error("OOM"), "{reply:?}");

@@ -112,6 +112,10 @@ impl Replica {
             if !self.apply_entry(Position { term, index }, bytes, &update, may_be_large) {
                 return false;
             }
+            if update.commands.room().is_limited() && self.needs_measurement() {
+                // New reads wait for the next turn, too.
+                self.large.turn_steps = STEPS_PER_TURN + 1;
+            }
             if self.is_turn_long(steps_before)
                 || self.large.has_many_replies()
                 || self.keeps_too_many_old_values()

@@ -400,9 +400,9 @@ impl Replica {
         let mut is_awaited =
             self.effects.committed.first().is_some_and(|first| first.index <= self.attempts.awaited);
         self.reads_after_entries.extend(self.effects.reads_ready.drain(..).map(|read| (needed, read)));
+        let began = self.begin_execution();
         if has_committed {
             let expiry = self.store.next_expiry();
-            let began = self.entry_time.now();
             self.apply_all(steps_before);
             self.resources.queue.record_progress();
             self.entry_time.add(self.entry_time.now() - began);

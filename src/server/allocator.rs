@@ -153,6 +153,14 @@ impl Pages {
         }
     }
 
+    /// A replay does not measure after each long entry. So a node that may use only `total` bytes returns all
+    /// blocks without a delay until its first turn.
+    pub(super) fn prepare_replay(&mut self, total: u64) {
+        if (1..=SCARCE_BYTES as u64).contains(&total) {
+            self.return_at_once(SMALL_PURGE_KIB);
+        }
+    }
+
     /// Once the spare memory of the node has been scarce, large blocks are returned without a delay. While
     /// hardly any is free, all are: otherwise, what the entries of a turn need one after the other adds up.
     pub(super) fn adapt_to_pool(&mut self, pool: &Pool) {

@@ -89,6 +89,7 @@ fn start_pages(settings: &Settings) -> Result<Pages, Failure> {
     let pages = Pages::start(snapshot_bytes(Path::new(&settings.data)));
     let mut pages = pages.map_err(|error| Failure::io(format!("cannot start a thread: {error}")))?;
     crate::process_info::set_memory_budget(settings.memory_budget);
+    pages.prepare_replay(crate::process_info::read().memory_max);
     if crate::process_info::has_little_memory() {
         pages.save_memory();
     }

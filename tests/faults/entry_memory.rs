@@ -117,6 +117,38 @@ fn a_full_leader_reads_large_entries_for_a_follower_while_scripts_use_their_room
 }
 
 #[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn what_a_script_has_freed_is_returned_before_large_values_need_it() {
+    let Some(group) = ControlGroup::new("after-script", 256 << 20) else { return };
+    let nodes = Nodes::new("after-script", 1).with(&["--snapshot-bytes", "2g"]).on_disk("after-script");
+    let mut nodes = nodes.in_group(&group.processes()).started();
+    wait_until("the cluster has its version", || nodes.info(1, "cluster_version") != "3");
+    let (mut first, mut second, value) = (nodes.client(1), nodes.client(1), "v".repeat(16 << 20));
+    assert_eq!(first.run(&["SET", "large", &value]), Reply::ok());
+    // The script uses the places of the deleted values, which are too small for the copies.
+    for key in 0..120 {
+        assert_eq!(first.run(&["SET", &key.to_string(), &value[..1_100_000]]), Reply::ok());
+    }
+    for key in (0..120).filter(|key| key % 6 > 0) {
+        assert_eq!(first.run(&["DEL", &key.to_string()]), Reply::Integer(1));
+    }
+    assert!(!second.run(&["MULTI"]).is_error(""));
+    (0..8).for_each(|key| assert!(!second.run(&["COPY", "large", &format!("copy:{key}")]).is_error("")));
+    let script = "redis.call('del', 'x') local t, s = {}, ('x'):rep(1e4) for i = 1, 1e9 do t[i] = i .. s end";
+    nodes.signal(1, "STOP");
+    first.send(&command(&["EVAL", script, "0"])).unwrap();
+    second.send(&command(&["EXEC"])).unwrap();
+    nodes.signal(1, "CONT");
+    assert!(matches!(second.read_reply().expect("the node is alive"), Reply::Array(_)));
+    assert!(first.read_reply().unwrap().is_error(""));
+    // The next entry records that both are committed, so the replay executes them.
+    assert_eq!(first.run(&["DEL", "large"]), Reply::Integer(1));
+    nodes.kill(1);
+    nodes.restart(1);
+    assert_eq!(nodes.client(1).run(&["DBSIZE"]), Reply::Integer(28));
+}
+
+#[test]
 fn scripts_cannot_exceed_maxmemory_without_end() {
     let nodes = Nodes::new("script-memory", 1).with(&["--maxmemory", "2m"]).started();
     wait_until("the cluster has its version", || nodes.info(1, "cluster_version") != "3");

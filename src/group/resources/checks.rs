@@ -74,6 +74,9 @@ impl Group {
         let Resources { pool, gauge, source, .. } = resources;
         hold_store(pool, replica.store());
         gauge.set_awaited(replica.awaited_bytes());
+        if replica.needs_measurement() {
+            gauge.discard_measurement();
+        }
         gauge.measure(now, pool, |trims| source.map_or_else(|| measurement_of(read()), |it| it(trims)));
         let running = || {
             (replica.free_garbage().then_some(Task::Deletion))

@@ -98,8 +98,13 @@ impl Gauge {
     /// Sets what an entry may use that has exceeded the headroom. A change makes a measurement due.
     pub(crate) fn set_awaited(&mut self, bytes: Option<usize>) {
         if std::mem::replace(&mut self.awaited, bytes) != bytes && bytes.is_some() {
-            self.last = None;
+            self.discard_measurement();
         }
+    }
+
+    /// Makes a measurement due.
+    pub(crate) fn discard_measurement(&mut self) {
+        self.last = None;
     }
 
     /// What entries can use until the next measurement.

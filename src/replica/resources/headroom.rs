@@ -2,9 +2,12 @@
 //!
 //! A room follows from what the voters had free when the entry was written. A node that executes it later,
 //! because it catches up or replays its log, can have gaps or old values that they did not have.
+//!
+//! What a script has freed stays resident for a while, and may be too scattered for a large value. So a long
+//! execution ends the turn, and the node measures before it continues.
 
 use quorate_base::pool::{Account, Pool, UNLIMITED, to_usize};
-use quorate_base::time::Instant;
+use quorate_base::time::{Instant, Span};
 use quorate_raft::Index;
 use quorate_store::{Room, Store};
 
@@ -12,6 +15,12 @@ use crate::{Pressure, Replica};
 
 /// After a grant, the keys can grow by this many bytes. Otherwise each further entry would need a turn.
 const GRANTED_GROWTH_BYTES: usize = 1 << 20;
+
+/// An execution is assumed to fill memory no faster than this.
+const BYTES_PER_MICROSECOND: usize = 1_000;
+
+/// A shorter execution is not worth a measurement.
+const LONG_EXECUTION_MIN: Span = Span::milliseconds(2);
 
 /// The memory that entries can use before the node must measure again, in bytes. The default has no limit.
 #[derive(Clone, Copy, Debug)]
@@ -70,9 +79,24 @@ pub(super) struct RoomCheck {
     waiting: Option<(Index, usize)>,
     /// The last entry that has passed. Its job may use the room by now.
     passed: Option<Index>,
+    /// When this turn has begun to execute commands, by the clock for entries.
+    began: Option<Instant>,
 }
 
 impl Replica {
+    /// Called before a turn executes commands. Returns the time by the clock for entries.
+    pub(crate) fn begin_execution(&mut self) -> Instant {
+        *self.resources.room_check.began.insert(self.entry_time.now())
+    }
+
+    /// Whether the commands of this turn may have filled the eighth of the free memory that a room leaves.
+    #[doc(hidden)]
+    pub fn needs_measurement(&self) -> bool {
+        let RoomCheck { headroom, began, .. } = self.resources.room_check;
+        let time_max = Span((headroom.free / 8 / BYTES_PER_MICROSECOND) as u64).max(LONG_EXECUTION_MIN);
+        began.is_some_and(|began| self.entry_time.now() - began > time_max)
+    }
+
     /// What the next entry may use, if it waits because of that, in bytes.
     pub fn awaited_bytes(&self) -> Option<usize> {
         self.resources.room_check.waiting.map(|(_, bytes)| bytes)
@@ -81,7 +105,7 @@ impl Replica {
     /// Sets the memory for the entries of the next turn. One that waits passes, unless the execution pauses.
     pub fn set_headroom(&mut self, headroom: Headroom, pressure: Pressure) {
         let check = &mut self.resources.room_check;
-        check.headroom = headroom;
+        (check.headroom, check.began) = (headroom, None);
         if let Some((index, bytes)) = check.waiting.take_if(|_| pressure < Pressure::PausesExecution) {
             check.headroom.grant(bytes);
             (check.passed, self.next_work_at) = (Some(index), Some(Instant(0)));

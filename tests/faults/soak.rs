@@ -209,15 +209,18 @@ impl Soak {
         );
     }
 
-    /// Waits until a node has executed the entries that another one has now.
+    /// Waits until a node has executed the entries that another one has now. Fails if it stops on the way.
     fn await_node(&mut self, id: u16, other: u16) {
         let applied = |soak: &Soak, id| soak.info(id, "applied").and_then(|text| text.parse::<u64>().ok());
-        let mut wanted = None;
-        wait_until("the node has caught up", || {
-            self.check_nodes();
-            wanted = wanted.or_else(|| applied(self, other));
-            wanted.is_some() && applied(self, id) >= wanted
-        });
+        let (mut wanted, mut reached) = (None, None);
+        while wanted.is_none() || reached < wanted {
+            let before = reached;
+            wait_until("the node executes further entries", || {
+                self.check_nodes();
+                (wanted, reached) = (wanted.or_else(|| applied(self, other)), applied(self, id));
+                wanted.is_some() && reached > before
+            });
+        }
     }
 
     /// A field of INFO; `None` if the node does not answer, for example because it restarts itself.

@@ -55,7 +55,7 @@ pub enum Account {
     RedisBuffers,
     /// Requests, responses and events of the etcd port.
     EtcdBuffers,
-    /// Log entries, and messages for other nodes.
+    /// Log entries, the results that jobs have computed for them, and messages for other nodes.
     Replication,
     /// A reservation for large entries that will be read from the disk.
     LogReads,

@@ -140,6 +140,12 @@ impl LargeCommands {
         self.is_stalled || self.has_read() || !matches!(self.proposal_job, ProposalJob::None)
     }
 
+    /// The memory of the results that wait for their log entries, in bytes.
+    #[doc(hidden)]
+    pub fn result_bytes(&self) -> usize {
+        self.results.iter().flat_map(|entry| &entry.results).map(|result| result.kept_bytes).sum()
+    }
+
     /// Whether KEYS is in progress. Then [`LargeCommands::note_change`] must be called.
     pub(super) fn is_listing_keys(&self) -> bool {
         matches!(self.reads.front(), Some(LargeRead { work: ReadWork::Listing(_), .. }))

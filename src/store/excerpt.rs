@@ -44,6 +44,9 @@ pub struct Precomputed {
     pub reply: Value,
     /// The most memory that the command has requested until it has ended or was stopped, in bytes.
     pub needed_bytes: usize,
+    /// The part of that which this result still holds.
+    #[doc(hidden)]
+    pub kept_bytes: usize,
     inputs: Inputs,
     writes: Vec<Write>,
 }
@@ -81,7 +84,8 @@ impl Excerpt {
     ) -> Precomputed {
         let reply = run(&mut self.keys);
         let writes = self.keys.writes.take().expect("an excerpt records its writes");
-        Precomputed { command, reply_bytes_max, reply, needed_bytes: 0, inputs: self.inputs, writes }
+        let inputs = self.inputs;
+        Precomputed { command, reply_bytes_max, reply, needed_bytes: 0, kept_bytes: 0, inputs, writes }
     }
 }
 

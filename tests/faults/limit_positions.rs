@@ -291,6 +291,25 @@ fn a_full_queue_is_drained_in_batches_in_256_mib() {
     assert_eq!(nodes.client(leader).run(&["lindex", "queue", "0"]), Reply::bulk(job(taken)));
 }
 
+/// Memory without an account would count as overhead, and lower the limit for the same reply.
+#[test]
+fn a_reply_that_waits_for_its_commit_has_an_account() {
+    let (mut nodes, [leader, _]) = start("limits-commit", "256m");
+    let (mut client, followers) = (nodes.client(leader), nodes.followers());
+    assert_eq!(push_jobs(&mut client, 2_400), 2_400);
+    let is_held = |nodes: &Nodes| {
+        let account = nodes.info(leader, "memory_for_replication");
+        account.split(['=', ',']).nth(1).unwrap().parse::<usize>().unwrap() >= 2_400 * job(0).len()
+    };
+    wait_until("the log has drained", || !is_held(&nodes));
+    followers.iter().for_each(|id| nodes.signal(*id, "STOP"));
+    let worker = std::thread::spawn(move || take_jobs(&mut client, 0, 2_400, "pipeline"));
+    wait_until("the reply counts", || is_held(&nodes));
+    followers.iter().for_each(|id| nodes.signal(*id, "CONT"));
+    worker.join().unwrap();
+    wait_until("the reply no longer counts", || !is_held(&nodes));
+}
+
 /// All workers send their request before the first one reads, and the replies do not fit together.
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.

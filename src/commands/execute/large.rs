@@ -210,7 +210,10 @@ impl Job {
                 }))
             });
             result.needed_bytes = allowance::peak();
-            bytes += result.bytes();
+            let size = result.bytes();
+            // A changed collection shares most of its size with the original.
+            result.kept_bytes = size.min(result.needed_bytes);
+            bytes += size;
             results.push(result);
         }
         results

@@ -168,7 +168,8 @@ impl Group {
     /// Adapts the log and the output for other nodes to the pool. To be called at the end of each turn.
     pub(crate) fn adapt_to_pool(&mut self, now: Instant, peers: &mut Peers) {
         let (old_values, unsent) = (self.replica.store().old_values_bytes(), peers.unshared_entry_bytes());
-        self.pool().hold(Account::Replication, self.replication_bytes(peers) - old_values + unsent);
+        let results = self.replica.large.result_bytes();
+        self.pool().hold(Account::Replication, self.replication_bytes(peers) - old_values + unsent + results);
         let Resources { pool, pressure, log_reads, .. } = &mut self.resources;
         if let Some(limit) = log_reads.update(now, pool, unsent, || self.replica.promised_bytes()) {
             self.log_requests.push_back(LogRequest::LimitRecords(limit));

@@ -1,5 +1,6 @@
 """Prints the results of `run.py test` as they arrive, and counts them."""
 
+import re
 import shlex
 from collections import Counter
 
@@ -9,6 +10,7 @@ from .totals import SKIPPED, Totals, count
 
 # No package has these files, so their tests may be skipped at every level.
 OPTIONAL = "REDIS_FILES is not set"
+PANIC = re.compile(r"panicked at (\S+)\n(.*)")
 
 
 class Report:
@@ -16,6 +18,7 @@ class Report:
         self.may_skip = may_skip
         self.totals = Totals()
         self.failed: list[str] = []
+        self.panics: list[str] = []
         self.skipped: list[str] = []
         self.left_out: Counter[str] = Counter()
         self.progress = Progress()
@@ -39,6 +42,8 @@ class Report:
         self.durations.append((result.cpu_seconds, result.seconds, job.name))
         if failure:
             self.failed.append(job.name)
+            if panic := PANIC.search(result.output):
+                self.panics.append(f"{job.name} panicked at {panic[1]} {panic[2]:.300}")
             variables = [f"{name}={value}" for name, value in job.environment.items()]
             lines = [line for line in without_bars(result.output).splitlines()
                      if not line.startswith('{"reason"')]
@@ -54,7 +59,7 @@ class Report:
         """Everything that has not passed."""
         skipped = self.left_out + Counter({"cannot run here": len(self.skipped)})
         return [*(f"skipped: {reason} ({number})" for reason, number in skipped.items()),
-                *(f"FAILED: {name}" for name in self.failed)]
+                *self.panics, *(f"FAILED: {name}" for name in self.failed)]
 
     def times(self) -> list[str]:
         """A table of all jobs, the most expensive first."""

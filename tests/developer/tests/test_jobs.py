@@ -77,6 +77,11 @@ class Jobs(unittest.TestCase):
         self.assertEqual(output, "skipped a: too long\n")
         self.assertEqual(report.summary(), ["skipped: too long (1)"])
 
+    def test_the_summary_repeats_the_first_panic_of_a_failed_job(self):
+        panics = r"printf 'thread panicked at a.rs:1:2:\n%s\n' first second"
+        report, _ = self.run_jobs(self.job("a", panics + "; false"), self.job("b", panics))
+        self.assertEqual(report.summary(), ["a panicked at a.rs:1:2: first", "FAILED: a"])
+
     @mock.patch.multiple(progress, LOG_SECONDS=0, TERMINAL_SECONDS=0)
     def test_the_progress_of_a_build_is_shown_while_it_runs(self):
         build = r"printf '  Building [=> ] 3/7: a  \r'; until grep -q 3/7 out; do sleep 0.01; done"

@@ -19,10 +19,9 @@
 use std::env;
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
@@ -30,6 +29,7 @@ use base64::prelude::BASE64_STANDARD;
 use http::{Connection, Messages};
 use quorate_base::prng::Prng;
 use quorate_test_support::http;
+use quorate_test_support::nodes::free_port;
 use serde_json::{Value, json};
 
 /// A server, which is stopped at the end of the test.
@@ -239,14 +239,6 @@ fn negative_and_extreme_numbers_get_the_responses_of_etcd() {
         }
         compare_call(&mut connections, "/v3/kv/compaction", &json!({"revision": compaction}));
     }
-}
-
-/// A port below those that the system gives to connections, which could take it before the server listens.
-fn free_port() -> u16 {
-    static COUNT: AtomicU32 = AtomicU32::new(0);
-    let next = || (16 * std::process::id() + COUNT.fetch_add(1, Ordering::Relaxed)) % 2_000;
-    let ports = std::iter::repeat_with(|| 30_700 + u16::try_from(next()).expect("it is small"));
-    ports.take(2_000).find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("a free port")
 }
 
 /// Generates random requests.

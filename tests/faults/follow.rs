@@ -3,7 +3,6 @@
 //! `FOLLOW_SEED` chooses other random commands, and `REDIS_SERVER` another program than `redis-server`.
 //! Valkey does not tell its replicas about consumers without entries, so there, streams can differ.
 
-use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -15,7 +14,7 @@ use super::backup::program;
 use super::client::{Client, Reply};
 use super::follower::{Follower, await_follower};
 use super::import::{assert_same, content, fill};
-use super::nodes::{Nodes, wait_until};
+use super::nodes::{Nodes, free_port, wait_until};
 use super::random_commands::{DATABASES, random_command};
 use super::redis::Redis;
 
@@ -258,18 +257,12 @@ fn no_change_is_lost_or_doubled_while_a_cluster_follows_redis() {
     assert_eq!(log.matches("; following").count(), 1, "there was one snapshot");
 }
 
-/// A port that is free now.
-pub(super) fn free_port() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("it listens").port().to_string()
-}
-
 /// Sentinel replaces the primary that the cluster follows. It must not choose the cluster.
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_cluster_follows_redis_behind_sentinel() {
     let mut nodes = Nodes::new("follow-sentinel", 3).with_long_timeouts().started();
-    let [first, second, sentinel] = [free_port(), free_port(), free_port()];
+    let [first, second, sentinel] = [(); 3].map(|()| free_port().to_string());
     let start = |folder: &str, options: &[&str]| {
         let folder = nodes.folder.join(folder);
         std::fs::create_dir(&folder).expect("a new folder");

@@ -5,7 +5,6 @@
 //! freezes with the default election timeout. It also prints and checks the median pauses.
 
 use std::io::{BufReader, Read, Write};
-use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::SeqCst};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -14,7 +13,7 @@ use quorate_wire::protobuf::Value;
 
 use super::client::{Reply, command, read_reply};
 use super::grpc_client::{GrpcConnection, encode, list, number};
-use super::nodes::{Nodes, wait_until};
+use super::nodes::{Nodes, free_port, wait_until};
 
 const CLIENTS: usize = 20;
 
@@ -235,10 +234,6 @@ pub(super) fn check_failovers<C: Counting>(
 
 fn cluster(size: u16) -> Nodes {
     Nodes::new("hidden-failover", size).with_election_timeout(election_timeout())
-}
-
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a free port").port()
 }
 
 /// Three nodes, of which the survivor has this etcd port.

@@ -9,8 +9,7 @@ use std::thread;
 
 use super::backup::{program, succeed};
 use super::client::{Client, Reply};
-use super::follow::free_port;
-use super::nodes::{Nodes, wait_until};
+use super::nodes::{Nodes, free_port, wait_until};
 use super::redis::{Redis, Release};
 
 #[test]
@@ -480,7 +479,8 @@ fn a_source_with_a_self_signed_certificate_is_trusted_only_with_that_certificate
         (Release::Redis7, "own", "other.crt", "is self-signed"),
         (Release::Redis7, "expired", "expired.crt", "has expired"),
     ] {
-        let (port, certificate, key) = (free_port(), format!("{name}.crt"), format!("{name}.key"));
+        let (port, certificate, key) =
+            (free_port().to_string(), format!("{name}.crt"), format!("{name}.key"));
         let files = ["--tls-cert-file", &certificate, "--tls-key-file", &key, "--tls-auth-clients", "no"];
         let options = [&files[..], &["--bind", "127.0.0.1", "--tls-port", &port]].concat();
         let Some(redis) = Redis::start_release(release, &nodes.folder, &options) else { continue };

@@ -7,10 +7,9 @@ use quorate_rdb::encoding::{write_length, write_string};
 use super::backup::{program, succeed};
 use super::client::{Client, Reply, command};
 use super::documented_commands::elements;
-use super::follow::free_port;
 use super::follower::{SOURCE_OPTIONS, await_copy, await_follower, log, switch};
 use super::import::{assert_same, content, fill};
-use super::nodes::{Nodes, wait_until};
+use super::nodes::{Nodes, free_port, wait_until};
 use super::redis::{Redis, Release};
 use super::switch::{Move, execute};
 
@@ -256,7 +255,7 @@ fn functions_that_cannot_be_read_are_a_failure() {
 #[test]
 fn a_replica_without_a_link_to_its_primary_is_reported() {
     let nodes = Nodes::for_clients("import-replica").started();
-    let (port, folder) = (free_port(), nodes.folder.join("primary"));
+    let (port, folder) = (free_port().to_string(), nodes.folder.join("primary"));
     fs::create_dir(&folder).expect("a new folder");
     let options = ["--bind", "127.0.0.1", "--port", &port];
     let Some(server) = Redis::start_in(&folder, &[&SOURCE_OPTIONS[..], &options].concat()) else { return };

@@ -4,10 +4,9 @@ use std::fs;
 
 use super::backup::{program, succeed};
 use super::client::{Client, Reply};
-use super::follow::free_port;
 use super::follower::{Follower, SOURCE_OPTIONS, await_follower, log, switch};
 use super::import::{assert_same, content};
-use super::nodes::{Nodes, wait_until};
+use super::nodes::{Nodes, free_port, wait_until};
 use super::redis::{Redis, Release};
 use super::switch::execute;
 
@@ -34,7 +33,8 @@ fn text(client: &mut Client, words: &[&str]) -> String {
 pub(super) fn start_members(release: Release, nodes: &Nodes) -> Option<Vec<Member>> {
     let (mut members, mut first) = (Vec::new(), None);
     for number in 0..4 {
-        let (folder, port, bus) = (nodes.folder.join(number.to_string()), free_port(), free_port());
+        let (folder, port, bus) =
+            (nodes.folder.join(number.to_string()), free_port().to_string(), free_port().to_string());
         fs::create_dir(&folder).expect("a new folder");
         let options =
             ["--cluster-enabled", "yes", "--bind", "127.0.0.1", "--port", &port, "--cluster-port", &bus];

@@ -8,9 +8,8 @@ use quorate_rdb::FileWriter;
 
 use super::client::{Client, Reply, read_reply};
 use super::documented_commands::{elements, text};
-use super::follow::free_port;
 use super::follower::{Follower, SOURCE_OPTIONS, await_copy, await_follower, log, switch};
-use super::nodes::{Nodes, wait_until};
+use super::nodes::{Nodes, free_port, wait_until};
 use super::redis::{Redis, Release};
 
 /// Executes commands, whose words are separated by spaces. All must succeed.
@@ -113,7 +112,7 @@ fn a_source_that_has_restarted_is_copied_again_before_the_switch() {
 #[test]
 fn a_replica_cannot_switch() {
     let nodes = Nodes::for_clients("switch-replica").started();
-    let port = free_port();
+    let port = free_port().to_string();
     let options = [&SOURCE_OPTIONS[..], &["--bind", "127.0.0.1", "--port", &port]].concat();
     let Some(primary) = Redis::start(&nodes, &options) else { return };
     execute(&mut primary.client(), &["SET key 1"]);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::fs::{self, File};
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -60,6 +60,16 @@ pub fn info_field(client: &mut Client, field: &str) -> String {
     let text = String::from_utf8(text).expect("INFO is a text");
     let value = text.lines().find_map(|line| line.strip_prefix(&format!("{field}:")));
     value.unwrap_or_else(|| panic!("INFO has {field}: {text}")).trim_end().to_owned()
+}
+
+/// A TCP port that nothing takes before its server listens. It lies below those that the system gives to
+/// connections, and a UDP socket with the same number keeps other tests away until this process ends.
+pub fn free_port() -> u16 {
+    let reserve = |port: &u16| {
+        let address = ("127.0.0.1", *port);
+        UdpSocket::bind(address).map(std::mem::forget).is_ok() && TcpListener::bind(address).is_ok()
+    };
+    (30_700..32_700).find(reserve).expect("a free port")
 }
 
 impl Nodes {

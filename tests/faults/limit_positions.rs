@@ -3,6 +3,7 @@
 //! The other commands each increment a counter, so the data shows which of them have taken effect.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use quorate_base::limits::{
     KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, PATTERN_BYTES_MAX, RESP_ARGUMENTS_MAX, SCRIPT_BYTES_MAX,
@@ -302,11 +303,19 @@ fn a_reply_that_waits_for_its_commit_has_an_account() {
         account.split(['=', ',']).nth(1).unwrap().parse::<usize>().unwrap() >= 2_400 * job(0).len()
     };
     wait_until("the log has drained", || !is_held(&nodes));
-    followers.iter().for_each(|id| nodes.signal(*id, "STOP"));
-    let worker = std::thread::spawn(move || take_jobs(&mut client, 0, 2_400, "pipeline"));
-    wait_until("the reply counts", || is_held(&nodes));
-    followers.iter().for_each(|id| nodes.signal(*id, "CONT"));
-    worker.join().unwrap();
+    // An entry of the leader itself can come first. Then the reply is only computed after its commit.
+    wait_until("the reply counts", || {
+        followers.iter().for_each(|id| nodes.signal(*id, "STOP"));
+        client.send(&["lrange queue 0 -1", "incr count"].map(|it| command(&words(it))).concat()).unwrap();
+        let was_held = (0..100).any(|_| {
+            std::thread::sleep(Duration::from_millis(10));
+            is_held(&nodes)
+        });
+        followers.iter().for_each(|id| nodes.signal(*id, "CONT"));
+        assert!(matches!(client.read_reply(), Ok(Reply::Array(jobs)) if jobs.len() == 2_400));
+        assert!(matches!(client.read_reply(), Ok(Reply::Integer(_))));
+        was_held
+    });
     wait_until("the reply no longer counts", || !is_held(&nodes));
 }
 

@@ -65,6 +65,9 @@ def members(ctl: Etcdctl) -> dict[str, str]:
     found = {words: ctl.run(*words.replace("FIRST", first).split()) for words in [
         "move-leader FIRST", "move-leader 7f", "member remove 3"]}
     found["the new leader"] = str(each_id(ctl)[0] == first)
+    # A member of etcd that removes itself can stop before it replies.
+    rows = [line.split(", ") for line in ctl.raw("endpoint", "status").splitlines()]
+    ctl.environment["ETCDCTL_ENDPOINTS"] = ",".join(row[0] for row in rows if row[1] != second)
     found["member remove"] = ctl.run("member", "remove", second)
     found["member list"] = str(len(ctl.raw("member", "list").splitlines()))
     # etcdctl adds spaces before short ids, also before that of the cluster.

@@ -17,12 +17,23 @@ const ERRORS_ABOUT_OTHERS: [&str; 4] = [
 impl World {
     /// C20: whether this error is about another shard, whose faults are not hidden.
     pub(crate) fn blames_other_shard(&self, error: &[u8]) -> bool {
-        let is_excused = self.settings.shard.is_some()
-            && ERRORS_ABOUT_OTHERS.iter().any(|part| String::from_utf8_lossy(error).contains(part));
+        let has = |part: &str| String::from_utf8_lossy(error).contains(part);
+        let is_excused = self.settings.shard.is_some() && ERRORS_ABOUT_OTHERS.into_iter().any(has)
+            || has("its shard has no TCP address") && self.awaits_recovered_shard();
         if is_excused {
             self.coverage.excuse(Excuse::OtherShardSilent);
         }
         is_excused
+    }
+
+    /// Whether another shard has lost all its nodes, and the new ones have not announced their addresses.
+    fn awaits_recovered_shard(&self) -> bool {
+        let Some(own) = self.oracle.committed_store().shard() else { return false };
+        own.directory.shards().any(|(id, claim)| {
+            id != own.id
+                && own.directory.generation(id) > 0
+                && claim.nodes.iter().all(|node| node.any_address().is_empty())
+        })
     }
 
     /// Writes an entry without an effect. A shard has no clients of its own, and may own no slots.

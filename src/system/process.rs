@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use nix::time::{ClockId, clock_gettime};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use rustix::time::{ClockId, clock_gettime};
 
 use crate::is_linux;
 
@@ -24,7 +24,7 @@ pub fn host_name() -> String {
 
 /// The CPU time that the calling thread has used.
 pub fn thread_cpu_time() -> Option<Duration> {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().ok()
+    clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).ok().map(Duration::from)
 }
 
 /// Raises the soft limit for open files, except on Linux. The default of macOS is 256, which leaves room for

@@ -13,6 +13,7 @@ PACKAGES: Dict[str, str] = {
     "nft": "nftables",
     "redis-server": "redis-server",
     "strace": "strace",
+    "valgrind": "valgrind",
 }
 # These settings keep packages from starting their servers, with and without systemd.
 QUIET = {"DEBIAN_FRONTEND": "noninteractive", "SYSTEMD_OFFLINE": "1", "RUNLEVEL": "1"}

@@ -201,7 +201,6 @@ class Nodes:
             return ["--bind", HOST, "--port", str(node.port), "--dir", str(node.folder),
                     "--save", "", "--appendonly", "yes", "--appendfsync", "always", *memory]
         peers = ",".join(f"{each.id}=tcp:{HOST}:{each.peer_port}" for each in self.all)
-        # All releases get the same options, and 4b2a43a5 has no `auto-membership`.
         return ["serve", "--id", str(node.id), "--data", data, "--bootstrap", "--peers", peers,
                 "--cluster", self._name, "--client", f"tcp:{HOST}:{node.port}",
                 "--etcd", f"tcp:{HOST}:{node.etcd_port}", *memory]

@@ -62,7 +62,7 @@ ON_REQUEST = [
     "packages --require", "clients --require secured-hosts",
     "pods --way helm", "pods --way template", "pods --way dependency",
     "compare --first 0 --seeds 30", "compare --seeds 20",
-    # A cache on shared disks is upgraded while a node of release 0.5.0 leads.
+    # A cache on shared disks is upgraded while a node of the last release leads.
     "compare --first 46 --seeds 1",
     # The history of etcd and its keys compete for small disks.
     "compare --first 2082352939 --seeds 1",

@@ -26,8 +26,8 @@ def chosen(line, folder=None, status=0):
 class OtherBuild(unittest.TestCase):
     def test_a_release_has_the_profile_of_this_build(self):
         self.assertEqual(chosen(""), (LAST, ["release"]))
-        self.assertEqual(chosen("commands --against 4b2a43a5", "target/cluster/"),
-                         ("/nowhere/4b2a43a5/cluster/quorate", ["cluster"]))
+        self.assertEqual(chosen("commands --against 3a6c1e92", "target/cluster/"),
+                         ("/nowhere/3a6c1e92/cluster/quorate", ["cluster"]))
         with self.assertRaises(UsageError):
             chosen("--against last-release", "/usr/bin")
 

@@ -48,5 +48,5 @@ class Progress(unittest.TestCase):
         self.recorder.begin("snapshot")
         with mock.patch.object(progress, "REPORT_SECONDS", 0.001), \
                 mock.patch("builtins.print", lambda line, **_: lines.put(line)), \
-                progress.reported("4b2a43a5", self.recorder):
-            self.assertRegex(lines.get(timeout=60), "4b2a43a5 .* snapshot")
+                progress.reported("3a6c1e92", self.recorder):
+            self.assertRegex(lines.get(timeout=60), "3a6c1e92 .* snapshot")

@@ -7,13 +7,14 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from clients.install import NotAvailable
 from clients.results import expect, expect_true
-from developer import build
+from developer import build, servers
 
 from .namespace import CHART, as_options
-from .node import TOOLS
 from .ways import write_parent
 
+HELM = ("kubernetes-helm", "4")
 EVERYTHING = ("shards=2 clientsUseClusterMode=true tls.secret=tls usersSecret=users replicas=5 "
               "backup.url=s3://b/$(x) backup.secret=s3 prometheus.podMonitor=true spread=required "
               "prometheus.rules=true prometheus.labels.release=p settings.leases=false "
@@ -75,10 +76,19 @@ VALID = [
     ("restore.sources[0]=s3://b/p env.AWS_ROLE_ARN=r", "--if-empty"),
     ("recover=quorate-2", 'claimName: "data-quorate-2"'),
 ]
+# Values with which the aliases `cache` and `queue` would share nodes, and a part of their error.
+SHARED = [
+    ("", "cache.fullnameOverride=shop"),
+    ("cache.nameOverride=a queue.nameOverride=a", "the name shop-a."),
+    ("cache.fullnameOverride=a queue.fullnameOverride=a", "queue.fullnameOverride=a"),
+    ("cache.nameOverride=a queue.nameOverride=a-1", "the name shop-a-1."),
+    ("queue.nameOverride=quorate", "the label app.kubernetes.io/name=quorate."),
+]
 
 
 def render(values: str, chart: str = CHART) -> "subprocess.CompletedProcess[str]":
-    line = f"{TOOLS}/bin/helm template {os.path.basename(chart)} {chart} {as_options(values)}"
+    helm = servers.program(*HELM)
+    line = f"{helm} template {os.path.basename(chart)} {chart} {as_options(values)}"
     return subprocess.run(line, shell=True, capture_output=True, text=True, check=False)
 
 
@@ -93,6 +103,25 @@ def check_dependencies() -> None:
                     "1=tcp:shop-1." in render("jobQueue.nameOverride=jobs", parent).stdout)
 
 
+def names_of_clusters(values: str, chart: str) -> list[str]:
+    return sorted(re.findall(r'serviceName: "(.*)"', render(values, chart).stdout))
+
+
+def check_two_uses() -> None:
+    with tempfile.TemporaryDirectory() as folder:
+        parent = write_parent(folder, CHART, ("cache", "queue"))
+        for values, part in SHARED:
+            done = render(values, parent)
+            expect_true(f"'{values}' is refused because of {part}: {done.stderr}",
+                        done.returncode != 0 and part in done.stderr
+                        and "cache.nameOverride" in done.stderr)
+        expect("clusters after the advice for an existing release",
+               names_of_clusters("cache.fullnameOverride=shop queue.nameOverride=queue", parent),
+               ["shop", "shop-queue"])
+        expect("clusters with one alias",
+               names_of_clusters("", write_parent(folder, CHART, ("cache",))), ["shop"])
+
+
 def check_table_of_settings() -> None:
     schema = json.loads(Path(CHART, "values.schema.json").read_bytes())
     reserved = schema["properties"]["settings"]["propertyNames"]["not"]["enum"]
@@ -105,7 +134,12 @@ def check_table_of_settings() -> None:
 
 
 def check_values() -> None:
+    reason = servers.install(*HELM)
+    if reason:
+        raise NotAvailable(f"cannot install Helm: {reason}")
+
     check_dependencies()
+    check_two_uses()
     check_table_of_settings()
     for values, part in VALID:
         done = render(values)

@@ -252,6 +252,33 @@ fn large_lists_are_answered_in_turn() {
     assert!(grown < 300 << 20, "{grown} bytes");
 }
 
+#[test]
+fn no_user_gets_an_empty_password() {
+    let nodes = nodes("etcd-empty-password", 1).started();
+    wait_until("version 8 is active", || nodes.info(1, "cluster_version") == "8");
+    let mut connection = connect(&nodes, 1);
+    connection.done("/v3/auth/user/add", &json!({"name": "app", "password": "x"}));
+
+    for (path, request) in [
+        ("/v3/auth/user/changepw", json!({"name": "app", "password": ""})),
+        ("/v3/auth/user/changepw", json!({"name": "app"})),
+        ("/v3/auth/user/add", json!({"name": "new", "password": ""})),
+        ("/v3/auth/user/add", json!({"name": "new", "options": {"no_password": false}})),
+    ] {
+        let (status, response) = connection.call(path, &request);
+        assert_eq!(
+            (status, &response["message"]),
+            (400, &json!("etcdserver: password is empty")),
+            "{request}"
+        );
+    }
+
+    let mut client = nodes.client(1);
+    assert!(client.run(&["AUTH", "app", ""]).is_error("WRONGPASS"));
+    assert!(client.run(&["AUTH", "new", ""]).is_error("WRONGPASS"));
+    assert_eq!(client.run(&["AUTH", "app", "x"]), Reply::ok());
+}
+
 /// `./run.py clients etcd-administration` compares these calls with etcd.
 #[test]
 fn roles_apply_to_their_users_at_both_ports() {

@@ -84,9 +84,15 @@ impl Handler<'_> {
 
 /// The field that names the user or the role, and the change. `None` if `path` is another path.
 fn parse_change(path: &str, fields: Fields<'_>) -> Result<Option<(&'static str, AuthChange)>, Failure> {
-    let password = |number_of_hash| match fields.text(("hashedPassword", number_of_hash))? {
-        "" => Ok(hash_password(fields.text(("password", 2))?.as_bytes())),
-        _ => Err(Failure::new(INVALID_ARGUMENT, "etcdserver: hashed passwords are not supported")),
+    let password = |number_of_hash| {
+        if !fields.text(("hashedPassword", number_of_hash))?.is_empty() {
+            return Err(Failure::new(INVALID_ARGUMENT, "etcdserver: hashed passwords are not supported"));
+        }
+        match fields.text(("password", 2))? {
+            // Everyone could log in, only because a variable of a script was not set.
+            "" => Err(Failure::new(INVALID_ARGUMENT, "etcdserver: password is empty")),
+            password => Ok(hash_password(password.as_bytes())),
+        }
     };
     Ok(Some(match path {
         "/auth/enable" => ("name", AuthChange::Enable),

@@ -16,7 +16,7 @@
 //! | `output` | the text of the result |
 //! | `server` | the same conversion for a node that runs under the name `redis-server` |
 //! | `command_line` | the arguments of `redis-server`, as lines of a configuration |
-//! | `values` | finds directives that have taken the next one as their values |
+//! | `values` | refuses lines with more values than their directive takes |
 //! | `rewrite` | reads the configuration of `redis-server` again, and changes lines in it |
 
 mod command_line;

@@ -1,5 +1,7 @@
 //! What a restart of `redis-server` does to passwords, users and settings.
 
+mod values;
+
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;

@@ -45,7 +45,7 @@ pub use requests::{
     Comparison, DeleteRequest, EtcdError, EtcdReply, EtcdRequest, EtcdResponse, Operand, Operation,
     PutRequest, RangeRequest, SortTarget, Txn,
 };
-pub use roles::{AuthChange, Roles};
+pub use roles::{AuthChange, ROOT, Roles};
 pub(crate) use roles::{follow_role, role_of_user};
 pub use selection::{Selection, estimate_old_values, estimate_response};
 

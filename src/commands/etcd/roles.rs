@@ -24,7 +24,7 @@ use crate::arguments::USER_NAME_BYTES_MAX;
 const ROLE_PREFIX: &str = "role:";
 
 /// The name of the administrator, and of the role with all permissions.
-const ROOT: &str = "root";
+pub const ROOT: &str = "root";
 
 /// The error of etcd for a change that would lock out the administrator.
 const LOCKOUT: &str = "invalid auth management";
@@ -140,6 +140,13 @@ impl<'a> Roles<'a> {
         let stored = self.stored_keys(role);
         let keys: Vec<_> = stored.into_iter().flatten().chain(self.own_keys(role)).collect();
         (stored.is_ok() || !keys.is_empty()).then_some(keys)
+    }
+
+    /// Whether the user with this name stands for a role, or was granted one.
+    pub fn is_or_has_role(self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|user| {
+            stored_role(name, user).is_some() || user.selectors.iter().any(|it| role_of(it).is_some())
+        })
     }
 
     fn user(self, name: &str) -> Result<&'a User, Refusal> {

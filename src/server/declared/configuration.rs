@@ -4,12 +4,16 @@
 //! has changed in its configuration since its last start, and removes nothing. The passwords of a user, its
 //! state and its permissions count separately, so a new rule in an old file brings back no old password.
 //!
+//! Clients of etcd never save their changes in a file. So no start turns off the authentication that they
+//! have enabled, or removes the users and roles that they have added.
+//!
 //! A member may read a change long after it was made. So it sets a part only if the cluster has the value
 //! that the configuration had before, or has never replaced the new one.
 
 use std::sync::Arc;
 
 use quorate_base::hexadecimal;
+use quorate_commands::etcd::{ROOT, Roles};
 use quorate_commands::{Batch, Update, UserRules, parts};
 use quorate_store::shards::{ItemName, Versions};
 use quorate_store::stream::BLOCK_ENTRIES;
@@ -131,6 +135,16 @@ impl ClusterState {
     fn has_replaced(&self, digest: u64) -> Option<bool> {
         self.settings.was_replaced(digest).filter(|is_found| *is_found || self.has_history)
     }
+
+    /// Whether `auth enable` of etcd has turned the user `default` off. The log does not record who has done
+    /// that, but the call needs the user `root`, who usually has a role.
+    fn has_etcd_authentication(&self, record: &Record) -> bool {
+        let default = self.users.default_user();
+        let [state, ..] = UserRules::digests(DEFAULT_USER, default);
+        let was_declared = record.digests.as_ref().is_some_and(|known| known.contains(&state));
+        let has_roles = self.users.iter().any(|(name, _)| Roles(&self.users).is_or_has_role(name));
+        !default.is_enabled && (has_roles || self.users.get(ROOT).is_some() && !was_declared)
+    }
 }
 
 impl Configuration {
@@ -216,8 +230,14 @@ impl Configuration {
         self.has_password() && node.users.needs_no_password() || self.plan(node, record).changes_users()
     }
 
+    /// Whether the user `default` stays off for etcd, although the configuration has no password.
+    pub(super) fn keeps_authentication(&self, cluster: &ClusterState, record: &Record) -> bool {
+        !self.has_password() && cluster.has_etcd_authentication(record)
+    }
+
     pub(super) fn plan(&self, cluster: &ClusterState, record: &Record) -> Plan {
-        let Context { replaces_all, has_users_file, .. } = self.context;
+        let replaces_all = self.context.replaces_all;
+        let may_open = replaces_all && !self.keeps_authentication(cluster, record);
         // Without a record, a member cannot tell whether its configuration is older than the cluster's users.
         let applies = |new: u64, present: Option<u64>, is_outdated: bool| match &record.digests {
             _ if replaces_all => true,
@@ -228,7 +248,7 @@ impl Configuration {
         };
         let closes = record.digests.is_none() && self.has_password() && cluster.users.needs_no_password();
         let users = self.users.iter().filter(|_| self.has_users()).filter_map(|(name, user)| {
-            let rules = self.merge(name, user, &cluster.users, |new, present| {
+            let rules = self.merge(name, user, &cluster.users, may_open, |new, present| {
                 // In doubt, a user stays as it is, and one that is unknown is created.
                 let is_known =
                     present.is_some() || cluster.shared.get(&ItemName::User(name.into())).is_some();
@@ -239,8 +259,6 @@ impl Configuration {
             })?;
             Some((name.to_owned(), rules))
         });
-        let names = cluster.users.iter().map(|(name, _)| name.to_owned());
-        let removed = names.filter(|name| replaces_all && !has_users_file && self.users.get(name).is_none());
         let declared = self.settings_for(cluster).into_iter().filter(|pair @ (name, _)| {
             let new = setting_digest(pair);
             let present = cluster.settings.value(name).map(|value| parts::of_setting(name, &value));
@@ -253,7 +271,31 @@ impl Configuration {
             let mut changed = cluster.settings;
             changed.set_in(cluster.version, name, value).is_ok() && changed != cluster.settings
         });
-        Plan { users: users.collect(), removed: removed.collect(), settings: settings.collect() }
+        Plan {
+            users: users.collect(),
+            removed: self.removed_users(cluster, record),
+            settings: settings.collect(),
+        }
+    }
+
+    /// The users that the configuration lacks, except for those of etcd that it has never had.
+    fn removed_users(&self, cluster: &ClusterState, record: &Record) -> Vec<String> {
+        if !self.context.replaces_all || self.context.has_users_file {
+            return Vec::new();
+        }
+
+        let has_authentication = cluster.has_etcd_authentication(record);
+        let known_parts: Digests = record.digests.iter().flatten().copied().map(parts::part_of).collect();
+        let stays = |name: &str, user: &User| {
+            let [state, ..] = UserRules::digests(name, user);
+            let is_of_etcd = has_authentication || Roles(&cluster.users).is_or_has_role(name);
+            self.users.get(name).is_some()
+                || is_of_etcd && !known_parts.contains(&parts::part_of(state))
+                // Otherwise nobody could disable the authentication.
+                || name == ROOT && self.keeps_authentication(cluster, record)
+        };
+        let removed = cluster.users.iter().filter(|(name, user)| !stays(name, user));
+        removed.map(|(name, _)| name.to_owned()).collect()
     }
 
     /// The user of the cluster with the new parts of the declared one; `None` if that changes nothing.
@@ -263,6 +305,7 @@ impl Configuration {
         name: &str,
         user: &User,
         users: &Users,
+        may_open: bool,
         applies: impl Fn(u64, Option<u64>) -> bool,
     ) -> Option<UserRules> {
         let declared = UserRules::of(user);
@@ -271,8 +314,8 @@ impl Configuration {
         let [mut state, mut passwords, permissions] =
             [0, 1, 2].map(|at| applies(new[at], old.map(|it| it[at])));
         let Some(present) = users.get(name) else { return passwords.then_some(declared) };
-        // A line that is missing on one member must not open the cluster.
-        if !self.context.replaces_all && user.needs_no_password && user.is_enabled {
+        // A line that is missing on one member must not open the cluster, nor may one undo `auth enable`.
+        if !may_open && user.needs_no_password && user.is_enabled {
             passwords = false;
             state &= name != DEFAULT_USER;
         }
@@ -435,6 +478,35 @@ mod tests {
             start(store, Some(record), &["other on", line], None);
             assert!(!start(store, Some(record), &["other on"], None), "{line}");
         }
+    }
+
+    /// Like `start` for a node that is alone, and has a record. Returns the names of the users afterwards.
+    fn start_alone(store: &mut Store, record: &mut Record, users: &[&str]) -> String {
+        let users = users.iter().map(|line| line.split(' ').map(Vec::from).collect()).collect();
+        let context = Context { replaces_all: true, ..Context::new(&Settings::default(), None, false) };
+        let configuration = Configuration::new(Declared { users, ..Declared::default() }, context);
+
+        let plan = configuration.plan(&ClusterState::of(store, false), record);
+        plan.batch(store.users()).inspect(|batch| execute(store, batch));
+        record.digests = Some(configuration.next_record(record));
+        store.users().iter().map(|(name, _)| name).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn only_a_configuration_that_has_locked_the_server_opens_it_again() {
+        const ADMINISTRATOR: &str = "root on >a ~* +@all";
+        let store = &mut Store::latest();
+        let record = &mut Record::default();
+        start_alone(store, record, &[ADMINISTRATOR, "gone on >a"]);
+
+        // This is the effect of `auth enable`.
+        execute(store, &Batch::one(&["acl|setuser", "default", "off"]));
+        assert_eq!(start_alone(store, record, &[]), "default root");
+        assert!(!store.users().needs_no_password());
+
+        start_alone(store, record, &[ADMINISTRATOR, "default off"]);
+        assert_eq!(start_alone(store, record, &[]), "default");
+        assert!(store.users().is_open());
     }
 
     #[test]

@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use log::{info, warn};
+use quorate_commands::etcd::Roles;
 use quorate_commands::{NodeInfo, SaveFiles, SavedFile, UserRules, saved_settings};
 use quorate_console::Failure;
-use quorate_store::{DEFAULT_USER, Users};
+use quorate_store::{DEFAULT_USER, Database, User, Users};
 
 use super::configuration::{Configuration, Context, Declared, Pair, setting_digest, user_digests};
 use super::record::{Digests, Record, replace_file, with_earlier};
@@ -92,6 +93,7 @@ impl Saver {
         let adds_default = lacks_default && !node.users.needs_no_password() && !before.follows_settings;
         // The users of `users-file` would return at each start, even after their removal from that file.
         let added = node.users.iter().filter(|_| !self.context.has_users_file);
+        let added = added.filter(|(name, user)| !is_only_for_etcd(&node.users, name, user));
         let names: BTreeSet<&str> = before.users.iter().chain(added).map(|(name, _)| name).collect();
         // `requirepass` is a setting, so CONFIG REWRITE always saves the user `default`.
         let names = names.into_iter().filter(|name| has_all_users || *name == DEFAULT_USER);
@@ -174,6 +176,12 @@ impl fmt::Debug for Saver {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("Saver")
     }
+}
+
+/// Whether a role limits a user to the database of etcd. No file can say that, and a start keeps the user.
+fn is_only_for_etcd(users: &Users, name: &str, user: &User) -> bool {
+    Roles(users).is_or_has_role(name)
+        && user.all_permissions().any(|it| !it.allows_database(Database::default()))
 }
 
 /// Unlike [`Failure::usage`], it does not refer a client to the help of the program.

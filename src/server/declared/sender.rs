@@ -48,7 +48,7 @@ impl Sender {
             match stored {
                 Ok(cluster) => {
                     record.write(configuration.next_record(record));
-                    warn_of_differences(configuration, &cluster);
+                    warn_of_differences(configuration, &cluster, record);
                     return Ok(());
                 }
                 Err(error) => {
@@ -129,7 +129,7 @@ fn log_plan(plan: &Plan, configuration: &Configuration, present: &Users) {
     if plan.changes_users() {
         info!("setting the users and passwords of the configuration");
     }
-    let is_open = |rules: &UserRules| rules.passwords == [b"nopass"];
+    let is_open = |rules: &UserRules| rules.state == [b"on"] && rules.passwords == [b"nopass"];
     if !configuration.has_password()
         && !present.needs_no_password()
         && plan.users.iter().any(|(name, rules)| name == quorate_store::DEFAULT_USER && is_open(rules))
@@ -145,9 +145,11 @@ fn log_plan(plan: &Plan, configuration: &Configuration, present: &Users) {
 }
 
 /// Names what the configuration has not changed.
-fn warn_of_differences(configuration: &Configuration, cluster: &ClusterState) {
+fn warn_of_differences(configuration: &Configuration, cluster: &ClusterState, record: &Record) {
     for (name, user) in configuration.users.iter().filter(|_| configuration.has_users()) {
-        if cluster.users.get(name).map(UserRules::of) != Some(UserRules::of(user)) {
+        if name == quorate_store::DEFAULT_USER && configuration.keeps_authentication(cluster, record) {
+            info!("clients need a user and its password until 'etcdctl auth disable'");
+        } else if cluster.users.get(name).map(UserRules::of) != Some(UserRules::of(user)) {
             warn!(
                 "the user {name:?} stays as it is in the cluster, and differs from the configuration; to \
                  change it, use ACL SETUSER. If that is forbidden, start this node once with the password \

@@ -1,5 +1,6 @@
 //! What a restart of `redis-server` does to passwords, users and settings.
 
+mod etcd;
 mod values;
 
 use std::fs;

@@ -215,6 +215,7 @@ fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) 
     let previous = unused_path(&data.with_added_extension("previous"));
     fs::rename(data, &previous).map_err(|error| cannot("move", data, &error))?;
     warn!("{} replaces the data of this node, which is kept in {}", set.whole.display(), previous.display());
+    warn!("only the users of the configuration remain; if you have run 'etcdctl auth enable', repeat that");
     let import = Filling::import(data)?;
     import.create_node(NodeId(settings.id), FirstState::imported(store))?;
     finish(import, &foreign, is_valkey, volume)

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::super::super::http_client::Connection;
+use super::super::rdb;
 use super::{Reply, Server, Volume, accepts, read, send, start};
 
 fn start_with_etcd(volume: &Volume, options: &str) -> Server {
@@ -83,4 +84,16 @@ fn users_with_roles_stay_until_their_saved_lines_are_deleted() {
     volume.write("redis.conf", read(volume, "redis.conf").replace("user root", "# user root"));
     let _server = start_with_etcd(volume, "redis.conf");
     assert_eq!(["root x", "app x"].map(|it| accepts(volume, it)), [false, true]);
+}
+
+#[test]
+fn a_restore_warns_that_it_has_no_users() {
+    let volume = &Volume::new("redis-etcd-restore");
+    let mut server = start(volume, "");
+    assert_eq!(volume.cli("shutdown").0, 0);
+    assert!(server.0.wait().expect("it was started").success());
+
+    volume.write("dump.rdb", rdb(0, "backup"));
+    let _server = start(volume, "");
+    assert!(volume.log().contains("WARN only the users of the configuration remain"), "{}", volume.log());
 }

@@ -1,8 +1,8 @@
 //! The directory in which Redis has stored its data, when a node takes its place.
 //!
 //! The first start imports the files that Redis would load, and moves all files of Redis into a directory of
-//! their own. If a later start finds files that the node has not written, it moves the node's data aside, and
-//! continues like a first start. It refuses if the author of these files cannot have known all writes.
+//! their own. If the files have changed since a clean stop, a later start moves the node's data aside, and
+//! continues like a first start. It refuses if they have changed since any other end.
 //!
 //! The imported files are moved last. As long as they are in their place, an interrupted import begins again,
 //! also if Redis has changed them meanwhile.
@@ -20,7 +20,7 @@ use quorate_raft::NodeId;
 use quorate_runtime::Clock;
 use quorate_server::data_directory::new_cluster::FirstState;
 use quorate_server::data_directory::{Filling, SNAPSHOT_DIRECTORY, has_node};
-use quorate_server::redis_files::{Author, Header, Stop, Volume, check_fit, prepare_allocator};
+use quorate_server::redis_files::{Stop, Volume, check_fit, header_field, is_export, prepare_allocator};
 use quorate_server::settings::Settings;
 use quorate_storage::disk::Directory;
 use quorate_store::{ClusterTime, Store};
@@ -115,8 +115,9 @@ fn find(files: &Volume) -> Result<Vec<DataSet>, Failure> {
 fn create_node(files: &DataFiles, volume: &Volume, settings: &Settings) -> Result<(), Failure> {
     let (import, id) = (Filling::import(&volume.data)?, NodeId(settings.id));
     let found = find(volume)?;
+    let is_exported = |set: &DataSet| !set.is_append_only && is_export(&set.start);
     match found.last() {
-        Some(set) if set.is_append_only == files.is_append_only || !set.is_append_only && is_export(set) => {
+        Some(set) if set.is_append_only == files.is_append_only || is_exported(set) => {
             import.create_node(id, FirstState::imported(load(set, files, settings)?))?;
             return finish(import, &found, is_from_valkey(set), volume);
         }
@@ -146,6 +147,8 @@ fn finish(
     recorded.map_err(|error| cannot("write to", &volume.data, &error))?;
     sets.iter().rev().skip(1).for_each(warn_of_unused);
     move_away(sets, volume)?;
+    // From now on, a server with another `dbfilename` is refused.
+    volume.renew_note();
     import.finish()
 }
 
@@ -153,43 +156,40 @@ fn warn_of_unused(set: &DataSet) {
     warn!("{} is not loaded, because Redis would not load it either", set.whole.display());
 }
 
-/// Replaces the node if Redis or a person has put files beside it.
+/// Replaces the node if the files have changed since its clean stop.
 fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) -> Result<(), Failure> {
-    let (data, mut own, mut foreign) = (&volume.data, Vec::new(), Vec::new());
+    let data = &volume.data;
+    if let Some(conflict) = volume.conflict().map_err(|error| cannot("read", data, &error))? {
+        return Err(refusal(&conflict));
+    }
+
+    let (mut unchanged, mut changed) = (Vec::new(), Vec::new());
     for set in find(volume)? {
         let (path, description) = (&set.start, describe(&set.whole)?);
-        let is_imported = fs::read_to_string(data.join(UNMOVED)).is_ok_and(|record| record == description);
-        if is_imported || !set.is_append_only && volume.has_earlier_export() {
-            let (path, data) = (path.display(), data.display());
-            warn!("{path} is not loaded. To load it instead of the data in {data}, move that directory away");
+        if fs::read_to_string(data.join(UNMOVED)).is_ok_and(|record| record == description) {
             continue;
         }
-        match volume.author(path).map_err(|error| cannot("read", path, &error))? {
-            Some(Author::Node) => own.push(set),
-            // No restore follows a kill, so a backup job has touched the file.
-            Some(Author::Unknown) if volume.last_stop().is_none() => own.push(set),
-            // Redis would keep the later writes, too.
-            Some(_) if volume.is_append_only && !set.is_append_only && volume.has_last_save() => {
-                own.push(set);
-            }
-            _ => foreign.push(set),
+        match volume.is_unchanged(path).map_err(|error| cannot("read", path, &error))? {
+            true => unchanged.push(set),
+            false => changed.push(set),
         }
     }
+
     // Writing to the RDB file also changes the append-only file that the last stop has linked to it.
     let inode = |set: &DataSet| set.start.metadata().ok().map(|file| (file.dev(), file.ino()));
-    if matches!(&foreign[..], [first, second] if inode(first) == inode(second)) {
-        foreign.sort_by_key(|set| !set.is_append_only);
+    if matches!(&changed[..], [first, second] if inode(first) == inode(second)) {
+        changed.sort_by_key(|set| !set.is_append_only);
     }
-    let Some(set) = foreign.last() else {
+    let Some(set) = changed.last() else {
         let is_saved = volume.last_stop() == Some(Stop::Saved);
-        let is_current = |set: &DataSet| is_saved && (set.is_append_only || volume.has_last_save());
-        for DataSet { whole, .. } in own.iter().filter(|set| !is_current(set)) {
+        let is_current = |set: &DataSet| is_saved && volume.owns(&set.start).unwrap_or(false);
+        for DataSet { whole, .. } in unchanged.iter().filter(|set| !is_current(set)) {
             let (path, data) = (whole.display(), data.display());
-            warn!("{path} is an earlier save, and is not loaded. To go back to it, move {data} away");
+            warn!("{path} is not loaded, because it is no restore. To load it, move {data} away");
         }
         return Ok(());
     };
-    let names: Vec<String> = foreign.iter().map(|set| set.whole.display().to_string()).collect();
+    let names: Vec<String> = changed.iter().map(|set| set.whole.display().to_string()).collect();
     let way_back = format!("To keep the data of the node, move {} away", names.join(" and "));
     if let Some(obstacle) = obstacle(set, volume, settings) {
         return Err(refusal(&format!(
@@ -207,10 +207,9 @@ fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) 
     let store = load(set, files, settings)
         .map_err(|Failure { code, message }| Failure { code, message: format!("{message}\n  {way_back}") })?;
     let is_valkey = is_from_valkey(set).or(volume.is_from_valkey());
-    // These are copies of the node's data. After a crash, a first start must not prefer one of them.
-    for DataSet { whole, .. } in &own {
-        let removed = fs::remove_file(whole).and_then(|()| sync(&files.directory));
-        removed.map_err(|error| cannot("remove", whole, &error))?;
+    // After a crash, a first start must not prefer one of these.
+    for DataSet { start, .. } in &unchanged {
+        volume.clear(start).map_err(|error| cannot("remove", start, &error))?;
     }
     let previous = unused_path(&data.with_added_extension("previous"));
     fs::rename(data, &previous).map_err(|error| cannot("move", data, &error))?;
@@ -218,22 +217,20 @@ fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) 
     warn!("only the users of the configuration remain; if you have run 'etcdctl auth enable', repeat that");
     let import = Filling::import(data)?;
     import.create_node(NodeId(settings.id), FirstState::imported(store))?;
-    finish(import, &foreign, is_valkey, volume)
+    finish(import, &changed, is_valkey, volume)
 }
 
 /// Why a data set must not replace the node.
 fn obstacle(set: &DataSet, volume: &Volume, settings: &Settings) -> Option<&'static str> {
-    let is_certain = matches!(volume.author(&set.start), Ok(Some(Author::Other)));
     // A backup from before the stop is no work of a Redis that has started with outdated files.
-    let is_older = |stop| Header::read(&set.start).and_then(|it| it.written_at).is_some_and(|at| at < stop);
+    let written_at = header_field(&set.start, "ctime").and_then(|text| text.parse::<i64>().ok());
+    let is_backup = |stop| is_export(&set.start) || written_at.is_some_and(|at| at < stop);
     match volume.last_stop() {
         _ if !settings.is_alone() => Some("a node with peers has the data of its cluster"),
         _ if set.is_append_only && !volume.is_append_only => Some("it needs --appendonly yes"),
         _ if set.start.metadata().is_ok_and(|file| file.len() == 0) => Some("it is empty"),
         Some(Stop::Saved) => None,
-        Some(Stop::Unsaved(at)) if is_certain && !set.is_append_only && (is_export(set) || is_older(at)) => {
-            None
-        }
+        Some(Stop::Unsaved(at)) if !set.is_append_only && is_backup(at) => None,
         _ => Some("the node has stopped without saving, so its last writes would be lost"),
     }
 }
@@ -306,13 +303,10 @@ fn describe(path: &Path) -> Result<String, Failure> {
     Ok(format!("{} {} {}\n", metadata.len(), metadata.mtime(), metadata.mtime_nsec()))
 }
 
-/// Whether quorate has written this RDB file.
-fn is_export(set: &DataSet) -> bool {
-    Header::read(&set.start).is_some_and(|header| header.is_valkey.is_none())
-}
-
 /// Whether Valkey or Redis has written a data set; `None` if its files do not say that.
 fn is_from_valkey(set: &DataSet) -> Option<bool> {
     let parts = fs::read_dir(&set.whole).into_iter().flatten().flatten().map(|file| file.path());
-    parts.chain([set.start.clone()]).find_map(|path| Header::read(&path)?.is_valkey)
+    let paths: Vec<PathBuf> = parts.chain([set.start.clone()]).collect();
+    let has = |field| paths.iter().any(|path| header_field(path, field).is_some());
+    (has("valkey-ver") || has("redis-ver")).then(|| has("valkey-ver"))
 }

@@ -3,13 +3,6 @@
 use std::fs::File;
 use std::io;
 
-/// A flag for opening a file, so that reading leaves its access time unchanged. Only the owner may use it.
-#[cfg(target_os = "linux")]
-pub const KEEP_ACCESS_TIME: i32 = rustix::fs::OFlags::NOATIME.bits().cast_signed();
-/// Only Linux has this flag.
-#[cfg(not(target_os = "linux"))]
-pub const KEEP_ACCESS_TIME: i32 = 0;
-
 /// Turns direct I/O (`O_DIRECT`) on or off.
 ///
 /// # Errors

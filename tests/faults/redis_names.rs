@@ -2,6 +2,7 @@
 
 mod dumps;
 mod habits;
+mod restores;
 mod users;
 
 use std::fs::{self, File};

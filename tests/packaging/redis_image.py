@@ -160,7 +160,8 @@ def check_service(project: Project, service: Service) -> None:
         with open(os.path.join(volume, name), "rb") as file:
             expect_true(f"{service.name}: the node has written {name}", b"-ver" not in file.read())
         names.remove(name)
-    expect(service.name, names, {"quorate", "before-quorate"})
+    [note] = [name for name in names if re.fullmatch(r"quorate\.\w+\.rdb\.[0-9a-f]{16}", name)]
+    expect(service.name, names, {"quorate", "before-quorate", note})
     expect(f"the user of {service.name}", os.stat(f"{volume}/quorate/identity").st_uid,
            service.user)
     expect(service.name, project.ask(service, "set after swap"), ["OK"])

@@ -27,7 +27,9 @@ BACKUPS = (
 )
 RESTORES = (
     "podman stop db; podman cp backup.rdb db:/data/dump.rdb; podman start db",
-    "cli save; podman cp backup.rdb db:/data/dump.rdb; podman restart db",
+    # A file that arrives beside a running node is only kept.
+    """cli save; podman cp backup.rdb db:/data/dump.rdb; podman stop db
+       mv "$VOLUME/dump.rdb.replaced" "$VOLUME/dump.rdb"; podman start db""",
     """cli shutdown nosave || true; podman wait db
        rm -rf "$VOLUME"/appendonly*; cp backup.rdb "$VOLUME/dump.rdb"; podman start db""",
     """podman stop db; rm -r "${VOLUME:?}"/*; cp backup.rdb "$VOLUME/dump.rdb"; podman start db""",

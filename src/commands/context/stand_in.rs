@@ -1,7 +1,6 @@
 //! The state of a node that runs as `redis-server`. Commands request the RDB file, and the server writes it.
 
 use std::cell::{Cell, RefCell};
-use std::sync::Arc;
 
 use quorate_base::time::WallClock;
 
@@ -30,8 +29,6 @@ pub struct StandIn {
     pub changes: Cell<u64>,
     /// Whether the stop has the option SAVE or NOSAVE; `None` without either.
     pub saves_at_stop: Cell<Option<bool>>,
-    /// Each SYNC in progress has a copy.
-    pub transfers: Arc<()>,
 }
 
 impl StandIn {

@@ -13,7 +13,6 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::Arc;
 
 use quorate_base::hexadecimal;
 use quorate_base::time::Span;
@@ -43,8 +42,6 @@ pub(super) struct RdbTransfer {
     /// The random text before and after the file. Without one, the size precedes the file.
     end_mark: Option<String>,
     pass: Pass,
-    /// See `StandIn::transfers`.
-    _count: Option<Arc<()>>,
 }
 
 /// Which conversion of the snapshot is in progress.
@@ -97,7 +94,6 @@ impl RdbTransfer {
             omits_keys: options.omits_keys,
             end_mark: options.accepts_end_mark.then(|| hexadecimal::encode(&random)),
             pass,
-            _count: stand_in.map(|it| Arc::clone(&it.transfers)),
         })
     }
 

@@ -4,11 +4,13 @@
 //! | module | question |
 //! |---|---|
 //! | `volume` | Which files has the node written, and how has it stopped? |
+//! | `note` | Which files has it seen last, and is the data directory its own? |
 //! | `saver` | When is the RDB file written? |
 //! | `output` | How is it written, within the memory and the disk? |
 //! | `fit` | Could a node with imported data accept writes? |
 
 mod fit;
+mod note;
 mod output;
 mod saver;
 mod volume;
@@ -17,4 +19,4 @@ pub use fit::{check_fit, prepare_allocator};
 pub(crate) use saver::RdbSaver;
 pub use saver::Replacement;
 pub(crate) use volume::forget_stop;
-pub use volume::{Author, Header, Stop, Volume};
+pub use volume::{Stop, Volume, header_field, is_export};

@@ -7,31 +7,31 @@
 //! only on request. If the other nodes keep running, the file is soon outdated. If they shut down, too, the
 //! node has no majority from which to get a read index.
 //!
-//! A file of another author is probably meant for the next start. Only SAVE and BGSAVE replace it.
+//! A file that changes while the node runs is no restore. The node checks the files at each step and
+//! before it confirms a write, and renews the note, so that the next start knows that, even after a kill.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use log::{info, warn};
-use quorate_base::time::{Instant, Now, Span, WallClock};
+use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Condition, SavePoint, SharedModes, StandIn};
 use quorate_node::{DiskSpace, Node};
 use quorate_raft::Index;
 use quorate_runtime::file_call;
 use quorate_store::Database;
 
-use super::output::{Target, duplicate, shares_disk};
-use super::volume::{Author, Header, Stop, Volume};
+use super::output::{Target, shares_disk};
+use super::volume::{Stop, Volume};
 use crate::data_directory::{SNAPSHOT_DIRECTORY, space};
 
 /// The time between two steps while a file is being written, and at other times.
 const BUSY_INTERVAL: Span = Span::milliseconds(5);
-const IDLE_INTERVAL: Span = Span::milliseconds(1_000);
+const IDLE_INTERVAL: Span = Span::milliseconds(100);
 
 /// After a failure, the setting `save` has no effect for this time.
 const FAILURE_PAUSE: Span = Span::milliseconds(60_000);
@@ -40,12 +40,6 @@ const FAILURE_PAUSE: Span = Span::milliseconds(60_000);
 const STOP_DELAY_MAX: Span = Span::milliseconds(10_000);
 
 const NOT_CURRENT: &str = "this node may lack writes, because it is behind or reaches no majority";
-
-/// A client may still be writing the file of a SYNC for this time after the node has sent it.
-const TRANSFER_DELAY: Span = Span::milliseconds(1_000);
-
-/// An export that appears within this time of a SYNC can be its result.
-const BACKUP_DELAY_MILLISECONDS: u64 = 10_000;
 
 /// A value in a snapshot may have the free memory divided by this: it is read, loaded and encoded.
 const VALUE_DIVISOR: usize = 4;
@@ -88,16 +82,10 @@ pub(crate) struct RdbSaver {
     recovered: Index,
     /// The revision of the keys after the last turn.
     revision: u64,
-    /// When they last changed. `None`: during a SYNC, so a later file can still lack that change.
-    changed_at: Option<WallClock>,
-    /// The last turn with a SYNC.
-    transfer_at: Option<Now>,
-    /// The result of [`placed_at`] for the last file that has counted as the node's own.
-    adopted: u64,
-    /// The number of SYNCs after the last turn.
-    transfers: usize,
-    /// The path and the inode of a file that `redis-cli --rdb` is about to rename to the RDB file.
-    download: Option<(PathBuf, u64)>,
+    /// The inode, size and time of each file when the note was renewed.
+    noted: [Option<(u64, u64, i64, i64)>; 3],
+    /// Whether one of them was of another program. It may still be growing, so writes cause no checks.
+    has_foreign_file: bool,
     /// The size of the keys for which the disk has had room beside the file, in bytes.
     checked_key_bytes: u64,
 }
@@ -132,10 +120,9 @@ impl RdbSaver {
     /// Called before the first turn of the node.
     pub(crate) fn start(setup: Replacement, node: &Node, now: Now) -> io::Result<RdbSaver> {
         let (volume, modes) = (&setup.volume, node.ports.redis.state().modes);
-        let file_name = volume.dump.strip_prefix(&volume.directory).unwrap_or(&volume.dump);
         modes.stand_in.get_or_init(|| StandIn {
             directory: volume.directory.display().to_string(),
-            file_name: file_name.display().to_string(),
+            file_name: volume.name(&volume.dump),
             is_valkey: setup.is_valkey,
             renamed: setup.renamed.clone(),
             save_points: setup.save_points.clone().into(),
@@ -153,11 +140,8 @@ impl RdbSaver {
             ended_at: now.monotonic,
             recovered: node.group.status().last.index,
             revision: revision(node),
-            changed_at: Some(now.wall),
-            transfer_at: None,
-            adopted: 0,
-            transfers: 0,
-            download: None,
+            noted: [None; 3],
+            has_foreign_file: false,
             checked_key_bytes: 0,
         })
     }
@@ -173,14 +157,15 @@ impl RdbSaver {
 
     /// Counts the changes, and begins or continues a save.
     pub(crate) fn after_turn(&mut self, now: Now, node: &mut Node) {
-        self.watch_transfers(now);
+        let status = node.group.status();
+        if status.applied < status.last.index && !self.has_foreign_file || now.monotonic >= self.next_step {
+            file_call(|| self.watch_files());
+        }
+
         let changes = revision(node).saturating_sub(self.revision);
         if changes > 0 {
             self.revision += changes;
             self.shared().changes.update(|earlier| earlier + changes);
-            let is_transferring =
-                self.transfer_at.is_some_and(|at| now.monotonic < at.monotonic + TRANSFER_DELAY);
-            self.changed_at = (!is_transferring).then_some(now.wall);
         }
         self.follow_append_only();
         if now.monotonic < self.next_step && self.save.is_some() == self.shared().is_saving() {
@@ -195,7 +180,7 @@ impl RdbSaver {
             None if self.stop_delay.is_some() => {}
             None => self.begin_if_due(now, node),
         }
-        let is_busy = self.shared().is_saving() || self.download.is_some() || self.setup.saves_only;
+        let is_busy = self.shared().is_saving() || self.setup.saves_only;
         self.next_step = now.monotonic + if is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL };
     }
 
@@ -210,76 +195,23 @@ impl RdbSaver {
         }
     }
 
-    /// `redis-cli --rdb dump.rdb` in the node's directory is a backup, which the next start must not take
-    /// for a restore. Our `redis-cli` creates its unfinished file before it sends SYNC.
-    fn watch_transfers(&mut self, now: Now) {
-        let transfers = Arc::strong_count(&self.shared().transfers) - 1;
-        if transfers > self.transfers {
-            let is_download = |path: &PathBuf| {
-                path.extension().is_some_and(|it| it == "unfinished")
-                    && path.with_extension("").with_extension("") == self.setup.volume.dump
-            };
-            let newest = file_call(|| {
-                let files = fs::read_dir(&self.setup.volume.directory).ok()?.flatten().map(|it| it.path());
-                let found = files.filter(is_download).filter_map(|path| Some((path.metadata().ok()?, path)));
-                found.max_by_key(|(file, _)| file.modified().ok())
-            });
-            (self.download, self.next_step) = (newest.map(|(file, path)| (path, file.ino())), now.monotonic);
-        }
-        if transfers.max(self.transfers) > 0 {
-            self.transfer_at = Some(now);
-        }
-        self.transfers = transfers;
-    }
-
-    fn adopt_download(&mut self, now: Instant) {
+    /// Renews the note if a file has changed.
+    fn watch_files(&mut self) {
         let volume = &self.setup.volume;
-        let is_abandoned = self.transfer_at.is_some_and(|at| now > at.monotonic + FAILURE_PAUSE);
-        if let Some((_, inode)) = self.download.take_if(|(path, _)| is_abandoned || !path.exists())
-            && volume.dump.metadata().is_ok_and(|file| file.ino() == inode)
-            && let Err(error) = volume.adopt_dump()
-        {
-            warn!("cannot record that {} is a backup: {error}", volume.dump.display());
-        }
-    }
-
-    /// The last save stays the node's own, whatever a backup job does with it. A download from this node that
-    /// lacks later writes is never loaded, and must not prevent the next start either.
-    fn adopt_backup(&mut self) {
-        let volume = &self.setup.volume;
-        let Ok(placed_at) = placed_at(volume) else { return };
-        if placed_at == self.adopted {
+        let stamp = |file: fs::Metadata| (file.ino(), file.len(), file.ctime(), file.ctime_nsec());
+        let stamps = volume.files().map(|path| path.metadata().ok().filter(fs::Metadata::is_file).map(stamp));
+        if stamps == self.noted {
             return;
         }
-        let is_near = |transfer: Now| transfer.wall.0.abs_diff(placed_at) < BACKUP_DELAY_MILLISECONDS;
-        let is_outdated_download = || {
-            self.transfer_at.is_some_and(is_near)
-                && self.has_changed_since(placed_at)
-                && Header::read(&volume.dump).is_some_and(|it| it.is_valkey.is_none())
-        };
-        let is_last_save = volume.has_last_save();
-        if is_last_save || is_outdated_download() {
-            self.adopted = placed_at;
-            let author = volume.author(&volume.dump);
-            if matches!(author, Ok(Some(Author::Node))) {
-                return;
-            }
-            // A person may have meant to restore the file, and may have no other copy.
-            let is_copy = is_last_save && matches!(author, Ok(Some(Author::Other)));
-            if is_copy && let Err(error) = volume.keep_dump() {
-                return warn!("cannot keep a copy of {}: {error}", volume.dump.display());
-            }
-            match volume.adopt_dump() {
-                Ok(()) => {
-                    warn!("{} counts as an earlier save, and will not be loaded", volume.dump.display());
-                }
-                Err(error) => warn!("cannot record that {} is a backup: {error}", volume.dump.display()),
-            }
-        }
-    }
 
-    fn has_changed_since(&self, unix_milliseconds: u64) -> bool {
-        self.changed_at.is_none_or(|at| at.0 >= unix_milliseconds)
+        self.noted = stamps;
+        volume.renew_note();
+
+        let foreign = volume.files().into_iter().find(|it| it.is_file() && !volume.owns(it).unwrap_or(false));
+        if let Some(path) = foreign.filter(|_| !self.has_foreign_file) {
+            warn!("{} will not be loaded. To restore it, copy it there after a stop", path.display());
+        }
+        self.has_foreign_file = foreign.is_some();
     }
 
     /// Deletes the RDB file, if this node wrote it, when the disk is too full for a snapshot of the data.
@@ -291,7 +223,7 @@ impl RdbSaver {
         self.checked_key_bytes = key_bytes;
         if (1..needed).contains(&space::measure(&volume.data, needed).room())
             && shares_disk(volume)
-            && matches!(volume.author(&volume.dump), Ok(Some(Author::Node)))
+            && volume.owns(&volume.dump).unwrap_or(false)
             && fs::remove_file(&volume.dump).is_ok()
         {
             let text = format!("deleted {}, because the node needs its disk space", volume.dump.display());
@@ -301,11 +233,7 @@ impl RdbSaver {
     }
 
     fn begin_if_due(&mut self, now: Now, node: &mut Node) {
-        file_call(|| {
-            self.adopt_download(now.monotonic);
-            self.adopt_backup();
-            self.release_space(key_bytes(node));
-        });
+        file_call(|| self.release_space(key_bytes(node)));
         let (shared, age) = (self.shared(), now.monotonic - self.ended_at);
         let (changes, is_automatic) = (shared.changes.get(), !shared.is_saving());
         let is_reached = |it: &SavePoint| age.0 / 1_000_000 >= it.seconds && changes >= it.changes.max(1);
@@ -339,7 +267,7 @@ impl RdbSaver {
         let Save { request, changes, is_automatic, stage } = save;
         let next = match stage {
             SaveStage::CatchUp => self.catch_up(now, node).map(Some),
-            SaveStage::Snapshot(index) => self.await_snapshot(index, is_automatic, now, node).map(Some),
+            SaveStage::Snapshot(index) => self.await_snapshot(index, now, node).map(Some),
             SaveStage::Conversion(thread, _) if thread.is_finished() => {
                 thread.join().expect("a panic ends the process").map(|()| None)
             }
@@ -354,10 +282,11 @@ impl RdbSaver {
                 let target = self.target(key_bytes(node));
                 let written =
                     self.check_store(now, node).and_then(|()| target.write_store(node.group.store()));
-                complete(&target.volume, written, is_automatic, false)
+                complete(&target.volume, written, false)
             }
             ended => ended.map(drop),
         };
+        file_call(|| self.watch_files());
         self.ended_at = now.monotonic;
         let shared = self.shared();
         if result.is_ok() {
@@ -368,13 +297,7 @@ impl RdbSaver {
         shared.finished.set(request);
     }
 
-    fn await_snapshot(
-        &self,
-        index: Index,
-        is_automatic: bool,
-        now: Now,
-        node: &mut Node,
-    ) -> io::Result<SaveStage> {
+    fn await_snapshot(&self, index: Index, now: Now, node: &mut Node) -> io::Result<SaveStage> {
         self.check_store(now, node)?;
         let (newest, snapshots) = (node.group.status().snapshot, node.info(now).persistence);
         if newest < index {
@@ -394,7 +317,7 @@ impl RdbSaver {
             let snapshot = open_snapshot(&target.volume, newest).ok_or_else(missing)?;
             let written = target.write_snapshot(&snapshot, value_bytes_max, &is_cancelled);
             crate::allocator::return_own_memory();
-            complete(&target.volume, written, is_automatic, false)
+            complete(&target.volume, written, false)
         })?;
         Ok(SaveStage::Conversion(thread, flag))
     }
@@ -459,13 +382,14 @@ impl RdbSaver {
             // No client waits for the result any more.
             drop(thread.join());
         }
-        self.adopt_download(now.monotonic);
-        self.adopt_backup();
+        self.watch_files();
         if !self.setup.is_alone && self.saves_at_stop() != Some(true) {
             info!("a node with peers writes no files for Redis at its stop; REDIS_SAVE_ONLY=yes does");
             return Ok(());
         }
-        let Err(error) = self.save_last(now, node) else { return Ok(()) };
+        let saved = self.save_last(now, node);
+        self.watch_files();
+        let Err(error) = saved else { return Ok(()) };
         let (cause, data) = (self.describe(&error), self.setup.volume.data.display());
         let text = format!("{cause}. The data in {data} is intact, but a Redis would not have it");
         if self.is_file_required() {
@@ -477,53 +401,35 @@ impl RdbSaver {
 
     fn save_last(&self, now: Now, node: &mut Node) -> io::Result<()> {
         let volume = &self.setup.volume;
-        let mark = |is_saved| if self.setup.is_alone { volume.mark_stop(is_saved) } else { Ok(()) };
         if !self.setup.is_alone && self.stop_delay != Some(StopDelay::CaughtUp) {
             return Err(io::Error::other(NOT_CURRENT));
-        }
-        volume.put_guard_back()?;
-        if volume.manifest.exists()
-            || volume.has_append_only_name()
-                && volume.author(&volume.append_only_file)? == Some(Author::Other)
-        {
-            return Err(io::Error::other("another program has put append-only files beside it"));
-        }
-        if volume.author(&volume.dump)? == Some(Author::Other) {
-            if !self.setup.is_alone || self.has_changed_since(placed_at(volume)?) {
-                return Err(io::Error::other("another program has put that file there, and it lacks writes"));
-            }
-            warn!("another program has put {} there; it stays for the next start", volume.dump.display());
-            return mark(false);
         }
         if self.setup.saves_only && volume.dump.is_dir() && !volume.is_append_only {
             return Err(io::Error::other("dbfilename names no file"));
         }
-        if self.saves_at_stop() == Some(false) || volume.dump.is_dir() && !volume.is_append_only {
-            return mark(false);
+
+        let saves = self.saves_at_stop() != Some(false) && (volume.is_append_only || !volume.dump.is_dir());
+        if saves {
+            self.check_store(now, node)?;
+            // The file may take the space for snapshots: the next start deletes it then.
+            complete(volume, self.target(0).write_store(node.group.store()), true)?;
         }
-        self.check_store(now, node)?;
-        // The file may take the space for snapshots: the next start deletes it then.
-        complete(volume, self.target(0).write_store(node.group.store()), true, true)?;
-        mark(true)
+
+        if self.setup.is_alone
+            && let Err(error) = volume.mark_stop(saves)
+        {
+            warn!("cannot record the stop, so the next start would refuse a restore: {error}");
+        }
+        Ok(())
     }
 }
 
 /// Publishes a file that was written for these servers, or removes what a failure has left.
-fn complete(volume: &Volume, written: io::Result<&str>, is_automatic: bool, is_last: bool) -> io::Result<()> {
-    let published = written.and_then(|readers| {
-        if is_automatic && volume.author(&volume.dump)? == Some(Author::Other) {
-            return Err(io::Error::other("another program has put that file there; SAVE replaces it"));
-        }
-        volume.publish(is_last, |path| duplicate(volume, &volume.unfinished(), path))?;
-        info!("DB saved on disk: {}, for at least {readers}", volume.dump.display());
-        Ok(())
-    });
-    published.inspect_err(|_| volume.remove_unfinished())
-}
-
-/// When the RDB file or its name has last changed, as Unix time in milliseconds.
-fn placed_at(volume: &Volume) -> io::Result<u64> {
-    volume.dump.metadata().map(|file| (file.ctime() * 1_000 + file.ctime_nsec() / 1_000_000).unsigned_abs())
+fn complete(volume: &Volume, written: io::Result<&str>, is_last: bool) -> io::Result<()> {
+    let published = written.and_then(|readers| volume.publish(is_last).map(|()| readers));
+    let readers = published.inspect_err(|_| volume.remove_unfinished())?;
+    info!("DB saved on disk: {}, for at least {readers}", volume.dump.display());
+    Ok(())
 }
 
 /// Opens the snapshot that ends with this entry; see docs/internals/disk-format.md.

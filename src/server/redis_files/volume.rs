@@ -1,8 +1,9 @@
-//! Tells the node's own files from those that Redis or a person has put into the directory.
+//! Tells whether the files of Redis have changed since the node has ended, and how it has ended.
 //!
-//! A record in the data directory describes the RDB file. It gets the checksum of a new file before that file
-//! gets its name, so no crash makes the node's file look foreign. An empty file marks a clean [`Stop`].
-//! Removing that mark needs no space, and precedes the first write of the next process.
+//! A record in the data directory describes the RDB file that the node has written. It gets the checksum of a
+//! new file before that file gets its name, so no crash makes the node's file look foreign. The note beside
+//! the files describes those of other programs, too. An empty file marks a clean [`Stop`]. Removing that mark
+//! needs no space, and precedes the first write of the next process.
 //!
 //! With `appendonly yes`, Redis ignores the RDB file, but takes over the single append-only file of its
 //! earlier versions, which may be an RDB file. A clean stop links that name to the RDB file. At all other
@@ -10,15 +11,14 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use log::warn;
 use quorate_rdb::{FileReader, Record};
 use quorate_storage::node_files::IDENTITY;
-use quorate_system::file::KEEP_ACCESS_TIME;
 
+use super::output::duplicate;
 use crate::data_directory::file_calls::{if_present, sync};
 use crate::declared::replace_file;
 
@@ -27,9 +27,6 @@ const RECORD: &str = "rdb-file";
 const SAVED: &str = "rdb-saved";
 const UNSAVED: &str = "rdb-unsaved";
 const REPLACED_SERVER: &str = "rdb-server";
-
-/// How many files with earlier names the record describes.
-const EARLIER_FILES_MAX: usize = 64;
 
 /// An append-only file with an unknown command. Redis logs the command and exits, instead of starting empty.
 const GUARD: &[u8] =
@@ -52,15 +49,25 @@ pub struct Volume {
     pub data: PathBuf,
 }
 
-/// Who has put a file in its place.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Author {
-    /// This node.
-    Node,
-    /// Only its times have changed, as after `touch`, `cp -p` of the same content, or a needless `chown`.
-    Unknown,
-    /// Redis, or a person.
-    Other,
+/// What the record and the note say about a file. Each field is a line.
+pub(super) struct Description {
+    /// The size and the checksum.
+    content: String,
+    /// The inode and the time of the last write.
+    file: String,
+    /// Changes with a copy of the volume, after which `file` says nothing.
+    volume: String,
+}
+
+impl Description {
+    pub(super) fn lines(&self) -> String {
+        format!("{}\n{}\n{}\n", self.content, self.file, self.volume)
+    }
+
+    /// Whether a text describes this very file, and not one that a copy has replaced.
+    fn is_in(&self, text: &str) -> bool {
+        has(text, &self.content) && (has(text, &self.file) || !has(text, &self.volume))
+    }
 }
 
 /// How a node without peers has stopped, if its data may be replaced by a file.
@@ -68,120 +75,98 @@ pub enum Author {
 pub enum Stop {
     /// The files that Redis loads had all its data.
     Saved,
-    /// It was not meant to save, at this Unix time in seconds. No write has followed another author's file.
+    /// It was not meant to save, at this Unix time in seconds.
     Unsaved(i64),
 }
 
-/// What Redis and Valkey write at the start of an RDB file, and quorate does not.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Header {
-    /// Whether the server was Valkey; `None` if the file names no server.
-    pub is_valkey: Option<bool>,
-    /// Unix time in seconds.
-    pub written_at: Option<i64>,
+/// A field at the start of an RDB file. Redis and Valkey write their version there, and quorate does not.
+pub fn header_field(path: &Path, wanted: &str) -> Option<String> {
+    let mut reader = FileReader::open(BufReader::new(File::open(path).ok()?)).ok()?;
+    while let Ok(Some(Record::Information(name, text))) = reader.next_record() {
+        if name[..] == *wanted.as_bytes() {
+            return Some(String::from_utf8_lossy(&text).into_owned());
+        }
+    }
+    None
 }
 
-impl Header {
-    /// `None` if this is no RDB file.
-    pub fn read(path: &Path) -> Option<Header> {
-        let mut reader = FileReader::open(BufReader::new(File::open(path).ok()?)).ok()?;
-        let mut header = Header::default();
-        while let Ok(Some(Record::Information(name, text))) = reader.next_record() {
-            match &name[..] {
-                b"valkey-ver" => header.is_valkey = Some(true),
-                b"redis-ver" => header.is_valkey = header.is_valkey.or(Some(false)),
-                b"ctime" => header.written_at = String::from_utf8_lossy(&text).parse().ok(),
-                _ => {}
-            }
-        }
-        Some(header)
-    }
+/// Whether this is an RDB file of quorate.
+pub fn is_export(path: &Path) -> bool {
+    File::open(path).is_ok_and(|file| FileReader::open(BufReader::new(file)).is_ok())
+        && ["redis-ver", "valkey-ver"].iter().all(|name| header_field(path, name).is_none())
 }
 
 impl Volume {
-    /// Who has put the RDB file or the single append-only file there. `None` if it does not exist.
-    pub fn author(&self, path: &Path) -> io::Result<Option<Author>> {
-        if !path.is_file() {
-            return Ok(None);
-        }
-        let (record, facts) = match self.describe(path) {
-            // `docker cp` gives a file to root.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(Some(Author::Other)),
-            facts => (self.read_record()?, facts?),
-        };
-        let had_this_name = record.lines().any(|line| line == self.name_line(path, &facts[0]));
-        let [content, volume, file, access, status, birth] =
-            facts.map(|fact| record.lines().any(|it| it == fact));
-        // `touch` also sets the time of the last access. Writing does not.
-        let is_touched = birth && path.metadata().is_ok_and(|it| it.accessed().ok() >= it.modified().ok());
-        // After a copy or a `chown` of the whole volume, only the content says something.
-        let is_content_enough = !volume || path != self.dump || self.last_stop() == Some(Stop::Saved);
-        Ok(Some(match content {
-            true if is_content_enough || file && (status || !access) => Author::Node,
-            true if file || is_touched => Author::Unknown,
-            false if had_this_name => Author::Node,
-            _ if is_guard(path) => Author::Node,
-            _ => Author::Other,
-        }))
+    /// The files with which Redis begins to load.
+    pub(super) fn files(&self) -> [&Path; 3] {
+        [&self.dump, &self.append_only_file, &self.manifest]
     }
 
-    /// The lines of the record for this file.
-    fn describe(&self, path: &Path) -> io::Result<[String; 6]> {
-        let (file, identity) = (path.metadata()?, self.data.join(IDENTITY).metadata()?);
-        let birth = file.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-        Ok([
-            describe_content(path)?,
-            format!("volume {} {} {}", identity.ino(), identity.ctime(), identity.ctime_nsec()),
-            format!("file {} {} {}", file.ino(), file.mtime(), file.mtime_nsec()),
-            format!("access {} {} {} {}", file.mode(), file.uid(), file.gid(), file.nlink()),
-            format!("status {} {}", file.ctime(), file.ctime_nsec()),
-            format!("birth {} {}", file.ino(), birth.unwrap_or_default().as_nanos()),
-        ])
+    /// The name of a file in the directory of Redis.
+    pub(super) fn name(&self, path: &Path) -> String {
+        path.strip_prefix(&self.directory).unwrap_or(path).display().to_string()
+    }
+
+    /// Whether a file is as the node has left it.
+    pub fn is_unchanged(&self, path: &Path) -> io::Result<bool> {
+        let found = self.describe(path)?;
+        let record = self.read_record()?;
+        let note = self.find_notes()?.pop().map_or(Ok(String::new()), fs::read_to_string)?;
+
+        // A copy of the last save is a restore only where Redis would lose later writes by it.
+        let is_last_save = has(&record, &found.content);
+        let keeps_writes = self.is_append_only || path != self.dump || self.last_stop() == Some(Stop::Saved);
+        let is_in =
+            |text: &str| found.is_in(text) || is_last_save && keeps_writes && has(text, &found.content);
+
+        // The record is newer than the note after a crash in a save, and after a run of release 0.6.0.
+        let may_be_newer = self.last_stop().is_none() || note.is_empty() || has(&record, &found.file);
+
+        // Release 0.5.0 has ignored exports, and 0.6.0 its files under earlier names.
+        let is_ignored = match self.data.join(RECORD).exists() {
+            false => path == self.dump && is_export(path),
+            true => !is_last_save && record.contains(&format!("{}\" {}", self.name(path), found.content)),
+        };
+        Ok(is_in(&note) || may_be_newer && is_in(&record) || is_ignored)
+    }
+
+    /// Whether the node has written this file, so that it may delete it.
+    pub fn owns(&self, path: &Path) -> io::Result<bool> {
+        if !path.is_file() {
+            return Ok(false);
+        }
+
+        let found = self.describe(path)?;
+        let record = self.read_record()?;
+        Ok(found.is_in(&record) || path != self.dump && has(&record, &found.content) || is_guard(path))
+    }
+
+    pub(super) fn describe(&self, path: &Path) -> io::Result<Description> {
+        let file = path.metadata()?;
+        let identity = self.data.join(IDENTITY).metadata()?;
+        Ok(Description {
+            content: format!("content {} {:016x}", file.len(), checksum(path)?),
+            file: format!("file {} {} {}", file.ino(), file.mtime(), file.mtime_nsec()),
+            volume: format!("volume {} {} {}", identity.ino(), identity.ctime(), identity.ctime_nsec()),
+        })
     }
 
     fn read_record(&self) -> io::Result<String> {
         if_present(fs::read(self.data.join(RECORD))).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// The line for a file with this name and content. It outlasts a change of `dbfilename`, `appendfilename`
-    /// or `dir`, so that going back to that name restores nothing.
-    fn name_line(&self, path: &Path, content: &str) -> String {
-        let name = self.data.parent().and_then(|parent| path.strip_prefix(parent).ok()).unwrap_or(path);
-        format!("name \"{}\" {content}", name.as_os_str().as_encoded_bytes().escape_ascii())
+    fn write_record(&self, text: &str) -> io::Result<()> {
+        replace_file(&self.data.join(RECORD), text.as_bytes())
     }
 
-    fn write_record(&self, facts: &[String]) -> io::Result<()> {
-        let (paths, record, mut lines) =
-            ([&self.dump, &self.append_only_file], self.read_record()?, facts.to_vec());
-        for content in facts.iter().filter(|fact| fact.starts_with("content ")) {
-            lines.extend(paths.map(|path| self.name_line(path, content)));
-        }
-        let has_earlier_name = |line: &&str| {
-            line.starts_with("name ") && !paths.iter().any(|path| line.starts_with(&self.name_line(path, "")))
-        };
-        lines.extend(record.lines().filter(has_earlier_name).take(EARLIER_FILES_MAX).map(str::to_owned));
-        replace_file(&self.data.join(RECORD), (lines.join("\n") + "\n").as_bytes())
-    }
-
-    /// Whether the RDB file has the content that the node has saved last.
-    pub fn has_last_save(&self) -> bool {
-        let found = describe_content(&self.dump).ok().zip(self.read_record().ok());
-        found.is_some_and(|(content, record)| record.lines().any(|line| line == content))
+    /// The lines for the RDB file, if the node has written it.
+    fn describe_own_dump(&self) -> io::Result<String> {
+        Ok(if self.owns(&self.dump)? { self.describe(&self.dump)?.lines() } else { String::new() })
     }
 
     /// Whether the single append-only file has a name of its own. Otherwise the node does not write it.
     pub fn has_append_only_name(&self) -> bool {
         self.append_only_file != self.dump && self.append_only_file != self.directory
-    }
-
-    /// Records the present RDB file as the node's own.
-    pub(super) fn adopt_dump(&self) -> io::Result<()> {
-        self.write_record(&self.describe(&self.dump)?)
-    }
-
-    /// Whether the RDB file is an export beside a node of release 0.5.0, which started without loading it.
-    pub fn has_earlier_export(&self) -> bool {
-        !self.data.join(RECORD).exists() && Header::read(&self.dump).is_some_and(|it| it.is_valkey.is_none())
     }
 
     /// `None` if the node may have writes that the author of a file did not know of.
@@ -190,7 +175,9 @@ impl Volume {
         unsaved.or(self.data.join(SAVED).exists().then_some(Stop::Saved))
     }
 
+    /// From now on, a change of the files is a restore.
     pub(super) fn mark_stop(&self, is_saved: bool) -> io::Result<()> {
+        self.write_note()?;
         replace_file(&self.data.join(if is_saved { SAVED } else { UNSAVED }), b"")
     }
 
@@ -223,37 +210,30 @@ impl Volume {
 
     /// Called before the node accepts writes. A full disk is no error.
     pub(super) fn begin(&self) -> io::Result<()> {
-        let is_export = self.has_earlier_export();
-        let owns_dump = matches!(self.author(&self.dump)?, Some(Author::Node | Author::Unknown));
         forget_stop(&self.data)?;
         self.remove_unfinished();
         self.place_guard()?;
-        let may_be_backup = is_export || !owns_dump && self.is_append_only && self.has_last_save();
-        let recorded = match (may_be_backup, owns_dump) {
-            (true, _) => self.keep_dump().and_then(|()| self.adopt_dump()),
-            (_, true) => self.adopt_dump(),
-            _ => self.write_record(&[]),
-        };
-        if let Err(error) = recorded {
-            warn!("cannot write {}: {error}", self.data.join(RECORD).display());
+
+        if let Err(error) = self.write_note().and_then(|()| self.write_record(&self.describe_own_dump()?)) {
+            warn!("cannot describe the files in {}: {error}", self.directory.display());
         }
         Ok(())
     }
 
-    /// Replaces the node's own append-only file by the guard, or removes it with `appendonly no`.
+    /// Replaces the single append-only file by the guard. With `appendonly no`, removes the node's own.
     pub(super) fn place_guard(&self) -> io::Result<()> {
-        if !self.has_append_only_name() {
+        if !self.has_append_only_name() || self.is_append_only && self.has_guard() {
             return Ok(());
         }
-        let author = self.author(&self.append_only_file)?;
-        if author != Some(Author::Other) && !(self.is_append_only && self.has_guard()) {
-            let guard = || self.replace_append_only_file(|path| fs::write(path, GUARD));
-            let report = |error: &io::Error| warn!("a Redis would start empty in this directory: {error}");
-            if !(self.is_append_only && guard().inspect_err(report).is_ok()) && author.is_some() {
-                fs::remove_file(&self.append_only_file).and_then(|()| sync(&self.directory))?;
-            }
+
+        if self.is_append_only {
+            self.keep_foreign(&self.append_only_file)?;
+            let Err(error) = self.replace_append_only_file(|path| fs::write(path, GUARD)) else {
+                return Ok(());
+            };
+            warn!("a Redis would start empty in this directory: {error}");
         }
-        Ok(())
+        if self.owns(&self.append_only_file)? { self.clear(&self.append_only_file) } else { Ok(()) }
     }
 
     /// Where the next RDB file is written.
@@ -267,43 +247,45 @@ impl Volume {
         let _ = fs::remove_file(self.unfinished());
     }
 
-    fn replaced(&self) -> PathBuf {
-        self.dump.with_added_extension("replaced")
+    /// Renames one of the files, with its directory if it is the manifest, unless the node has written it.
+    fn keep_foreign(&self, path: &Path) -> io::Result<()> {
+        if !path.is_file() || self.owns(path)? {
+            return Ok(());
+        }
+
+        let whole = path.parent().filter(|_| path == self.manifest).unwrap_or(path);
+        let kept = whole.with_added_extension("replaced");
+        if_present(if whole.is_dir() { fs::remove_dir_all(&kept) } else { fs::remove_file(&kept) })?;
+        fs::rename(whole, &kept)?;
+        warn!("this node has not written {}; moved it to {}", whole.display(), kept.display());
+        sync(&self.directory)
     }
 
-    /// Gives the RDB file a second name, under which it outlasts the next save.
-    pub(super) fn keep_dump(&self) -> io::Result<()> {
-        if_present(fs::remove_file(self.replaced()))?;
-        super::output::duplicate(self, &self.dump, &self.replaced())
+    /// Removes one of the files if the node has written it, and renames it otherwise.
+    pub fn clear(&self, path: &Path) -> io::Result<()> {
+        self.keep_foreign(path)?;
+        if path.is_file() { fs::remove_file(path).and_then(|()| sync(&self.directory)) } else { Ok(()) }
     }
 
     /// Gives the unfinished file, which is synced, its name. `is_last`: no write will follow.
-    /// `duplicate` creates a file with the same content.
-    pub(super) fn publish(
-        &self,
-        is_last: bool,
-        duplicate: impl FnOnce(&Path) -> io::Result<()>,
-    ) -> io::Result<()> {
+    pub(super) fn publish(&self, is_last: bool) -> io::Result<()> {
         let unfinished = self.unfinished();
-        let mut contents = vec![describe_content(&unfinished)?];
-        match self.author(&self.dump)? {
-            Some(Author::Node) => contents.push(describe_content(&self.dump)?),
-            Some(Author::Unknown | Author::Other) => {
-                fs::rename(&self.dump, self.replaced())?;
-                warn!("another program has changed the RDB file; moved it to {}", self.replaced().display());
-            }
-            None => {}
+        self.keep_foreign(&self.dump)?;
+        if is_last && self.is_append_only {
+            self.put_guard_back()?;
+            self.files().into_iter().try_for_each(|path| self.keep_foreign(path))?;
         }
-        self.write_record(&contents)?;
+
+        self.write_record(&(self.describe_own_dump()? + &self.describe(&unfinished)?.lines()))?;
         if is_last && self.is_append_only && self.has_append_only_name() {
-            self.replace_append_only_file(duplicate)?;
+            self.replace_append_only_file(|path| duplicate(self, &unfinished, path))?;
         }
         if is_last && self.dump.is_dir() {
             return fs::remove_file(unfinished);
         }
         fs::rename(unfinished, &self.dump)?;
         sync(&self.directory)?;
-        self.adopt_dump()
+        self.write_record(&self.describe(&self.dump)?.lines())
     }
 
     fn replace_append_only_file(&self, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
@@ -327,13 +309,19 @@ fn is_guard(path: &Path) -> bool {
         && fs::read(path).is_ok_and(|it| it == GUARD)
 }
 
-/// The size of an RDB file, and the checksum at its end.
-fn describe_content(path: &Path) -> io::Result<String> {
-    let file = File::options().read(true).custom_flags(KEEP_ACCESS_TIME).open(path);
-    let (file, mut checksum) = (file.or_else(|_| File::open(path))?, [0; 8]);
-    let bytes = file.metadata()?.len();
-    if let Some(offset) = bytes.checked_sub(8) {
-        file.read_exact_at(&mut checksum, offset)?;
-    }
-    Ok(format!("content {bytes} {:016x}", u64::from_le_bytes(checksum)))
+fn has(text: &str, line: &str) -> bool {
+    text.lines().any(|it| it == line)
+}
+
+/// The last eight bytes of a file, where an RDB file has its checksum.
+fn checksum(path: &Path) -> io::Result<u64> {
+    let file = match File::open(path) {
+        // `docker cp` gives a file to root.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(0),
+        file => file?,
+    };
+
+    let mut bytes = [0; 8];
+    file.read_at(&mut bytes, file.metadata()?.len().saturating_sub(8))?;
+    Ok(u64::from_le_bytes(bytes))
 }

@@ -10,25 +10,25 @@ use super::super::nodes::is_root;
 use super::{Client, Reply, Server, Volume, rdb, run, wait_until};
 
 /// Sends SHUTDOWN with these options, and returns the exit code.
-fn stop(volume: &Volume, mut server: Server, options: &str) -> Option<i32> {
+pub(super) fn stop(volume: &Volume, mut server: Server, options: &str) -> Option<i32> {
     volume.cli(&format!("shutdown {options}"));
     server.0.wait().expect("it was started").code()
 }
 
-fn read(volume: &Volume, name: &str) -> Vec<u8> {
+pub(super) fn read(volume: &Volume, name: &str) -> Vec<u8> {
     fs::read(volume.path(name)).expect("it exists")
 }
 
-fn contains(volume: &Volume, name: &str, text: &str) -> bool {
+pub(super) fn contains(volume: &Volume, name: &str, text: &str) -> bool {
     fs::read(volume.path(name)).is_ok_and(|it| it.windows(text.len()).any(|part| part == text.as_bytes()))
 }
 
-fn succeed(client: &mut Client, lines: &[&str]) {
+pub(super) fn succeed(client: &mut Client, lines: &[&str]) {
     lines.iter().for_each(|line| assert!(!run(client, line).is_error(""), "{line}"));
 }
 
 /// Waits until new files get a later time than the last write.
-fn await_file_clock(volume: &Volume, client: &mut Client) {
+pub(super) fn await_file_clock(volume: &Volume, client: &mut Client) {
     succeed(client, &["PING"]);
     let later = SystemTime::now() + Duration::from_millis(2);
     wait_until("the clock has advanced", || {
@@ -104,16 +104,15 @@ fn a_file_replaces_the_data_only_if_its_author_can_have_known_all_writes() {
         ("", "nosave restore", Some("saved")),
         ("--appendonly yes", "nosave restore", Some("later")),
         ("--appendonly yes", "nosave restore start write stop", Some("last")),
-        ("", "save restore stop", Some("saved")),
+        ("", "save restore stop", Some("later")),
         ("", "kill touch", Some("later")),
         ("--appendonly yes", "restore stop", Some("later")),
-        ("--appendonly yes", "stop rename write stop", Some("last")),
         ("--appendonly yes --appendfilename dump.rdb", "stop start write stop", Some("last")),
+        ("--save 900 1", "save restore write stop", Some("last")),
+        ("", "save restore write stop", Some("last")),
         ("", "stop redis", Some("redis")),
         ("", "kill restore", None),
         ("", "nosave redis", None),
-        ("--save 900 1", "save restore write failed-stop", None),
-        ("", "save restore write stop", None),
         ("", "stop start write kill redis", None),
     ] {
         let volume = Volume::new("redis-histories");
@@ -125,11 +124,9 @@ fn a_file_replaces_the_data_only_if_its_author_can_have_known_all_writes() {
             let mut end = |options| stop(&volume, server.take().expect("it runs"), options);
             match step {
                 "stop" => assert_eq!(end(""), Some(0), "{}", volume.log()),
-                "failed-stop" => assert_eq!(end(""), Some(74)),
                 "nosave" => assert_eq!(end("nosave"), Some(0)),
                 "kill" => server = None,
                 "start" => server = Some(volume.start(options).0),
-                "rename" => server = Some(volume.start("--dbfilename a --appendfilename b").0),
                 "save" => succeed(&mut client, &["SAVE"]),
                 "touch" => {
                     fs::hard_link(volume.path("dump.rdb"), volume.path("link")).expect("it exists");
@@ -138,11 +135,7 @@ fn a_file_replaces_the_data_only_if_its_author_can_have_known_all_writes() {
                 "write" => assert_eq!(volume.cli("set source last").1, "OK\n"),
                 "restore" => volume.write("dump.rdb", &backup),
                 "redis" => volume.write("dump.rdb", rdb(0, "redis")),
-                "download" => {
-                    let record = read(&volume, "quorate/rdb-file");
-                    assert_eq!(volume.cli("--rdb dump.rdb").0, 0);
-                    wait_until("it is recorded", || read(&volume, "quorate/rdb-file") != record);
-                }
+                "download" => assert_eq!(volume.cli("--rdb dump.rdb").0, 0),
                 _ => {
                     let script = "mkdir old && mv quorate dump.rdb old && cp -r old/* .";
                     let copied = Command::new("sh").args(["-c", script]).current_dir(&volume.0.0).status();
@@ -183,7 +176,6 @@ fn a_backup_job_neither_reverts_writes_nor_prevents_a_start() {
             succeed(&mut client, &["SET a last"]);
         }
         if is_killed {
-            wait_until("it is recorded", || volume.log().contains("counts as an earlier save"));
             drop(server);
         } else {
             assert_eq!(stop(&volume, server, ""), Some(0), "{script}");

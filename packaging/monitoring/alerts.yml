@@ -49,7 +49,7 @@ groups:
         expr: quorate_superseded == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not serve: a recovered or restored cluster has replaced its own."
+          summary: "{{ $labels.instance }} does not serve: it has yielded to another cluster."
           action: "It keeps its data. See 'Two clusters run' in docs/operations.md."
 
       - alert: QuorateLeaderChangesOften

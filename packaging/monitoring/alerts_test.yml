@@ -169,7 +169,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: quorate, instance: a, severity: critical }
             exp_annotations:
-              summary: "a does not serve: a recovered or restored cluster has replaced its own."
+              summary: "a does not serve: it has yielded to another cluster."
               action: "It keeps its data. See 'Two clusters run' in docs/operations.md."
 
   - name: QuorateLeaderChangesOften

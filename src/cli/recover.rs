@@ -19,8 +19,8 @@ use crate::survivors;
 const DESCRIPTION: &str = "\
 The node must be stopped. It becomes a new cluster with one member and all data that it has. Writes that \
 only the other nodes have received are lost, so use the node that --choose names. The old files are kept \
-in the data directory. Old nodes stop serving if the new cluster takes the address of a member, or names \
-them in --replaces.
+in the data directory. Old nodes stop serving if the node was one of their voters and keeps its address, \
+or if --replaces names them.
 
 Do not use this while a majority can still be started: the cluster then continues by itself.";
 

@@ -15,7 +15,7 @@ use quorate_net::Address;
 use quorate_raft::{NodeId, Position};
 use quorate_runtime::Clock;
 use quorate_server::data_directory::Filling;
-use quorate_server::data_directory::new_cluster::{FirstState, next_steps, succession_warning};
+use quorate_server::data_directory::new_cluster::{FirstState, Origin, next_steps, succession_warning};
 use quorate_server::settings::{self, Action, Settings};
 use quorate_store::{ClusterTime, Rule, Store};
 
@@ -23,8 +23,8 @@ use crate::recover::{replaced_addresses, replaces_option};
 
 const DESCRIPTION: &str = "\
 DIR must be empty or not exist. It becomes the data directory of the first node; other nodes can be added \
-when it runs. Old nodes stop serving if the new cluster takes the address of a member, or names them in \
---replaces. With - the backup is read from stdin. The data must fit into memory.
+when it runs. It does not serve if one of its peers has data at its first start: stop and empty the old \
+nodes, or name them in --replaces. With - the backup is read from stdin. The data must fit into memory.
 
 FILE can also be an archive (the directory of 'quorate backup --follow'), a file of 'etcdctl snapshot save', \
 or an RDB file (dump.rdb) or append-only files, as for 'quorate import'.
@@ -80,9 +80,8 @@ impl Loaded {
         replaces: Option<Vec<String>>,
     ) -> Loaded {
         let needs_long_revisions = !store.version().has(Rule::ShortRevisions);
-        let summary = replaces.as_deref().map(succession_warning).unwrap_or_default();
         let state = FirstState::succeeding(cluster.id, cluster.membership.as_ref(), last, store, replaces);
-        Loaded { state, summary, is_complete: true, needs_long_revisions }
+        Loaded { state, summary: String::new(), is_complete: true, needs_long_revisions }
     }
 }
 
@@ -156,6 +155,14 @@ fn create_node(matches: &ArgMatches, id: NodeId, restoring: &Filling) -> Result<
     let loaded = load(&source, &restoring.download_path(), matches);
     show_progress("");
     let Loaded { mut state, summary, is_complete, needs_long_revisions } = loaded?;
+
+    let replaces = replaced_addresses(matches, "restore")?;
+    let origin = if replaces.is_empty() && live.is_none() { Origin::Restore } else { Origin::Declaration };
+    state.origin = Some(origin);
+    // These options have their own texts.
+    let is_explained = replaces.is_empty() && (live.is_some() || matches.get_flag("if-empty"));
+    let summary = if is_explained { summary } else { summary + &succession_warning(origin, &replaces) };
+
     let store = &mut state.store;
     let shard = shards::restore(store, live.as_ref().zip(access.as_ref()))?;
     let is_complete = is_complete && shard.as_ref().is_none_or(|shard| shard.is_complete);
@@ -191,7 +198,7 @@ fn load(source: &Place, copy: &Path, matches: &ArgMatches) -> Result<Loaded, Fai
     if let Some(state) = archive::load(source, matches, "restore")? {
         let point = state.describe();
         let loaded = Loaded::of_cluster(&state.cluster, state.last, state.store, replaces);
-        return Ok(Loaded { summary: format!("{point}\n{}", loaded.summary), ..loaded });
+        return Ok(Loaded { summary: format!("{point}\n"), ..loaded });
     }
     if let Some(path) = foreign_path(source, copy)? {
         let with_name = |Failure { code, message }| Failure {

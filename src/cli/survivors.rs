@@ -59,21 +59,6 @@ fn choose(findings: &[(String, Finding)]) -> Result<String, String> {
         };
         logs.push((name, log));
     }
-    let follows = |log: &Survivor, copy: &Survivor| {
-        copy.voters.contains(&log.id) && copy.voters == log.voters && copy.last.term == log.last.term
-    };
-    for (name, log) in logs.iter().filter(|(_, log)| !log.is_older_copy) {
-        if logs.iter().any(|(_, copy)| copy.is_older_copy && follows(log, copy)) {
-            return Err(format!(
-                "{name} may have joined the older copy. If so, leave it out; otherwise leave out the copy"
-            ));
-        }
-    }
-    // The terms and indexes of a copy cannot be compared with those of the other members.
-    logs.retain(|(_, log)| !log.is_older_copy);
-    if logs.is_empty() {
-        return Err("this is an older copy. Recover it only if all other members are lost".to_owned());
-    }
     // The other nodes of a superseded cluster may not have found the successor yet.
     let superseded: Vec<&Survivor> =
         logs.iter().map(|(_, log)| *log).filter(|log| log.is_superseded).collect();
@@ -111,14 +96,13 @@ fn describe(finding: &Finding) -> String {
         Finding::Leader => "knows a leader".to_owned(),
         Finding::Unknown(cause) => cause.clone(),
         Finding::Log(log) => format!(
-            "node {} of cluster {:016x}, last entry {} of term {}{}{}{}",
+            "node {} of cluster {:016x}, last entry {} of term {}{}{}",
             log.id.0,
             log.unique_id.unwrap_or(log.cluster).0,
             log.last.index.0,
             log.last.term.0,
             if log.is_damaged { ", damaged" } else { "" },
-            if log.is_superseded { ", superseded" } else { "" },
-            if log.is_older_copy { " as an older copy" } else { "" }
+            if log.is_superseded { ", superseded" } else { "" }
         ),
     }
 }
@@ -153,7 +137,6 @@ fn parse(info: &BTreeMap<String, String>) -> Option<Finding> {
         last: Position { term: Term(number("last_term", 10)?), index: Index(index) },
         is_damaged: info.get("file_condition")? != "ok" || info.get("data_condition")? != "ok",
         is_superseded,
-        is_older_copy: info.contains_key("older_copy"),
         voters: voters
             .filter_map(|(name, _)| name.strip_prefix("member")?.parse().ok().map(NodeId))
             .collect(),
@@ -183,9 +166,6 @@ mod tests {
             (&["file_condition:incomplete", ""], "see docs/repair.md\nrecover node 2"),
             (&["", "file_condition:incomplete last:6"], "see docs/repair.md\nrecover node 2"),
             (&["superseded:1", "last:9", "bootstrap_id:c"], "recover node 3"),
-            (&["superseded:1 older_copy:1 last_term:3", ""], "recover node 2"),
-            (&["superseded:1 older_copy:1"], "an older copy"),
-            (&["superseded:1 older_copy:1 member2:,voter", "member2:,voter"], "n2 may have joined"),
             (&["superseded:1", ""], "was superseded"),
             (&["cluster_id:a", "last:6"], "recover node 2"),
             (&["cluster_id:a", "", "cluster_id:c"], "different clusters"),

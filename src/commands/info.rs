@@ -450,6 +450,7 @@ fn members(node: &NodeInfo) -> String {
         ("missing_members", &statistics.members.missing),
         ("unseen_nodes", &statistics.members.unseen),
         ("foreign_nodes", &statistics.members.foreign),
+        ("voters_ahead", &statistics.members.ahead),
     ] {
         let ids: Vec<String> = nodes.iter().map(|id| id.0.to_string()).collect();
         text.extend((!ids.is_empty()).then(|| format!("{name}:{}\r\n", ids.join(","))));

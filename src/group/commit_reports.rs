@@ -1,22 +1,27 @@
 //! Notices a data directory that has returned to an earlier state, as after a rollback of its machine (R41).
 //!
-//! Such a node has restarted, so all its connections are new. On each, it is told what is committed, and it
-//! then votes for no log without these entries. That is right for every node, so it needs no proof of a loss.
-//! A node that was the leader also knows what the receiver has acknowledged. If that is missing, the receiver
-//! counts as damaged.
+//! Such a node has restarted, so all its connections are new. On each, it is told what is committed. While a
+//! voter that has told it is connected, it votes for no log without these entries. That is right for every
+//! node, so it needs no proof of a loss. A voter that was the leader also knows what the receiver has
+//! acknowledged. If that is missing, the receiver counts as damaged.
 //!
-//! A copy from a time when the node was the only voter needs no votes, and may have continued by itself. Its
-//! log then lacks the members that have joined since, and cannot get their entries. It yields to them.
+//! The report of any other node only causes a warning: no outsider may stop a cluster.
 
 use quorate_base::identity::Incarnation;
 use quorate_base::time::Instant;
-use quorate_raft::{InvalidMessage, Member, NodeId};
+use quorate_raft::{Member, NodeId, Position};
 use quorate_store::Rule;
 
 use crate::peers::{PeerMessage, Peers};
 use crate::records::Report;
-use crate::succession::{Successor, UnknownMember};
 use crate::{CommitReport, Group, Notice, Roster};
+
+/// A report that the log of this node does not confirm yet.
+#[derive(Debug)]
+pub(crate) struct OpenReport {
+    report: CommitReport,
+    has_warned: bool,
+}
 
 impl CommitReport {
     /// Whether the sender knows that this member was removed. One with a new disk still has its place.
@@ -38,16 +43,13 @@ impl Group {
 
     /// Sends the report on a new connection, or when this node was superseded.
     pub(crate) fn report_commit(&self, to: NodeId, peers: &mut Peers) {
-        // No other node has what an older copy has committed, so its report would prevent all elections.
-        let Some(known) = peers.identities.known(to).filter(|_| !self.succession.is_older_copy()) else {
-            return;
-        };
+        let Some(known) = peers.identities.known(to) else { return };
         // A learner has stored its own entry before it became a voter. Earlier entries may have been
         // acknowledged by another directory.
-        let is_voter = self.replica.membership().get(to).is_some_and(|it| !it.role.is_learner());
         let recorded = self.records.acknowledged(to).filter(|index| *index >= known.added_by);
-        let acknowledged = recorded.or(is_voter.then_some(known.added_by)).unwrap_or_default();
-        let commit = self.replica.commit_position();
+        let acknowledged = recorded.or(self.has_voter(to).then_some(known.added_by)).unwrap_or_default();
+        // No other node may have what a superseded one has committed, and then none could be elected.
+        let commit = if self.is_superseded() { Position::default() } else { self.replica.commit_position() };
         let membership = self.replica.applied_membership();
         let members = if self.is_superseded() { &[] } else { membership.members() };
         let own = Roster::of(membership).identity(self.id());
@@ -68,7 +70,7 @@ impl Group {
         &mut self,
         now: Instant,
         from: NodeId,
-        report: &CommitReport,
+        report: CommitReport,
         own: Incarnation,
     ) {
         if report.directory != own {
@@ -77,34 +79,58 @@ impl Group {
         let membership = self.replica.membership();
         self.succession
             .record_removals(from, membership.members().iter().filter(|it| report.has_removed(it)));
-        let voter_by = report.is_voter.then_some(report.applied);
-        let sender =
-            report.since.map(|since| UnknownMember { id: from, since, voter_by, commit: report.commit });
-        if sender.is_some_and(|sender| sender.missing_entry(membership).is_some()) {
-            self.succession.unknown_member = sender;
-            self.yield_to_unknown_member();
+
+        if self.has_voter(from) {
+            self.replica.record_commit(now, report.commit);
+            if self.replica.status().last.index < report.acknowledged && !self.lacks_entries() {
+                self.record_older_copy(now, report.commit);
+            }
         }
-        self.replica.record_commit(now, report.commit);
-        if self.replica.status().last.index < report.acknowledged && !self.lacks_entries() {
-            self.record_older_copy(now, report.commit);
+        self.open_reports.insert(from, OpenReport { report, has_warned: false });
+    }
+
+    /// Forgets the reports that the log has confirmed, or whose senders have left. Warns of the others.
+    pub(crate) fn review_commit_reports(&mut self, now: Instant, peers: &mut Peers) {
+        if self.open_reports.is_empty() {
+            return;
+        }
+
+        let replica = &self.replica;
+        self.open_reports.retain(|from, OpenReport { report, .. }| {
+            let is_confirmed =
+                replica.membership().get(*from).is_some() && report.commit <= replica.commit_position();
+            peers.incoming.is_connected(*from) && !is_confirmed
+        });
+
+        let of_voters = self.open_reports.iter().filter(|(from, _)| self.has_voter(**from));
+        let commit = of_voters.map(|(_, open)| open.report.commit).max();
+        self.replica.replace_reported_commit(now, commit.unwrap_or_default());
+
+        for member in Vec::from_iter(self.of_other_history(peers)) {
+            let open = self.open_reports.get_mut(&member).expect("the node has sent a report");
+            if !std::mem::replace(&mut open.has_warned, true) {
+                peers.notices.push(Notice::ContinuedOlderCopy { member });
+            }
         }
     }
 
-    /// Supersedes this node if its log can no longer get the entry that added or promoted a member.
-    pub(crate) fn yield_to_unknown_member(&mut self) {
-        let is_conflict = |reason| matches!(reason, InvalidMessage::ReplacesCommitted(_));
-        let is_decided = |member: &mut UnknownMember| {
-            let status = self.replica.status();
-            member.missing_entry(self.replica.membership()).is_none_or(|index| status.commit >= index)
-                || status.last >= member.commit
-                || self.output.invalid.iter().any(|it| is_conflict(it.1))
-        };
-        if let Some(member @ UnknownMember { id, .. }) = self.succession.unknown_member.take_if(is_decided)
-            && !self.is_superseded()
-            && member.missing_entry(self.replica.membership()).is_some()
-        {
-            self.succession.supersede(Successor::LaterMember(id));
-            self.file_checks.notices.push(Notice::ContinuedOlderCopy { member: id });
-        }
+    /// The voters whose reports keep this node, which has no leader, from becoming one.
+    pub(crate) fn voters_ahead(&self) -> impl Iterator<Item = NodeId> {
+        let status = self.status();
+        let ahead = self.open_reports.iter().filter(move |(_, open)| status.last < open.report.commit);
+        ahead.map(|(from, _)| *from).filter(move |from| status.leader.is_none() && self.has_voter(*from))
+    }
+
+    /// If this node leads: the nodes that have committed entries, or were added by one, that its log lacks.
+    pub(crate) fn of_other_history(&self, peers: &Peers) -> impl Iterator<Item = NodeId> {
+        self.open_reports.iter().filter(|_| self.leads()).filter_map(|(from, OpenReport { report, .. })| {
+            let is_unknown = |since| peers.identities.roster().has_never_had_member(*from, since);
+            (self.status().last < report.commit || report.since.is_some_and(is_unknown)).then_some(*from)
+        })
+    }
+
+    /// Whether the log of this node has a voter with this id.
+    fn has_voter(&self, id: NodeId) -> bool {
+        self.replica.membership().get(id).is_some_and(|member| !member.role.is_learner())
     }
 }

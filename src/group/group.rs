@@ -3,7 +3,7 @@
 //! This file passes messages and the reports of workers to the replica, and delivers its output. Requests of
 //! this node begin in `submission`.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Condition;
@@ -18,6 +18,7 @@ use super::archive::Archives;
 use super::backup::{self, Backups};
 use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests};
+use crate::commit_reports::OpenReport;
 use crate::forwarded_writes::ForwardedWrites;
 use crate::leadership::Leadership;
 use crate::leases::LeaseUse;
@@ -66,6 +67,7 @@ pub struct Group {
     pub log_requests: VecDeque<LogRequest>,
     pub(crate) resources: Resources,
     pub(crate) succession: Succession,
+    pub(crate) open_reports: BTreeMap<NodeId, OpenReport>,
     pub(crate) standing: Standing,
     pub(crate) records: PeerRecords,
     /// `None` unless this node was the leader at the end of the last turn.
@@ -129,6 +131,7 @@ impl Group {
             log_requests: VecDeque::new(),
             resources: Resources::default(),
             succession: Succession::new(seed),
+            open_reports: BTreeMap::new(),
             forwarded_writes: ForwardedWrites::default(),
             output: Output::default(),
             has_flushed: false,
@@ -218,6 +221,15 @@ impl Group {
     /// Passes a message of another node's consensus core to the replica.
     pub fn receive_raft(&mut self, now: Now, from: NodeId, envelope: Envelope, clocks: ClockReading) {
         if self.is_superseded() {
+            return;
+        }
+        // A leader that its log does not know may lead a cluster with another history (R41). Otherwise this
+        // node soon steps down, because its followers have left.
+        let is_from_leader = matches!(
+            envelope.message,
+            Message::Append { .. } | Message::Heartbeat { .. } | Message::Snapshot { .. }
+        );
+        if is_from_leader && self.leads() && self.membership().get(from).is_none() {
             return;
         }
         if matches!(envelope.message, Message::PreVote { .. }) {
@@ -445,7 +457,6 @@ impl Group {
         self.update_records(now.monotonic, peers);
         // A node that was down when it was removed does not know it.
         self.removed_candidates.drain(..).for_each(|(node, index)| peers.report_removal(node, index));
-        self.yield_to_unknown_member();
         for (from, reason) in self.output.invalid.drain(..) {
             peers.reject_sender(from, &format!("invalid message: {reason}"));
         }

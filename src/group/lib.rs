@@ -73,5 +73,5 @@ pub use shared_changes::{SharedChange, UNKNOWN_SHARDS};
 pub use silence::{Silence, arrival_time};
 pub use snapshot_schedule::SnapshotSchedule;
 pub use standing::{Duty, Obstacle, Phase};
-pub use succession::{Successor, inviter, is_probe};
+pub use succession::{Origin, Successor, inviter, is_probe};
 pub use view::{ClusterView, Shared};

@@ -66,6 +66,7 @@ pub enum Notice {
     OlderCopy { last: Index },
     ContinuedOlderCopy { member: NodeId },
     Superseded { by: Box<str> },
+    RestoreYields { peer: NodeId },
 }
 
 /// Why a node no longer has a leader.
@@ -163,6 +164,7 @@ impl Notice {
                 | Notice::OlderCopy { .. }
                 | Notice::ContinuedOlderCopy { .. }
                 | Notice::Superseded { .. }
+                | Notice::RestoreYields { .. }
         )
     }
 }
@@ -206,8 +208,16 @@ impl Notice {
                 format!("removing node {}, which is down and was taken out of the setting peers", node.0)
             }
             Notice::Superseded { by } => format!(
-                "the cluster at {by} was recovered or restored from this one, and has superseded it. This \
-                 node keeps its data, and does not serve; see 'Two clusters run' in docs/operations.md"
+                "the cluster at {by} continues the data of this one, and has superseded it. This node keeps \
+                 its data, and does not serve. Empty its directory to let it join that cluster, or go back \
+                 with 'quorate recover --undo'; see 'Two clusters run' in docs/operations.md"
+            ),
+            Notice::RestoreYields { peer } => format!(
+                "this node was restored, but node {} has data, too. This node keeps its data, and does not \
+                 serve. To let it join the others, empty its directory. To replace their data, empty all \
+                 directories and restore on one node, or restore again with --replaces; see 'Two clusters \
+                 run' in docs/operations.md",
+                peer.0
             ),
             Notice::NotAdded(text) => text.clone(),
             _ => return None,
@@ -382,8 +392,8 @@ impl Notice {
                 last.0
             ),
             Notice::ContinuedOlderCopy { member } => format!(
-                "this node has continued from an older copy of its directory, made before node {} joined. It \
-                 keeps its data, and counts as superseded; see 'Two clusters run' in docs/operations.md",
+                "node {} has log entries that this cluster lacks: the voters may have continued from older \
+                 copies of their directories. Keep its data; see 'Two clusters run' in docs/operations.md",
                 member.0
             ),
             Notice::LogRepaired => "repaired the log with the entries of other nodes".to_owned(),

@@ -105,7 +105,7 @@ impl Group {
             PeerMessage::Raft(envelope, clocks) => self.receive_raft(now, from, envelope, clocks),
             PeerMessage::Progress(progress) => self.replica.receive_progress(from, progress),
             PeerMessage::Lease(message, time) => self.replica.receive_lease_message(from, message, time),
-            PeerMessage::Committed(report) => self.receive_commit_report(now.monotonic, from, &report, own),
+            PeerMessage::Committed(report) => self.receive_commit_report(now.monotonic, from, report, own),
             other => return Some(other),
         }
         None
@@ -116,6 +116,7 @@ impl Group {
         if std::mem::take(&mut peers.has_lost_data) {
             self.replica.data_lost();
         }
+        self.review_commit_reports(now.monotonic, peers);
         let served = self.may(Duty::Serve, peers);
         self.look_for_successor(now, peers);
         if served && !self.may(Duty::Serve, peers) {

@@ -34,7 +34,7 @@ use quorate_group::peers::{ClientAddresses, PeerSettings, Peers};
 use quorate_group::workers::{LogReport, SnapshotReport};
 pub use quorate_group::{
     Action, Buffers, ConnectionId, ConnectionKind, DiskRecord, DiskRecordFile, DiskSpace, Group, Job,
-    JobResult, LeaderLoss, Lineage, Measurement, Notice, Read, Received, Roster, SnapshotSchedule,
+    JobResult, LeaderLoss, Lineage, Measurement, Notice, Origin, Read, Received, Roster, SnapshotSchedule,
     StorageRequests, Successor, Task, auto_membership, inviter, is_probe, peers, recovery, test_faults,
     workers,
 };

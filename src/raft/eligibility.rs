@@ -41,6 +41,10 @@ impl Eligibility {
         self.reported_commit = self.reported_commit.max(commit);
     }
 
+    pub(super) fn forget_commit(&mut self) {
+        self.reported_commit = Position::default();
+    }
+
     pub(super) fn set_lost_end(&mut self, end: Option<Position>) {
         self.lost_end = end;
     }

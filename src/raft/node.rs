@@ -287,6 +287,12 @@ impl Raft {
         }
     }
 
+    /// Like [`Raft::record_commit`], and ends the effect of all earlier reports.
+    pub fn replace_reported_commit(&mut self, now: Instant, commit: Position) {
+        self.eligibility.forget_commit();
+        self.record_commit(now, commit);
+    }
+
     /// Whether this node is the leader of its term.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))

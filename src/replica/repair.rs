@@ -27,6 +27,11 @@ impl Replica {
         self.raft.record_commit(now, commit);
     }
 
+    /// See [`quorate_raft::Raft::replace_reported_commit`].
+    pub fn replace_reported_commit(&mut self, now: Instant, commit: Position) {
+        self.raft.replace_reported_commit(now, commit);
+    }
+
     /// See [`quorate_raft::Raft::log_outline`].
     pub fn log_outline(&self) -> LogOutline {
         self.raft.log_outline()

@@ -71,6 +71,8 @@ named! {
     CampaignAfterRejection = "campaign-after-rejection",
     /// After a restart, a node has forgotten that it has lost its disk.
     ForgetRejection = "forget-rejection",
+    /// Every restore and recovery stops the running cluster, as if the operator had given `--replaces`.
+    YieldToOutsider = "yield-to-outsider",
     /// Any reply of a follower confirms the leader's latest heartbeat round (etcd issue 20418).
     ConfirmWithAnyReply = "confirm-with-any-reply",
     /// A leader that steps down reports "nothing was done" for all its pending requests.

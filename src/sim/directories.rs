@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_group::ConnectionId;
 use quorate_raft::{Index, NodeId, Position};
 use quorate_storage::disk::{SimDisk, Survival};
 
@@ -40,6 +41,8 @@ pub(crate) struct Witness {
     pub(crate) of: usize,
     /// What the witness knew to be committed then.
     pub(crate) commit: Position,
+    /// The connection on which the copy has got that report.
+    pub(crate) heard_on: Option<ConnectionId>,
 }
 
 /// A directory, and what the simulator knows about it.

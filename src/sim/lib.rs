@@ -95,6 +95,7 @@ mod older_copies;
 mod options;
 mod oracle;
 mod origins;
+mod outsiders;
 mod pacing;
 mod peer_lists;
 mod picture;

@@ -82,7 +82,7 @@ impl World {
     }
 
     /// D12: after the faults, a recovered cluster and its predecessor do not both have a leader, if it is
-    /// declared or has the address of a member that is older than it. Two leaders with one cluster id are
+    /// declared or has the address of the voter from which it was made. Two leaders with one cluster id are
     /// found by the oracle.
     pub(crate) fn check_lineage(&mut self) -> Checked {
         let machines = 0..self.machines.len();
@@ -102,6 +102,8 @@ impl World {
                     let lineage = new.lineage(self.cluster(), self.oracle.committed_store());
                     it.knows_member(id)
                         && membership.will_vote(id)
+                        && it.node.peers.identities.recorded().get(&id).map(|known| known.incarnation)
+                            == self.settings.recovered_directory
                         && !Roster::of(membership).has_joined_after(id, lineage)
                 })
             };

@@ -1,8 +1,10 @@
 //! What is demanded of a node that runs on an older copy of its directory (R41).
 //!
-//! It cannot know what it has lost until a node that knows better has reached it. From then on, it votes for
-//! no log without the entries that this node had committed (D13). Before that, a wrong vote ends the run.
+//! It cannot know what it has lost until a voter that knows better has reached it. While that is connected,
+//! it votes for no log without the entries that the voter had committed (D13). Any other wrong vote ends the
+//! run.
 
+use quorate_group::ConnectionId;
 use quorate_group::peers::PeerMessage;
 use quorate_raft::NodeId;
 use quorate_store::Rule;
@@ -17,8 +19,11 @@ use crate::world::World;
 impl World {
     /// Called when a machine starts a process.
     pub(crate) fn find_witnesses(&mut self, of: usize) {
+        self.lifecycle
+            .witnesses
+            .iter()
+            .for_each(|witness| self.oracle.set_witnessed_commit(witness.of, None));
         self.lifecycle.witnesses.retain(|witness| witness.at != of && witness.of != of);
-        self.oracle.set_witnessed_commit(of, None);
         if !self.lifecycle.directories.rolled_back.contains(&of) || self.is_foreign(of) {
             return;
         }
@@ -33,37 +38,56 @@ impl World {
                     at,
                     of,
                     commit: process.replica().commit_position(),
+                    heard_on: None,
                 });
             }
         }
     }
 
-    /// Tells the oracle about the witnesses whose first messages have arrived.
+    /// Tells the oracle about the witnesses whose first messages have arrived, and that are still connected.
     pub(crate) fn hear_witnesses(&mut self) {
-        for witness in std::mem::take(&mut self.lifecycle.witnesses) {
+        let witnesses = std::mem::take(&mut self.lifecycle.witnesses);
+        witnesses.iter().for_each(|witness| self.oracle.set_witnessed_commit(witness.of, None));
+
+        for mut witness in witnesses {
             let (process, id) = (&self.machines[witness.at].process, NodeId(self.machines[witness.of].id()));
             let Some(peers) = process.as_ref().map(|it| &it.node.peers) else { continue };
             if peers.identities.added_by(id).is_none() {
                 continue;
             }
-            if peers.supports(id, Rule::CommitReports)
-                && self.network.wires.values().any(|it| self.is_drained(it, witness))
-            {
-                self.oracle.set_witnessed_commit(witness.of, Some(witness.commit));
-            } else {
-                self.lifecycle.witnesses.push(witness);
+
+            if witness.heard_on.is_none() && peers.supports(id, Rule::CommitReports) {
+                witness.heard_on = self.network.wires.values().find_map(|it| self.drained(it, witness));
             }
+            if let Some(connection) = witness.heard_on {
+                if !self.has_input(witness.of, connection) || !self.has_voter(witness.of, witness.at) {
+                    continue;
+                }
+                self.oracle.set_witnessed_commit(witness.of, Some(witness.commit));
+            }
+            self.lifecycle.witnesses.push(witness);
         }
     }
 
-    /// Whether this is an accepted connection from the witness, of which everything was read.
-    fn is_drained(&self, wire: &Wire, witness: Witness) -> bool {
-        let [End::Node { at: from, .. }, End::Node { at: to, connection }] = wire.ends else { return false };
-        let receiver = self.machines[to].process.as_ref();
-        (from, to) == (witness.at, witness.of)
+    /// The connection of this wire, if it is an accepted one from the witness, of which everything was read.
+    fn drained(&self, wire: &Wire, witness: Witness) -> Option<ConnectionId> {
+        let [End::Node { at: from, .. }, End::Node { at: to, connection }] = wire.ends else { return None };
+        let is_drained = (from, to) == (witness.at, witness.of)
             && wire.pipes[1].in_flight.is_empty()
-            && wire.pipes[1].received.is_empty()
-            && receiver.is_some_and(|it| it.node.peer_inputs().any(|input| input == connection))
+            && wire.pipes[1].received.is_empty();
+        (is_drained && self.has_input(to, connection)).then_some(connection)
+    }
+
+    fn has_input(&self, at: usize, connection: ConnectionId) -> bool {
+        let process = self.machines[at].process.as_ref();
+        process.is_some_and(|it| it.node.peer_inputs().any(|input| input == connection))
+    }
+
+    /// Whether the log of a machine has another one as a voter.
+    fn has_voter(&self, at: usize, other: usize) -> bool {
+        let process = self.machines[at].process.as_ref();
+        let member = process.and_then(|it| it.replica().membership().get(NodeId(self.machines[other].id())));
+        member.is_some_and(|member| !member.role.is_learner())
     }
 
     /// Whether a violation comes from entries or a vote that a copy lacks, and of which no witness has told.

@@ -3,6 +3,7 @@
 //! A recovery can lose writes, so the run continues in a new [`World`], with a new oracle and new clients.
 //! These send generated requests, whose checks work with any data.
 
+use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_base::prng::Prng;
 use quorate_commands::{Batch, Update};
 use quorate_group::Roster;
@@ -48,7 +49,8 @@ impl Settings {
     }
 
     /// The program that recovers has the latest release, and so have all nodes afterwards.
-    fn adjust_for_recovery(&mut self, seed: u64) {
+    fn adjust_for_recovery(&mut self, seed: u64, directory: Incarnation) {
+        self.recovered_directory = Some(directory);
         (self.origin, self.versions) = (Origin::Recovery, SupportedVersions::default());
         self.injected_faults.retain(|fault| *fault != Fault::ChangeRelease);
         // The clients of the etcd port expect that their keys do not exist.
@@ -79,25 +81,33 @@ impl World {
     /// Makes a machine of a new world the only voter, with this data. The others are empty, and will join.
     pub(crate) fn begin_with_data(&mut self, at: usize, last: Position, mut store: Store) {
         (0..self.machines.len()).for_each(|other| self.forget_directory(other));
-        self.format_directory(at, self.cluster(), Vec::new(), last.index);
-        let (data, now) = (&self.machines[at].data, self.local_time(at).wall);
-        let roster = self.lifecycle.first_roster.as_ref();
-        let note = roster.map(Roster::to_note).unwrap_or_default();
-        write_first_snapshot(
-            data.snapshot_disk.clone(),
-            data.settings.identity,
-            last,
-            &mut store,
-            roster,
-            now,
-        )
-        .expect("an empty disk has space for a snapshot");
-        let log = wal::create(data.log_disk.clone(), data.settings.identity, data.settings.options);
-        begin_first_log(&mut log.expect("the log is unused"), last).expect("an empty disk has space");
+        let roster = self.lifecycle.first_roster.clone();
+        self.write_first_files(at, self.cluster(), last, &mut store, roster.as_ref());
+
+        let note = roster.as_ref().map(Roster::to_note).unwrap_or_default();
         let stamped = StampInterval { from: self.now, until: self.now };
         self.oracle.begin_with_data(NodeId(self.machines[at].id()), &note, last, store, stamped);
         self.trace_line(|| format!("node {at} begins a cluster with the data up to {last:?}"));
         self.call_administrator();
+    }
+
+    /// Formats the empty directory of a machine as the only voter of a cluster with this data.
+    pub(crate) fn write_first_files(
+        &mut self,
+        at: usize,
+        cluster: ClusterId,
+        last: Position,
+        store: &mut Store,
+        roster: Option<&Roster>,
+    ) {
+        self.format_directory(at, cluster, Vec::new(), last.index);
+
+        let (data, now) = (&self.machines[at].data, self.local_time(at).wall);
+        write_first_snapshot(data.snapshot_disk.clone(), data.settings.identity, last, store, roster, now)
+            .expect("an empty disk has space for a snapshot");
+
+        let log = wal::create(data.log_disk.clone(), data.settings.identity, data.settings.options);
+        begin_first_log(&mut log.expect("the log is unused"), last).expect("an empty disk has space");
     }
 
     /// What `quorate recover` finds in a copy of a machine's directory; `None` if it has no usable data.
@@ -138,7 +148,9 @@ impl World {
         // The new clients begin with the users of a new cluster.
         std::mem::take(store.users_mut());
         self.trace_line(|| format!("-- node {at} is recovered"));
-        let next = World::adjusted(options, Trace::new(None), |it| it.adjust_for_recovery(options.seed));
+        let directory = self.machines[at].data.settings.identity.incarnation;
+        let next =
+            World::adjusted(options, Trace::new(None), |it| it.adjust_for_recovery(options.seed, directory));
         let old = std::mem::replace(self, next);
         let lineage = Roster::default().lineage(old.cluster(), &store);
         self.continue_after(old);

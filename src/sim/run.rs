@@ -63,8 +63,12 @@ pub fn run_and_diagnose(options: &RunOptions) -> (RunResult, Coverage) {
         return super::shards::run(options);
     }
     let with_lost_disks = super::lost_disks::world(options);
+    let with_outsiders = super::outsiders::world(options);
     let has_lost_disks = with_lost_disks.is_some();
-    let mut world = with_lost_disks.unwrap_or_else(|| World::new(options, Trace::new(options.trace.clone())));
+    let has_outsiders = with_outsiders.is_some();
+    let mut world = with_lost_disks
+        .or(with_outsiders)
+        .unwrap_or_else(|| World::new(options, Trace::new(options.trace.clone())));
     released_bug.into_iter().for_each(|bug| world.inject_released_bug(bug));
     let mut recovery_time = Span(0);
     lower_limits::set_sizes(world.settings.sizes);
@@ -74,6 +78,7 @@ pub fn run_and_diagnose(options: &RunOptions) -> (RunResult, Coverage) {
     lower_limits::set_expired_fields(Some(1));
     let violation = match has_lost_disks {
         true => world.run_with_lost_disks().err(),
+        false if has_outsiders => world.run_with_outsiders().err(),
         false => run_phases(&mut world, options, &mut recovery_time).err(),
     };
     world.sometimes.long_logs = u64::from(world.oracle.committed() > 2_000);

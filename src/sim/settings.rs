@@ -3,7 +3,7 @@
 //! Every run has different parameters and only some kinds of faults ("swarm testing"). Some bugs only appear
 //! if one kind of fault is frequent and another is rare, and would be hidden if all faults were active.
 
-use quorate_base::identity::ClusterId;
+use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_base::limits::{KEY_BYTES_MAX, MAILBOX_BATCHES_MAX};
 use quorate_base::lower_limits::Sizes;
 use quorate_base::prng::Prng;
@@ -107,6 +107,8 @@ pub(super) struct Settings {
     pub(super) shard: Option<usize>,
     pub(super) nodes: u16,
     pub(super) origin: Origin,
+    /// The directory of the earlier cluster from which this one was recovered.
+    pub(super) recovered_directory: Option<Incarnation>,
     /// The bug for which the run has the conditions, even if it is not injected.
     pub(super) tested_bug: Option<Bug>,
     /// The configuration of the consensus core. Equal on all nodes except for the id.
@@ -279,6 +281,7 @@ impl Settings {
         Settings {
             shard: None,
             origin: Origin::Empty,
+            recovered_directory: None,
             tested_bug: bug,
             holders: 0,
             nodes,
@@ -442,8 +445,10 @@ impl Settings {
 
     /// The id of the cluster. Each shard has another one, and so has a recovered cluster.
     pub(super) fn cluster(&self) -> ClusterId {
-        let recoveries = u64::from(self.origin == Origin::Recovery);
-        ClusterId(CLUSTER.0 + (recoveries << 32) + self.shard.unwrap_or_default() as u64)
+        let first = ClusterId(CLUSTER.0 + self.shard.unwrap_or_default() as u64);
+        // The upper half of the id names that directory, and may be that of the first cluster by chance.
+        let recovered = |directory| quorate_group::Origin::Recovery(directory).cluster_id(!first.0);
+        self.recovered_directory.map_or(first, recovered)
     }
 
     pub(super) fn changes_members(&self) -> bool {

@@ -11,7 +11,7 @@ use super::client::Reply;
 use super::member_health::{HTTP, await_monitoring, await_status};
 use super::nodes::{Nodes, wait_until};
 use super::repair::flip_in_log;
-use super::succession::{refuse, run};
+use super::succession::run;
 
 #[test]
 fn a_founder_that_lists_only_itself_joins_the_others_after_the_loss_of_its_disk() {
@@ -175,12 +175,12 @@ fn a_volume_that_returns_to_a_new_cluster_is_reported() {
 }
 
 #[test]
-fn a_copy_that_has_continued_alone_yields_to_the_later_members() {
+fn a_copy_that_has_continued_alone_serves_beside_the_later_members() {
     continue_alone("lone-copy", 3, 4, 0);
 }
 
 #[test]
-fn a_copy_that_has_continued_alone_yields_to_members_with_a_higher_term() {
+fn a_copy_that_has_continued_alone_serves_beside_members_with_a_higher_term() {
     continue_alone("lone-copy-behind", 1, 2, 3);
 }
 
@@ -215,14 +215,12 @@ fn continue_alone(name: &str, founders: u16, terms_of_copy: usize, terms_of_othe
     }
     nodes.restart(1);
     (2..=3).for_each(|id| nodes.start(id, &[]));
-    wait_until("the copy stops", || nodes.data(1).join("successor").exists());
-    await_status(&nodes, "unix:c1", 1, "is superseded");
+    await_status(&nodes, "unix:c1", 2, "node 1 found the data of another cluster on nodes 2, 3");
+    nodes.await_log(1, "has log entries that this cluster lacks");
+    wait_until("the others serve", || nodes.client(2).run(&["GET", "k"]) == Reply::bulk("of three"));
+
+    assert_eq!(nodes.client(1).run(&["GET", "k"]), Reply::bulk("of one"));
     assert_eq!(nodes.info(1, "members"), "1", "the copy has added a member of the others");
     assert_eq!(nodes.info(1, "file_damages"), "0");
-    wait_until("the others serve", || nodes.client(2).run(&["GET", "k"]) == Reply::bulk("of three"));
-    (2..=3).for_each(|id| nodes.kill(id));
-    refuse(&nodes, "recover --undo --data d1", 1, "an older copy");
-    assert!(run(&nodes, "recover --choose unix:c1,2=d2").contains("recover node 2"));
-    nodes.kill(1);
-    assert!(run(&nodes, "recover --choose 1=d1,2=d2").contains("recover node 2"));
+    assert!(!nodes.log(1).contains("stepped down"), "{}", nodes.log(1));
 }

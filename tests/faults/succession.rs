@@ -1,5 +1,7 @@
 //! A cluster that was recovered or restored succeeds the old one (R42).
 
+mod outsiders;
+
 use std::fs;
 
 use super::auto_membership::{await_lists, await_voters, keep, lose_disk};
@@ -139,10 +141,14 @@ fn a_rehearsal_stops_nothing_and_a_declared_successor_does() {
     fs::rename(old.folder.join("copy-data"), new.data(1)).unwrap();
     old.restart(1);
     let [one, two, three] = [1, 2, 3].map(|id| peer(&old, id));
-    // Even with the settings of the old cluster.
+    // Even with the settings of the old cluster, to which a restored node would yield at its first start.
     let peers = format!("1={},2={two},3={three}", peer(&new, 1));
     for command in ["recover --data d1 --yes", "restore copy --data d1"] {
         run(&new, command);
+        if command.starts_with("restore") {
+            new.restart(1);
+            new.kill(1);
+        }
         new.start_with_options(1, &["--auto-membership", "--peers", &peers]);
         write(&new, 1, "rehearsed");
         wait_until("the clusters have met", || {
@@ -189,7 +195,7 @@ fn the_survivor_with_the_latest_log_is_chosen() {
 }
 
 /// Waits until a node has got the answer of another cluster at the address of `other`, and still serves.
-fn serves_beside(nodes: &Nodes, id: u16, other: u16) {
+pub(super) fn serves_beside(nodes: &Nodes, id: u16, other: u16) {
     wait_until("the other cluster is found", || {
         let info = nodes.client(id).run(&["INFO", "raft"]);
         let line = format!("foreign_nodes:{other}");
@@ -206,7 +212,7 @@ fn an_unattended_restore_and_an_abandoned_recovery_stop_no_majority() {
     run(&nodes, "recover --id 3 --data d3 --yes");
     fs::rename(nodes.data(3), nodes.folder.join("abandoned")).unwrap();
     run(&nodes, "restore copy --if-empty --id 3 --data d3");
-    nodes.restart(3);
+    nodes.start(3, &[]);
     serves_beside(&nodes, 1, 3);
     lose_disk(&mut nodes, 3);
     nodes.restart(3);
@@ -230,7 +236,8 @@ fn a_node_that_has_missed_a_removal_resumes_beside_a_rehearsal_at_that_address()
     (1..=2).for_each(|id| nodes.kill(id));
     lose_disk(&mut nodes, 4);
     run(&nodes, "restore copy --id 4 --data d4");
-    (3..=4).for_each(|id| nodes.start(id, &[]));
+    nodes.restart(4);
+    nodes.start(3, &[]);
     assert!(!serves_until_superseded(&nodes, 3));
     (1..=2).for_each(|id| nodes.start(id, &[]));
     wait_until("it resumes", || !nodes.data(3).join("successor").exists());

@@ -53,9 +53,11 @@ pub struct MemberHealth {
     pub unseen: Vec<NodeId>,
     /// The nodes that run with the data of another cluster.
     pub foreign: Vec<NodeId>,
-    /// Whether a recovered or restored cluster has replaced that of this node.
+    /// While there is no leader: the voters that report committed entries which this node lacks.
+    pub ahead: Vec<NodeId>,
+    /// Whether this node has yielded to another cluster.
     pub is_superseded: bool,
-    /// Whether only this node is superseded, because it has continued from an older copy of its directory.
+    /// Whether only this node is superseded, because it was restored beside a node with data.
     pub is_older_copy: bool,
 }
 

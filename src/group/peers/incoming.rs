@@ -234,7 +234,7 @@ impl Incoming {
     }
 
     /// Whether a node has an accepted connection to this node.
-    pub(super) fn is_connected(&self, id: NodeId) -> bool {
+    pub(crate) fn is_connected(&self, id: NodeId) -> bool {
         self.callers.values().any(|caller| caller.sends_for(id))
     }
 

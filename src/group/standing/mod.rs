@@ -56,6 +56,7 @@ pub enum Obstacle {
     In(Phase),
     Removed,
     Superseded,
+    MayHaveToYield,
     UnknownDirectory,
     NoLeader,
     LeaderUnreachable,
@@ -72,10 +73,10 @@ impl Duty {
     fn obstacles(self) -> &'static [Obstacle] {
         use Obstacle::{
             CutOff, DataUnusable, DiskFull, Halted, In, LacksUsers, LeaderDataUnusable, LeaderUnreachable,
-            NoLeader, Removed, Superseded, UnknownDirectory,
+            MayHaveToYield, NoLeader, Removed, Superseded, UnknownDirectory,
         };
         match self {
-            Duty::Vote => &[Superseded, UnknownDirectory],
+            Duty::Vote => &[Superseded, MayHaveToYield, UnknownDirectory],
             Duty::ChangeMembers => &[Superseded],
             Duty::HandOver => &[In(Phase::ShuttingDown)],
             Duty::Execute => &[Halted],
@@ -107,6 +108,7 @@ impl Obstacle {
         match self {
             Obstacle::Removed => "this node was removed from its cluster",
             Obstacle::Superseded => "another cluster has superseded that of this node",
+            Obstacle::MayHaveToYield => "this node does not know yet whether another cluster has its place",
             Obstacle::UnknownDirectory => "this node has lost its disk, or waits for the entry that adds it",
             Obstacle::NoLeader => "no leader is known",
             Obstacle::LeaderUnreachable => "this node cannot connect to the leader",

@@ -1,16 +1,17 @@
-//! A cluster stops when it finds its successor: a cluster that was recovered or restored from its data (R42).
+//! Decides which node yields when two clusters meet: the one that comes later (R42).
 //!
-//! If the node at the address of a member rejects this one, this node sends a probe there. A successor counts
-//! only if it answers at such an address, or if the operator has told it to call this node. So a rehearsal at
-//! other addresses stops nothing. After its start, a node waits for an election timeout before it votes
-//! (R20), and looks for a successor meanwhile.
+//! A node sends a probe to the address of a member that rejects it, and learns which cluster runs there. A
+//! *successor* was recovered or restored from the data of this cluster. It counts only if it answers at the
+//! address of a present member, so a rehearsal at other addresses stops nothing.
 //!
-//! The successor must have taken the place of a present member. It does not count if that member has joined
-//! after the successor was made, or if another node reports that the member was removed.
+//! * A restored node that has not served yet asks its peers, and yields if one has data.
+//! * A node that has had no leader since its start yields to a successor.
+//! * Any other node yields only if the operator has said so; see [`Origin`].
 //!
-//! A *superseded* node keeps its data, and takes no part in its cluster until it gets such a report, or the
-//! operator undoes the succession.
+//! A node that has yielded is *superseded*. It keeps its data, and takes no part in its cluster until the
+//! operator undoes that, or it learns that the member in whose place it found the successor was removed.
 
+mod origin;
 mod probe;
 mod successor;
 #[cfg(test)]
@@ -19,12 +20,14 @@ mod turn;
 
 use std::collections::BTreeMap;
 
+pub use origin::Origin;
 use probe::{Probe, Purpose};
 pub use probe::{inviter, is_probe};
+use quorate_base::identity::Incarnation;
 use quorate_base::prng::Prng;
 use quorate_base::time::{Instant, Span};
 use quorate_net::Address;
-use quorate_raft::{Index, Member, Membership, NodeId, Position};
+use quorate_raft::{Index, Member, Membership, NodeId};
 pub use successor::Successor;
 
 use crate::Roster;
@@ -33,6 +36,10 @@ use crate::peers::ClusterKey;
 
 /// How long a node has to answer. That includes the lookup of its name, and a TLS handshake.
 const ANSWER_TIMEOUT: Span = Span::milliseconds(2_000);
+
+/// For how many election timeouts a starting node that has found a successor waits for a leader of its own
+/// cluster. The other members may need an election first.
+const TIMEOUTS_FOR_LEADER: u64 = 3;
 
 /// Why an address gets probes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -47,32 +54,13 @@ enum Target {
     Replaced(usize),
 }
 
-/// A member that has sent a report, and that the log of this node does not have, or only as a learner.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct UnknownMember {
-    pub(crate) id: NodeId,
-    /// The entry that has added it.
-    pub(crate) since: Index,
-    /// If it votes: an entry by which it was promoted.
-    pub(crate) voter_by: Option<Index>,
-    pub(crate) commit: Position,
-}
-
-impl UnknownMember {
-    /// If a log with this membership lacks the addition or promotion: the latest index that it can have.
-    pub(crate) fn missing_entry(&self, membership: &Membership) -> Option<Index> {
-        if Roster::of(membership).has_never_had_member(self.id, self.since) {
-            return Some(self.since);
-        }
-        membership.get(self.id).filter(|it| it.since == self.since && it.role.is_learner()).and(self.voter_by)
-    }
-}
-
 /// This node and its cluster, by its own log.
 struct OwnCluster<'a> {
     probe: Probe,
     membership: &'a Membership,
     roster: &'a Roster,
+    /// The data directory of a member, if it is known.
+    directory_of: &'a dyn Fn(NodeId) -> Option<Incarnation>,
 }
 
 impl OwnCluster<'_> {
@@ -85,10 +73,12 @@ impl OwnCluster<'_> {
         self.precedes(other) && !self.roster.has_joined_after(member, other.lineage)
     }
 
-    /// Whether the log has this address for a member. The settings of a rehearsal may name production.
-    fn has_logged(&self, id: NodeId, address: &str) -> bool {
-        self.membership.get(id).is_some_and(|member| *member.note == *address)
-            || self.roster.addresses().any(|logged| logged == (id, address))
+    /// Whether the operator has said that the cluster in the place of this member replaces this one.
+    fn is_replaced_by(&self, member: NodeId, other: &Probe) -> bool {
+        let is_voter = self.membership.get(member).is_some_and(|it| !it.role.is_learner());
+        let recovery = (self.directory_of)(member).filter(|_| is_voter).map(Origin::Recovery);
+
+        recovery.into_iter().chain([Origin::Declaration]).any(|origin| origin.is_of(other.cluster))
     }
 }
 
@@ -100,13 +90,25 @@ struct Search {
     sent_at: Instant,
     /// Whether the last probe has found another cluster.
     is_foreign: bool,
+    /// Whether no probe has ended yet.
+    is_first: bool,
+}
+
+/// What a process knows about its own cluster.
+#[derive(Debug)]
+enum Start {
+    /// It has had no leader yet.
+    Leaderless,
+    /// It has had none, and found a successor at this time. It does not vote, and yields unless one appears.
+    Yielding(Successor, Instant),
+    /// It has had a leader.
+    Complete,
 }
 
 /// What a node knows about other clusters at the addresses of its own.
 #[derive(Debug)]
 pub(crate) struct Succession {
-    /// The last such member, until it is known whether this node runs on an older copy (R41).
-    pub(crate) unknown_member: Option<UnknownMember>,
+    start: Start,
     /// For each node: the members in the log of this node that its last report has shown to be removed.
     removals: BTreeMap<NodeId, Vec<(NodeId, Index)>>,
     searches: BTreeMap<Target, Search>,
@@ -127,15 +129,14 @@ impl Search {
 
 impl Succession {
     pub(crate) fn new(seed: u64) -> Succession {
-        let (searches, prng) = (BTreeMap::new(), Prng::new(seed.rotate_left(32)));
         Succession {
-            unknown_member: None,
+            start: Start::Leaderless,
             removals: BTreeMap::new(),
-            searches,
+            searches: BTreeMap::new(),
             interval: ANSWER_TIMEOUT,
             successor: None,
             store_at: None,
-            prng,
+            prng: Prng::new(seed.rotate_left(32)),
         }
     }
 
@@ -143,9 +144,9 @@ impl Succession {
         self.successor.is_some()
     }
 
-    /// Whether this node is superseded by the later members of its own cluster.
-    pub(crate) fn is_older_copy(&self) -> bool {
-        self.successor.as_ref().is_some_and(Successor::is_later_member)
+    /// Whether this node was restored, and has yielded before it served.
+    fn is_yielded_restore(&self) -> bool {
+        self.successor.as_ref().is_some_and(Successor::is_peer_of_restore)
     }
 
     /// The nodes that run with the data of another cluster.
@@ -180,56 +181,81 @@ impl Succession {
             let purpose = match target {
                 Target::Replaced(_) => Purpose::Supersede,
                 Target::Missing(_) => Purpose::Invite,
-                Target::Member(id) if own.has_logged(id, &address.to_string()) => Purpose::Claim,
                 Target::Member(_) | Target::Listed(_) => Purpose::Ask,
             };
             let nonce = self.prng.next_u64();
             let bytes = Probe { purpose, nonce, ..own.probe.clone() }.encode(key);
-            self.searches
-                .insert(target, Search { open: Some((nonce, address.clone())), sent_at: now, is_foreign });
+            let open = Some((nonce, address.clone()));
+            self.searches.insert(target, Search { open, sent_at: now, is_foreign, is_first: last.is_none() });
             questions.push(Question { nonce, address, bytes, until: now + ANSWER_TIMEOUT });
         }
         questions
     }
 
     /// Handles the end of a connection that this node has opened. Returns whether it had carried a probe.
-    fn receive_answer(&mut self, nonce: u64, answer: Option<Probe>, own: &OwnCluster<'_>) -> bool {
+    fn receive_answer(
+        &mut self,
+        now: Instant,
+        nonce: u64,
+        answer: Option<Probe>,
+        own: &OwnCluster<'_>,
+    ) -> bool {
         let mut searches = self.searches.iter_mut();
         let Some(((_, address), target, search)) = searches.find_map(|(target, search)| {
-            Some((search.open.take_if(|(own, _)| *own == nonce)?, target, search))
+            Some((search.open.take_if(|(own, _)| *own == nonce)?, *target, search))
         }) else {
             return false;
         };
+
         let answer = answer.filter(|answer| (answer.purpose, answer.nonce) == (Purpose::Answer, nonce));
+        search.is_first = false;
         search.is_foreign = answer.as_ref().is_some_and(|answer| answer.cluster != own.probe.cluster);
-        if let (Target::Member(id), Some(answer)) = (*target, answer)
+        let Some(answer) = answer else { return true };
+
+        if own.probe.is_restore_beside(&answer) {
+            self.supersede(Successor::PeerOfRestore(answer.from));
+        } else if let Target::Member(id) = target
             && own.yields_place(id, &answer)
             && !self.is_removed(id, own.membership)
         {
-            self.supersede(Successor::InPlaceOf(id, address.to_string().into()));
+            let successor = Successor::InPlaceOf(id, address.to_string().into());
+            if own.is_replaced_by(id, &answer) {
+                self.supersede(successor);
+            } else if let Start::Leaderless = self.start {
+                self.start = Start::Yielding(successor, now);
+            }
         }
         true
     }
 
     /// Returns the answer to the probe of another node.
     fn answer(&mut self, probe: &Probe, own: &OwnCluster<'_>) -> Probe {
-        // A recovered node that has stayed alone has no member at whose address it could ask.
-        let is_alone = own.roster.has_predecessor() && own.membership.members().len() == 1;
-        let must_yield = match probe.purpose {
-            Purpose::Supersede => own.precedes(probe),
-            Purpose::Claim => is_alone && own.yields_place(own.probe.from, probe),
-            Purpose::Ask | Purpose::Answer | Purpose::Invite => false,
-        };
-        if must_yield {
+        // Of two restored nodes, the one that listens later may be the only one whose probe arrives.
+        if own.probe.is_restore_beside(probe) {
+            self.supersede(Successor::PeerOfRestore(probe.from));
+        } else if probe.purpose == Purpose::Supersede && own.precedes(probe) {
             self.supersede(Successor::Caller(probe.address.clone()));
         }
         Probe { purpose: Purpose::Answer, nonce: probe.nonce, ..own.probe.clone() }
     }
 
+    /// Ends the start if there is a leader, or yields if the time for one is over.
+    fn follow_start(&mut self, now: Instant, has_leader: bool, election_timeout: Span) {
+        if has_leader {
+            self.start = Start::Complete;
+        } else if let Start::Yielding(successor, since) = &self.start
+            && *since + election_timeout.times(TIMEOUTS_FOR_LEADER) <= now
+        {
+            self.supersede(successor.clone());
+            self.start = Start::Leaderless;
+        }
+    }
+
     /// Stops this node.
-    pub(crate) fn supersede(&mut self, by: Successor) {
+    fn supersede(&mut self, by: Successor) {
         if !self.is_superseded() {
-            (self.successor, self.store_at) = (Some(by), Some(Instant(0)));
+            self.successor = Some(by);
+            self.store_at = Some(Instant(0));
         }
     }
 

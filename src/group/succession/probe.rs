@@ -10,6 +10,12 @@ use crate::auto_membership::message::{body, frame};
 use crate::peers::{ClusterKey, Mac};
 use crate::roster::Lineage;
 
+/// The cluster in the probes of a restored node that has not served yet. It succeeds no cluster.
+pub(super) const NEW_RESTORE: ClusterId = ClusterId(u64::from_be_bytes(*b"\0restore"));
+
+/// The cluster in the answers of a restored node that has yielded instead.
+pub(super) const YIELDED_RESTORE: ClusterId = ClusterId(u64::from_be_bytes(*b"\0yielded"));
+
 /// What the sender of a [`Probe`] wants.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) enum Purpose {
@@ -19,7 +25,7 @@ pub(super) enum Purpose {
     Answer,
     /// The receiver is wanted as a member. It may not have the address of any.
     Invite,
-    /// Like `Ask`, and the sender's log has the receiver's address as that of a member.
+    /// Release 0.6.0 sends this to the addresses of its members. It counts as `Ask`.
     Claim,
 }
 
@@ -33,12 +39,20 @@ pub(super) struct Probe {
     /// Where other nodes reach the sender.
     #[serde(deserialize_with = "quorate_base::bounded::text")]
     pub(super) address: Box<str>,
-    /// The id in its files.
+    /// The id in its files, [`NEW_RESTORE`] or [`YIELDED_RESTORE`].
     pub(super) cluster: ClusterId,
     pub(super) lineage: Lineage,
 }
 
 impl Probe {
+    /// Whether this is a restored node that has not served yet, and must yield to the other node. Among such
+    /// nodes, the lowest id serves.
+    pub(super) fn is_restore_beside(&self, other: &Probe) -> bool {
+        self.cluster == NEW_RESTORE
+            && other.cluster != YIELDED_RESTORE
+            && (other.cluster != NEW_RESTORE || other.from < self.from)
+    }
+
     pub(super) fn encode(&self, key: &ClusterKey) -> Vec<u8> {
         frame(&(key.sign(&("probe", self)), self))
     }

@@ -6,7 +6,7 @@ use quorate_raft::NodeId;
 
 use crate::Notice;
 
-const LATER_MEMBER: &str = "node ";
+const PEER_OF_RESTORE: &str = "restored beside node ";
 const IN_PLACE_OF: &str = " in place of node ";
 
 /// What has superseded a node.
@@ -16,16 +16,16 @@ pub enum Successor {
     InPlaceOf(NodeId, Box<str>),
     /// A later cluster has called from this address.
     Caller(Box<str>),
-    /// The node has continued from a copy that is older than this member (R41). Its cluster is not affected.
-    LaterMember(NodeId),
+    /// This peer had data before the restored node first served.
+    PeerOfRestore(NodeId),
 }
 
 impl Successor {
     /// Reads the text of the file. Any text counts, because the file may be damaged.
     pub fn parse(text: &str) -> Successor {
         let node = |id: &str| id.parse().ok().map(NodeId);
-        if let Some(member) = text.strip_prefix(LATER_MEMBER).and_then(node) {
-            Successor::LaterMember(member)
+        if let Some(peer) = text.strip_prefix(PEER_OF_RESTORE).and_then(node) {
+            Successor::PeerOfRestore(peer)
         } else if let Some((address, id)) = text.rsplit_once(IN_PLACE_OF)
             && let Some(member) = node(id)
         {
@@ -35,15 +35,15 @@ impl Successor {
         }
     }
 
-    /// Whether only this node is superseded, by its own cluster.
-    pub fn is_later_member(&self) -> bool {
-        matches!(self, Successor::LaterMember(_))
+    /// Whether the node was restored, and has never served.
+    pub fn is_peer_of_restore(&self) -> bool {
+        matches!(self, Successor::PeerOfRestore(_))
     }
 
     pub(super) fn notice(&self) -> Notice {
         match self {
             Successor::InPlaceOf(_, by) | Successor::Caller(by) => Notice::Superseded { by: by.clone() },
-            Successor::LaterMember(member) => Notice::ContinuedOlderCopy { member: *member },
+            Successor::PeerOfRestore(peer) => Notice::RestoreYields { peer: *peer },
         }
     }
 }
@@ -53,7 +53,7 @@ impl fmt::Display for Successor {
         match self {
             Successor::InPlaceOf(member, address) => write!(formatter, "{address}{IN_PLACE_OF}{}", member.0),
             Successor::Caller(address) => formatter.write_str(address),
-            Successor::LaterMember(member) => write!(formatter, "{LATER_MEMBER}{}", member.0),
+            Successor::PeerOfRestore(peer) => write!(formatter, "{PEER_OF_RESTORE}{}", peer.0),
         }
     }
 }

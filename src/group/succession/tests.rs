@@ -5,17 +5,25 @@ use std::sync::LazyLock;
 use quorate_base::identity::ClusterId;
 use quorate_base::time::WallClock;
 
+use super::probe::{NEW_RESTORE, YIELDED_RESTORE};
 use super::*;
 use crate::auto_membership::message::INQUIRIES;
 use crate::roster::Lineage;
 
 const NODE: NodeId = NodeId(3);
+const DIRECTORY: Incarnation = Incarnation(33);
+const ELECTION_TIMEOUT: Span = Span::milliseconds(1_000);
 
 static MEMBERS: LazyLock<Membership> = LazyLock::new(|| Membership::of_voters(&[NodeId(1), NODE]));
 static ROSTER: LazyLock<Roster> = LazyLock::new(Roster::default);
 
 fn own(probe: &Probe) -> OwnCluster<'static> {
-    OwnCluster { probe: probe.clone(), membership: &MEMBERS, roster: &ROSTER }
+    OwnCluster {
+        probe: probe.clone(),
+        membership: &MEMBERS,
+        roster: &ROSTER,
+        directory_of: &|_| Some(DIRECTORY),
+    }
 }
 
 fn production() -> Probe {
@@ -23,8 +31,17 @@ fn production() -> Probe {
     Probe { purpose: Purpose::Ask, nonce: 0, from: NodeId(1), address: "".into(), cluster, lineage }
 }
 
+fn successor(origin: Origin) -> Probe {
+    Probe { cluster: origin.cluster_id(2), lineage: production().lineage.next(WallClock(9)), ..production() }
+}
+
 fn recovered() -> Probe {
-    Probe { cluster: ClusterId(2), lineage: production().lineage.next(WallClock(9)), ..production() }
+    successor(Origin::Recovery(DIRECTORY))
+}
+
+/// A restored node that has never served.
+fn restored(cluster: ClusterId, id: u16) -> Probe {
+    Probe { cluster, from: NodeId(id), lineage: Lineage::first(cluster, None), ..production() }
 }
 
 /// The caller and the receiver after a probe. The caller's secret is `ours`.
@@ -38,6 +55,7 @@ fn exchange(from: &Probe, target: Target, to: &Probe, secret: &str) -> [Successi
         None => Probe { purpose: Purpose::Answer, nonce: question.nonce, ..to.clone() },
     };
     assert!(caller.receive_answer(
+        Instant(0),
         question.nonce,
         Probe::decode(&answer.encode(&other_key), &own_key),
         &own(from)
@@ -69,7 +87,12 @@ fn a_recorded_answer_stops_nothing() {
     let (key, mut node) = (ClusterKey::new(INQUIRIES, b""), Succession::new(1));
     let targets = vec![(Target::Member(NODE), Address::Unix("p3".into()))];
     let nonce = node.ask(Instant(0), targets, &own(&production()), &key)[0].nonce;
-    node.receive_answer(nonce, Some(Probe { purpose: Purpose::Answer, ..recovered() }), &own(&production()));
+    node.receive_answer(
+        Instant(0),
+        nonce,
+        Some(Probe { purpose: Purpose::Answer, ..recovered() }),
+        &own(&production()),
+    );
     assert!(!node.is_superseded());
 }
 
@@ -97,29 +120,53 @@ fn a_restarted_node_resumes_only_if_the_replaced_member_was_removed() {
 }
 
 #[test]
-fn a_claim_only_stops_an_earlier_recovery_that_has_stayed_alone() {
-    let (alone, successor) =
-        (Membership::of_voters(&[NODE]), Roster::of_successor(recovered().lineage, Vec::new()));
-    for (membership, roster, made_at, stops) in [
-        (&alone, &successor, 10, true),
-        (&alone, &successor, 8, false),
-        (&alone, &*ROSTER, 10, false),
-        (&*MEMBERS, &successor, 10, false),
-    ] {
-        let (mut node, lineage) = (Succession::new(1), production().lineage.next(WallClock(made_at)));
-        let claim = Probe { purpose: Purpose::Claim, cluster: ClusterId(3), lineage, ..production() };
-        node.answer(&claim, &OwnCluster { probe: recovered(), membership, roster });
-        assert_eq!(node.is_superseded(), stops);
+fn without_the_word_of_the_operator_only_a_node_that_has_had_no_leader_yields() {
+    let limit = Instant(0) + ELECTION_TIMEOUT.times(TIMEOUTS_FOR_LEADER);
+    for origin in [Origin::Restore, Origin::Recovery(Incarnation(34))] {
+        for finds_leader in [false, true] {
+            let [mut node, _] = exchange(&production(), Target::Member(NODE), &successor(origin), "ours");
+            node.follow_start(Instant(limit.0 - 1), finds_leader, ELECTION_TIMEOUT);
+            assert!(!node.is_superseded());
+
+            node.follow_start(limit, false, ELECTION_TIMEOUT);
+            assert_eq!(node.is_superseded(), !finds_leader, "{origin:?}");
+        }
     }
 }
 
 #[test]
-fn a_log_with_a_learner_lacks_the_promotion_of_that_member_only() {
-    let (id, since) = (NodeId(2), Index(5));
-    let add = quorate_raft::Change::Add { id, note: "".into() };
-    let copy = Membership::of_voters(&[NodeId(1)]).with_change(&add, since);
-    let voter = UnknownMember { id, since, voter_by: Some(Index(9)), commit: Position::default() };
-    assert_eq!(voter.missing_entry(&copy), Some(Index(9)));
-    assert_eq!(UnknownMember { voter_by: None, ..voter }.missing_entry(&copy), None);
-    assert_eq!(UnknownMember { since: Index(0), ..voter }.missing_entry(&copy), None);
+fn the_recovery_of_a_learner_is_no_word_of_the_operator() {
+    let add = quorate_raft::Change::Add { id: NodeId(4), note: "".into() };
+    let membership = MEMBERS.with_change(&add, Index(5));
+    let own = OwnCluster { membership: &membership, ..own(&production()) };
+
+    assert!(own.is_replaced_by(NODE, &recovered()));
+    assert!(!own.is_replaced_by(NodeId(4), &recovered()));
+    assert!(own.is_replaced_by(NodeId(4), &successor(Origin::Declaration)));
+}
+
+#[test]
+fn a_new_restore_yields_to_any_data_whichever_node_calls() {
+    let new = &restored(NEW_RESTORE, 2);
+    for (other, stopped) in [
+        (&production(), [true, false]),
+        (&successor(Origin::Restore), [true, false]),
+        (&restored(NEW_RESTORE, 1), [true, false]),
+        (&restored(NEW_RESTORE, 3), [false, true]),
+        (&restored(YIELDED_RESTORE, 1), [false, false]),
+    ] {
+        let [caller, receiver] = exchange(new, Target::Listed(NODE), other, "ours");
+        assert_eq!([caller.is_yielded_restore(), receiver.is_superseded()], stopped, "{other:?}");
+
+        let [caller, receiver] = exchange(other, Target::Member(NODE), new, "ours");
+        assert_eq!([receiver.is_yielded_restore(), caller.is_superseded()], stopped, "{other:?}");
+    }
+}
+
+#[test]
+fn every_text_of_release_0_6_0_keeps_a_node_superseded() {
+    for text in ["unix:p3", "unix:p3 in place of node 3", "node 4"] {
+        let successor = Successor::parse(text);
+        assert!(successor.to_string() == text && !successor.is_peer_of_restore());
+    }
 }

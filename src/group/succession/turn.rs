@@ -1,15 +1,17 @@
 //! Connects [`Succession`] with the members, the connections and the disk of its node.
 
+use std::collections::BTreeSet;
+
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::MemberHealth;
 use quorate_net::{Address, Url};
 use quorate_store::Rule;
 
-use super::probe::{Probe, Purpose};
-use super::{OwnCluster, Successor, Target};
+use super::probe::{NEW_RESTORE, Probe, Purpose, YIELDED_RESTORE};
+use super::{Origin, OwnCluster, Start, Successor, Target};
 use crate::auto_membership::message::INQUIRIES;
 use crate::peers::Peers;
-use crate::{Action, Group, Notice};
+use crate::{Action, Group, Lineage, Notice};
 
 /// For how long after its beginning a cluster calls the nodes that it replaces: 30 days.
 const DECLARATION_MILLISECONDS: u64 = 30 * 24 * 3_600_000;
@@ -23,9 +25,24 @@ impl Group {
         peers.notices.push(self.succession.successor.insert(Successor::parse(successor)).notice());
     }
 
-    /// Whether a recovered or restored cluster has replaced that of this node.
+    /// Whether this node has yielded to another cluster.
     pub fn is_superseded(&self) -> bool {
         self.succession.is_superseded()
+    }
+
+    /// Whether this node must stay out of elections until it knows whether it yields.
+    pub(crate) fn may_have_to_yield(&self, peers: &Peers) -> bool {
+        matches!(self.succession.start, Start::Yielding(..))
+            || self.succession.searches.values().any(|search| search.is_first) && self.is_new_restore(peers)
+    }
+
+    /// Whether this node was restored, and has never campaigned.
+    fn is_new_restore(&self, peers: &Peers) -> bool {
+        let status = self.status();
+        Origin::Restore.is_of(peers.cluster())
+            && self.membership().members().len() == 1
+            && peers.identities.own_added_by() == Some(status.last.index)
+            && status.term == status.last.term
     }
 
     /// The [`Successor`] as text, if it must be stored now; empty if there is none any more. The caller
@@ -45,30 +62,52 @@ impl Group {
         let roster = peers.identities.roster();
         // Before that version, a removed node leaves no seat.
         let has_seats = self.replica.store().version().has(Rule::Rosters);
+        let foreign: BTreeSet<_> = self.succession.foreign().chain(self.of_other_history(peers)).collect();
+
         MemberHealth {
             missing: roster.missing().collect(),
             unseen: peers.listed().filter(|id| has_seats && roster.has_never_had(*id)).collect(),
-            foreign: self.succession.foreign().collect(),
+            foreign: Vec::from_iter(foreign),
+            ahead: self.voters_ahead().collect(),
             is_superseded: self.is_superseded(),
-            is_older_copy: self.succession.is_older_copy(),
+            is_older_copy: self.succession.is_yielded_restore(),
         }
     }
 
     /// Answers probes, and sends those that are due. Must precede the handling of inquiries in a turn.
     pub fn look_for_successor(&mut self, now: Now, peers: &mut Peers) {
-        let membership = self.replica.membership();
-        let has_resumed = self.succession.resume(membership);
-        peers.notices.extend(has_resumed.then_some(Notice::AddedAgain));
+        let was_superseded = self.is_superseded();
+        let has_leader = self.status().leader.is_some();
+        self.succession.follow_start(now.monotonic, has_leader, self.integrity.election_timeout);
+
+        let has_resumed = self.succession.resume(self.replica.membership());
+        peers.notices.extend((was_superseded && has_resumed).then_some(Notice::AddedAgain));
+        self.exchange_probes(now, peers);
+
+        if let Some(successor) = self.succession.successor.as_ref().filter(|_| !was_superseded) {
+            peers.notices.push(successor.notice());
+            // The earlier reports could keep a node with an older membership from stopping.
+            self.membership().members().iter().for_each(|member| self.report_commit(member.id, peers));
+        }
+    }
+
+    fn exchange_probes(&mut self, now: Now, peers: &mut Peers) {
         let targets = self.probe_targets(now, peers);
         if targets.is_empty() && peers.inquiries.received.is_empty() && self.succession.searches.is_empty() {
             return;
         }
-        let own = OwnCluster { probe: self.own_probe(peers), membership, roster: peers.identities.roster() };
-        let (key, was_superseded) = (peers.key_for(INQUIRIES), self.is_superseded());
+
+        let own = OwnCluster {
+            probe: self.own_probe(peers),
+            membership: self.replica.membership(),
+            roster: peers.identities.roster(),
+            directory_of: &|id| peers.identities.known(id).map(|known| known.incarnation),
+        };
+        let key = peers.key_for(INQUIRIES);
         let (succession, mut callers) = (&mut self.succession, Vec::new());
         peers.inquiries.replies.retain(|(nonce, bytes)| {
             let answer = bytes.as_ref().ok().and_then(|bytes| Probe::decode(bytes, &key));
-            !succession.receive_answer(*nonce, answer, &own)
+            !succession.receive_answer(now.monotonic, *nonce, answer, &own)
         });
         for (connection, bytes) in std::mem::take(&mut peers.inquiries.received) {
             let Some(probe) = Probe::decode(&bytes, &key) else {
@@ -76,7 +115,7 @@ impl Group {
                 continue;
             };
             // The sender may run on a copy from a time when it was the only member (R41).
-            if probe.cluster == own.probe.cluster {
+            if probe.cluster == peers.cluster() {
                 callers.push(probe.from);
                 // A missing node also calls its own address, but only another node can add it.
                 if probe.from != own.probe.from {
@@ -88,21 +127,25 @@ impl Group {
         succession.interval = self.integrity.election_timeout.divided(2).min(INTERVAL_MAX);
         peers.inquiries.questions.extend(succession.ask(now.monotonic, targets, &own, &key));
         callers.into_iter().for_each(|id| peers.connect_back(now.monotonic, id, false));
-        if let Some(successor) = succession.successor.as_ref().filter(|_| !was_superseded) {
-            peers.notices.push(successor.notice());
-            // The earlier reports could keep a node with an older membership from stopping.
-            membership.members().iter().for_each(|member| self.report_commit(member.id, peers));
-        }
     }
 
     fn own_probe(&self, peers: &Peers) -> Probe {
+        let without_lineage = |cluster| (cluster, Lineage::first(cluster, None));
+        let (cluster, lineage) = if self.succession.is_yielded_restore() {
+            without_lineage(YIELDED_RESTORE)
+        } else if self.is_new_restore(peers) {
+            without_lineage(NEW_RESTORE)
+        } else {
+            (peers.cluster(), peers.identities.roster().lineage(peers.cluster(), self.replica.store()))
+        };
+
         Probe {
             purpose: Purpose::Ask,
             nonce: 0,
             from: self.id(),
             address: peers.address(self.id()).unwrap_or_else(|| "an unknown address".to_owned()).into(),
-            cluster: peers.cluster(),
-            lineage: peers.identities.roster().lineage(peers.cluster(), self.replica.store()),
+            cluster,
+            lineage,
         }
     }
 

@@ -122,7 +122,7 @@ impl Metrics {
         self.gauge("quorate_missing_members", members.missing.len(), help);
         let help = "Nodes at addresses of this cluster that run with the data of another cluster.";
         self.gauge("quorate_foreign_nodes", members.foreign.len(), help);
-        let help = "Whether a recovered or restored cluster has replaced that of this node.";
+        let help = "Whether this node has yielded to another cluster.";
         self.gauge("quorate_superseded", u8::from(members.is_superseded), help);
     }
 

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_console::{Failure, ownership, shell_path};
+pub use quorate_node::Origin;
 use quorate_node::Roster;
 use quorate_node::recovery::write_first_snapshot;
 use quorate_raft::{Index, Membership, NodeId, Position, Term};
@@ -30,12 +31,15 @@ pub struct FirstState {
     last: Position,
     /// Says which cluster the new one succeeds (R42).
     roster: Option<Roster>,
+    /// Decides whether the new cluster yields to others, or stops them. With `None`, it does neither.
+    pub origin: Option<Origin>,
 }
 
 impl FirstState {
     /// Data of Redis or etcd.
     pub fn imported(store: Store) -> FirstState {
-        FirstState { store, last: Position { index: Index(1), term: Term(1) }, roster: None }
+        let last = Position { index: Index(1), term: Term(1) };
+        FirstState { store, last, roster: None, origin: None }
     }
 
     /// Data of the cluster that has this id in its files, and this membership. The new cluster stops the
@@ -54,12 +58,12 @@ impl FirstState {
             None => old.lineage(cluster, &store).beside(Clock::start().present().wall),
         };
         let roster = Roster::of_successor(lineage, replaces.unwrap_or_default());
-        FirstState { store, last, roster: Some(roster) }
+        FirstState { store, last, roster: Some(roster), origin: None }
     }
 
     /// Writes the files of the node `id`, the identity last.
     pub(super) fn write(self, data: &Path, id: NodeId) -> Result<(), Failure> {
-        let FirstState { mut store, last, roster } = self;
+        let FirstState { mut store, last, roster, origin } = self;
         let (now, written) = (Clock::start().present().wall, store.wall_offset().wall(store.clock()));
         if now.0 + CLOCK_ERROR_MILLISECONDS_MAX < written.0 {
             let written = quorate_runtime::utc(written);
@@ -69,8 +73,9 @@ impl FirstState {
                  the clock, and repeat this."
             );
         }
+        let random = xxhash_rust::xxh3::xxh3_64(&arbitrary_seed().to_le_bytes());
         let identity = wal::Identity {
-            cluster: ClusterId(xxhash_rust::xxh3::xxh3_64(&arbitrary_seed().to_le_bytes())),
+            cluster: origin.map_or(ClusterId(random), |origin| origin.cluster_id(random)),
             node: id,
             incarnation: Incarnation(arbitrary_seed()),
         };
@@ -97,7 +102,7 @@ impl FirstState {
 ///
 /// If this fails, the directory is not formatted, and no node can start with it.
 pub fn create(data: &Path, id: NodeId, last: Position, store: Store) -> Result<(), Failure> {
-    FirstState { store, last, roster: None }.write(data, id)
+    FirstState { store, last, roster: None, origin: None }.write(data, id)
 }
 
 /// Tells the user how to start the node of the new cluster, and how to add the others.
@@ -113,14 +118,27 @@ pub fn next_steps(data: &Path, id: NodeId) -> String {
 }
 
 /// Tells the user when the nodes of the old cluster stop serving.
-pub fn succession_warning(replaces: &[String]) -> String {
-    let declared = match replaces {
-        [] => "If it has other addresses, and is no rehearsal, it needs --replaces".to_owned(),
-        _ => format!("For 30 days, it also stops those at {}", replaces.join(", ")),
+pub fn succession_warning(origin: Origin, replaces: &[String]) -> String {
+    let rule = match (origin, replaces) {
+        (Origin::Restore, _) => {
+            "this node does not serve if a node in its setting peers has data at its first \
+            start. Old nodes that start later stop when they find it at the address of a member. Only \
+            --replaces stops those that run"
+                .to_owned()
+        }
+        (_, []) => {
+            "old nodes stop serving when they find the new cluster at the address of this voter. If it \
+            was no voter or has another address, and is no rehearsal, it needs --replaces"
+                .to_owned()
+        }
+        _ => format!(
+            "old nodes stop serving when they find the new cluster at the address of a member. For 30 days, \
+             it also stops those at {}",
+            replaces.join(", ")
+        ),
     };
     format!(
-        "WARNING: old nodes stop serving when they find the new cluster at the address of a member. \
-         {declared}. Old nodes that cannot reach it, or run release 0.5.0 or earlier, can serve the old \
+        "WARNING: {rule}. Old nodes that cannot reach it, or run release 0.5.0 or earlier, can serve the old \
          data: keep them off.\n"
     )
 }

@@ -16,9 +16,9 @@ use std::{fs, io};
 
 use quorate_base::identity::ClusterId;
 use quorate_console::{EXIT_FAILED, Failure, ownership};
-use quorate_node::Successor;
 use quorate_node::recovery::journal::{Executor, FATAL_ENTRY};
 use quorate_node::recovery::{FailedEntry, Storage};
+use quorate_node::{Origin, Successor};
 use quorate_raft::{Index, Membership, NodeId, Payload, Position};
 use quorate_storage::disk::Directory;
 use quorate_storage::node_files::{FileError, IDENTITY, NodeFiles, NodeIdentity, PEERS, SUCCESSOR};
@@ -49,6 +49,16 @@ pub struct RecoveryOptions {
     pub replaces: Vec<String>,
 }
 
+impl RecoveryOptions {
+    fn origin(&self, node: &NodeIdentity) -> Origin {
+        if self.replaces.is_empty() {
+            Origin::Recovery(node.identity.incarnation)
+        } else {
+            Origin::Declaration
+        }
+    }
+}
+
 /// What decides whether a node is the one to recover.
 #[derive(Clone, Debug)]
 pub struct Survivor {
@@ -64,8 +74,6 @@ pub struct Survivor {
     pub is_damaged: bool,
     /// Whether it has found a successor of its cluster.
     pub is_superseded: bool,
-    /// Whether only this node is superseded, because it has continued from an older copy of its directory.
-    pub is_older_copy: bool,
     /// The voters according to its log.
     pub voters: Vec<NodeId>,
 }
@@ -91,7 +99,7 @@ pub fn recover_with(
     let (mut files, node) = lock(data, id)?;
     if let Some(node) = node {
         let successor = files.read_successor().map_err(|error| file_failure(data, &error))?;
-        let warnings = warnings(successor, &options.replaces);
+        let warnings = warnings(successor, &node, options);
         let prepared = prepare(data, &node, options, |text| confirm(&format!("{text}{warnings}")));
         if !matches!(prepared, Ok(true)) {
             // Opening the log may have repaired it, which creates files.
@@ -128,7 +136,6 @@ pub fn examine(data: &Path, id: NodeId) -> Result<Survivor, Failure> {
         last: Position { term, index: Index(start.index.0 + entries.len() as u64) },
         is_damaged: storage.writer.lost_end().is_some(),
         is_superseded: successor.is_some(),
-        is_older_copy: successor.is_some_and(|text| Successor::parse(&text).is_later_member()),
         voters: voters(&node, &storage),
     })
 }
@@ -138,10 +145,10 @@ pub fn forget_successor(data: &Path) -> Result<bool, Failure> {
     read_content(data)?.admit(Work::Recovery, data)?;
     // No lock, so that this works in the container of a running node.
     let text = fs::read_to_string(data.join(SUCCESSOR)).unwrap_or_default();
-    if text.lines().any(|line| Successor::parse(line).is_later_member()) {
+    if text.lines().any(|line| Successor::parse(line).is_peer_of_restore()) {
         let message = format!(
-            "nothing was changed: {} has continued from an older copy, and lacks writes that the other \
-             members have. Keep those nodes. Only if all of them are lost, recover this one without --undo",
+            "nothing was changed: {} was restored beside a node with data, and has never served. Empty it, \
+             and let it join the others or restore again",
             data.display()
         );
         return Err(Failure { code: EXIT_FAILED, message });
@@ -174,14 +181,11 @@ fn identity_in_log(data: &Path, node: NodeId) -> Option<NodeIdentity> {
 }
 
 /// What the new cluster does to other clusters.
-fn warnings(successor: Option<String>, replaces: &[String]) -> String {
-    let superseded = successor.map(|address| {
-        format!(
-            "WARNING: the cluster at {address} has superseded this node, which lacks the writes since then. \
-             The new cluster will supersede that one, too.\n"
-        )
+fn warnings(successor: Option<String>, node: &NodeIdentity, options: &RecoveryOptions) -> String {
+    let superseded = successor.map(|reason| {
+        format!("WARNING: another cluster has superseded this node ({reason}), which lacks its writes.\n")
     });
-    superseded.unwrap_or_default() + &succession_warning(replaces)
+    superseded.unwrap_or_default() + &succession_warning(options.origin(node), &options.replaces)
 }
 
 /// The voters in the latest membership of a node.
@@ -199,9 +203,10 @@ fn voters(node: &NodeIdentity, storage: &Storage<Directory>) -> Vec<NodeId> {
 fn prepare(
     data: &Path,
     node: &NodeIdentity,
-    RecoveryOptions { skipped, replaces }: &RecoveryOptions,
+    options: &RecoveryOptions,
     confirm: impl FnOnce(&str) -> Result<bool, Failure>,
 ) -> Result<bool, Failure> {
+    let RecoveryOptions { skipped, replaces } = options;
     let mut storage = open_storage(
         data,
         node.identity,
@@ -226,8 +231,11 @@ fn prepare(
             ownership::create_subdirectory(&path).map_err(|error| cannot_create(&path, &error))?;
         }
         let (membership, last) = (storage.recovered.membership.as_ref(), storage.recovered.start);
-        FirstState::succeeding(node.identity.cluster, membership, last, storage.store, Some(replaces.clone()))
-            .write(&recovery.join(NEW), node.identity.node)
+        let replaces = Some(replaces.clone());
+        let mut state =
+            FirstState::succeeding(node.identity.cluster, membership, last, storage.store, replaces);
+        state.origin = Some(options.origin(node));
+        state.write(&recovery.join(NEW), node.identity.node)
     });
     if let Err(Failure { code, message }) = created {
         // The next attempt removes what could not be removed now.

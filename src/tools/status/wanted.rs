@@ -54,16 +54,30 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
             node_list(foreign)
         ));
     }
+    warnings.extend(reports(rows).filter_map(describe_voters_ahead));
     for (address, report) in rows {
         let cause = match report {
-            Ok(report) if report.text("older_copy") == "1" => "as an older copy of its directory",
+            Ok(report) if report.text("older_copy") == "1" => "as a copy of data that other nodes have",
             Ok(report) if is_superseded(report) => "by a recovered or restored cluster",
             _ => continue,
         };
         warnings.push(format!(
             "WARNING: the node at {address} is superseded {cause}. It keeps its data, and does not serve. To \
-             save its writes and add it again, see 'Two clusters run' in docs/operations.md."
+             let it join the others, empty its directory. To save its writes, or to continue with its data, \
+             see 'Two clusters run' in docs/operations.md."
         ));
     }
     warnings
+}
+
+fn describe_voters_ahead(report: &Report) -> Option<String> {
+    let ahead = ids(report, "voters_ahead");
+    (!ahead.is_empty()).then(|| {
+        format!(
+            "WARNING: node {} lacks committed entries of {}, and elects no leader without them. If that \
+             lasts, see 'Which nodes have the data?' in docs/operations.md.",
+            report.text("node"),
+            node_list(&ahead)
+        )
+    })
 }

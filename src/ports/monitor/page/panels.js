@@ -23,7 +23,7 @@ function showState({ reports, leader, newest, members, memory, shards }) {
     ...missing.map(id => `Node ${id} should be a voter, but is not a member.`),
     ...foreign.map(id => `Node ${id} runs with the data of another cluster.`),
     ...reports.filter(report => report.is_superseded)
-      .map(report => `Node ${report.node} is superseded by a recovered or restored cluster.`),
+      .map(report => `Node ${report.node} is superseded: it has yielded to another cluster.`),
     ...reports.filter(report => report.is_disk_full).map(report => `The disk of node ${report.node} is full.`),
     ...reports.filter(report => CONDITIONS.has(report.condition))
       .map(report => `Node ${report.node} ${CONDITIONS.get(report.condition)}.`),

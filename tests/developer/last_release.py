@@ -1,7 +1,7 @@
 """Builds the programs of earlier releases from the git history.
 
-`PYTHONPATH=tests python3 -m developer.last_release` builds the last release without optimization,
-for the test of upgrades. With `--optimized`, it builds the releases that `./run.py compare` needs.
+`PYTHONPATH=tests python3 -m developer.last_release` builds the last two releases without
+optimization, for the tests of upgrades. With `--optimized`, it builds them for `./run.py compare`.
 Only the programs are kept, and each is built only once.
 """
 
@@ -91,7 +91,7 @@ def main() -> int:
     parser.add_argument("--optimized", action="store_true")
     if parser.parse_args().optimized:
         return build_releases(OPTIMIZED)
-    return build_missing({COMMIT: PROGRAM}, "dev")
+    return build_missing({commit: program_of(commit, "") for commit in RELEASES}, "dev")
 
 
 if __name__ == "__main__":

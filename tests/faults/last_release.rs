@@ -4,32 +4,55 @@
 
 mod origins;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_base::prng::Prng;
 use quorate_commands::{Flags, generator};
 use quorate_store::{ClusterVersion, Rule, Store, SupportedVersions};
 
+use super::auto_membership::lose_disk;
 use super::client::Reply;
 use super::load::{Load, Outcome};
 use super::nodes::{Nodes, wait_until};
 use super::shard_set::{ShardSet, id};
 use super::shards::{sizes, under_load};
+use super::succession::{run, serves_beside};
 
 /// tests/developer/last_release.py builds it.
 const OLD_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/3a6c1e92/quorate");
+/// Release 0.6.0, which has the cluster version of this build.
+const SAME_VERSION_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/67f7793c/quorate");
 const OLD_VERSION: ClusterVersion = ClusterVersion::V7;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Release {
     Old,
+    SameVersion,
     New,
+}
+
+impl Release {
+    fn program(self) -> PathBuf {
+        match self {
+            Release::Old => OLD_PROGRAM.into(),
+            Release::SameVersion => SAME_VERSION_PROGRAM.into(),
+            Release::New => super::nodes::program().into(),
+        }
+    }
+
+    /// Says that the test is skipped otherwise.
+    fn is_built(self) -> bool {
+        let is_built = self.program().exists();
+        if !is_built {
+            println!("skipped: the last release is not built (tests/developer/last_release.py)");
+        }
+        is_built
+    }
 }
 
 /// Selects the program for the next starts.
 fn select(nodes: &mut Nodes, release: Release) {
-    let old = format!("exec '{OLD_PROGRAM}' \"$@\"");
-    nodes.set_prelude(if release == Release::Old { &old } else { "true" });
+    nodes.set_prelude(&format!("exec '{}' \"$@\"", release.program().display()));
 }
 
 /// Restarts a node while clients write to the others. With values of another size than in earlier calls, a
@@ -48,7 +71,7 @@ fn replace(nodes: &mut Nodes, id: u16, release: Release, bytes: usize) -> Outcom
     assert!(outcome.errors.is_empty(), "node {id} was replaced, and clients received {:?}", outcome.errors);
     outcome.assert_kept(&mut nodes.client(id));
     let program = Path::new(&format!("/proc/{}/exe", nodes.process(id))).canonicalize().unwrap();
-    assert_eq!(program == Path::new(OLD_PROGRAM).canonicalize().unwrap(), release == Release::Old);
+    assert_eq!(program, release.program().canonicalize().unwrap());
     outcome
 }
 
@@ -79,8 +102,7 @@ pub(super) fn assert_equal_data(nodes: &Nodes) {
 #[ignore = "slow"] // It needs another build.
 fn the_last_release_is_upgraded_and_restored_under_load() {
     use Release::{New, Old};
-    if !Path::new(OLD_PROGRAM).exists() {
-        println!("skipped: the last release is not built (tests/developer/last_release.py)");
+    if !Release::Old.is_built() {
         return;
     }
     let (mut nodes, mut prng) = (Nodes::new("last-release", 3).with_election_timeout(20_000), Prng::new(1));
@@ -115,9 +137,56 @@ fn the_last_release_is_upgraded_and_restored_under_load() {
 
 #[test]
 #[ignore = "slow"] // It needs another build.
+fn release_0_6_0_is_upgraded_and_restored_under_load() {
+    use Release::{New, SameVersion};
+    if !SameVersion.is_built() {
+        return;
+    }
+    let mut nodes = Nodes::new("same-version", 3).with_election_timeout(20_000);
+    let mut prng = Prng::new(1);
+    select(&mut nodes, SameVersion);
+    nodes.start_all();
+
+    for (bytes, (id, release)) in [(1, New), (2, New), (3, New), (1, SameVersion)].into_iter().enumerate() {
+        assert_eq!(nodes.client(id).run(&["SAVE"]), Reply::ok());
+        replace(&mut nodes, id, release, bytes);
+        assert_eq!(nodes.client(id).run(&["RAFT.TRANSFER", &id.to_string()]), Reply::ok());
+
+        send_all_commands(&nodes, id % 3 + 1, &mut prng);
+        assert_equal_data(&nodes);
+    }
+}
+
+#[test]
+#[ignore = "slow"] // It needs another build.
+fn nodes_of_release_0_6_0_are_stopped_by_a_recovery_but_not_by_a_restore() {
+    if !Release::SameVersion.is_built() {
+        return;
+    }
+    let mut nodes = Nodes::new("same-version-restore", 3).with_election_timeout(500);
+    select(&mut nodes, Release::SameVersion);
+    nodes.start_all();
+    run(&nodes, "backup --connect unix:c1 copy");
+
+    select(&mut nodes, Release::New);
+    nodes.kill(3);
+    std::fs::rename(nodes.data(3), nodes.folder.join("kept")).unwrap();
+    run(&nodes, "restore copy --id 3 --data d3");
+    nodes.start(3, &[]);
+    nodes.await_log(3, "this node was restored, but");
+    serves_beside(&nodes, 1, 3);
+
+    lose_disk(&mut nodes, 3);
+    std::fs::rename(nodes.folder.join("kept"), nodes.data(3)).unwrap();
+    run(&nodes, "recover --id 3 --data d3 --yes");
+    nodes.restart(3);
+    (1..=2).for_each(|id| nodes.await_log(id, "has superseded it"));
+}
+
+#[test]
+#[ignore = "slow"] // It needs another build.
 fn shards_of_the_last_release_are_upgraded_while_slots_move() {
-    if !Path::new(OLD_PROGRAM).exists() {
-        println!("skipped: the last release is not built (tests/developer/last_release.py)");
+    if !Release::Old.is_built() {
         return;
     }
     upgrade_shards(OLD_VERSION, |nodes, _, release| select(nodes, release));

@@ -43,11 +43,20 @@ impl Group {
             self.lease_use.remote_reads += u64::from(!leases.has_lease(now));
             return Some(batch);
         }
+
+        let pending = self.pending.requests().get(&number);
         // In this state, the replica has given the request back.
-        let is_new =
-            self.pending.requests().get(&number).is_some_and(|it| !matches!(it.state, RequestState::Local));
+        let is_new = pending.is_some_and(|it| !matches!(it.state, RequestState::Local));
+        // A client that caches values gets the invalidations of all confirmed writes before its reply,
+        // whichever keys it reads. Each unapplied entry can be such a write.
+        let status = self.replica.status();
+        let may_overtake = pending.is_some_and(|it| it.reads_own_node) && status.applied < status.last.index;
+
         self.lease_use.reads += u64::from(is_new);
-        if is_new && let Some(permit) = self.replica.admit_local_read(now, &batch.request.batch) {
+        if is_new
+            && !may_overtake
+            && let Some(permit) = self.replica.admit_local_read(now, &batch.request.batch)
+        {
             self.pending.record_local(now, number);
             self.replica.read_locally(permit, now + PATIENCE, number, batch.request);
             return None;

@@ -8,6 +8,8 @@ use serde_json::json;
 
 use super::client::Reply;
 use super::etcd;
+use super::hanging_disk::{while_hanging, with_hanging};
+use super::lines::run;
 use super::nodes::{Nodes, wait_until};
 use super::relay::Relay;
 
@@ -71,6 +73,43 @@ fn a_holder_answers_at_both_ports_without_the_others_and_reports_its_reads() {
         assert_ne!(remote_reads(), before, "{words:?}");
     }
     assert!(frequency(&nodes) > first_frequency);
+}
+
+#[test]
+fn a_reply_of_a_holder_follows_the_invalidations_of_earlier_writes() {
+    let nodes = with_hanging("fdatasync", Nodes::new("tracking-holder", 3).with(&["--heartbeat", "1000"]));
+    let (nodes, relay) = Relay::before(nodes, 3, u64::MAX);
+    let nodes = start(nodes, 10_000);
+    let (mut writer, mut reader) = (nodes.client(1), nodes.client(3));
+    run(&mut reader, "HELLO 3|CLIENT TRACKING ON|GET cached");
+
+    let last_index = |id| nodes.info(id, "last");
+    let first = thread::scope(|scope| {
+        // Node 3 receives the write, but learns only later that it is confirmed.
+        while_hanging(&nodes, &[1, 2], || {
+            let before = last_index(3);
+            writer.send(b"SET cached new\r\n").expect("the node reads");
+            wait_until("node 3 has the write", || last_index(3) != before);
+            scope.spawn(|| relay.cut(Duration::from_millis(500)));
+            thread::sleep(Duration::from_millis(50));
+        });
+        assert_eq!(writer.read_reply().expect("a reply"), Reply::ok());
+        reader.run_once(&["EXISTS", "other"])
+    });
+
+    // On a busy machine, the node may give up the wait, and invalidate all keys.
+    let invalidation = |keys| Reply::Array(vec![Reply::bulk("invalidate"), keys]);
+    let expected = [Reply::Array(vec![Reply::bulk("cached")]), Reply::Nil].map(invalidation);
+    assert!(expected.contains(&first), "{first:?}");
+
+    let mut reader = nodes.client(3);
+    run(&mut reader, "HELLO 3|CLIENT TRACKING ON");
+    lead(&nodes, 1);
+    wait_until("the client uses the lease between writes", || {
+        let before = local_reads(&nodes, 3);
+        assert_eq!(reader.run(&["EXISTS", "other"]), Reply::Integer(0));
+        local_reads(&nodes, 3) > before
+    });
 }
 
 #[test]

@@ -23,6 +23,7 @@ use crate::forwarded_writes::ForwardedWrites;
 use crate::leadership::Leadership;
 use crate::leases::LeaseUse;
 use crate::log_repair::LogRepair;
+use crate::other_history::LogConflicts;
 use crate::records::{PeerRecords, Report};
 use crate::resources::Resources;
 use crate::shard_holds::ShardHolds;
@@ -63,6 +64,7 @@ pub struct Group {
     /// The search for damage in the files.
     pub file_checks: FileChecks,
     pub(crate) log_repair: LogRepair,
+    pub(crate) log_conflicts: LogConflicts,
     /// The requests of these two for the log worker. The caller removes them when it executes them.
     pub log_requests: VecDeque<LogRequest>,
     pub(crate) resources: Resources,
@@ -128,6 +130,7 @@ impl Group {
             integrity: Integrity::default(),
             file_checks: FileChecks::default(),
             log_repair: LogRepair::default(),
+            log_conflicts: LogConflicts::default(),
             log_requests: VecDeque::new(),
             resources: Resources::default(),
             succession: Succession::new(seed),
@@ -447,7 +450,11 @@ impl Group {
             self.deliver_replies(now, read_at, &mut vec![reply], peers);
         }
         self.answer_from_log(now.monotonic);
-        self.pending.release(executed);
+        self.record_log_conflict(&mut peers.notices);
+        // Otherwise the applied entries may be others than the leader's; see `other_history`.
+        if self.replica.has_applied_term() {
+            self.pending.release(executed);
+        }
         self.handle_blocking_events(now.monotonic);
         self.recover_lost_requests(now, peers);
         let led = self.leads().then(|| self.status().term);

@@ -25,6 +25,7 @@ mod leases;
 mod log_repair;
 mod new_cluster;
 mod notice;
+mod other_history;
 mod output;
 pub mod peers;
 pub mod pending;

@@ -101,6 +101,9 @@ impl Group {
         own: Incarnation,
     ) -> Option<PeerMessage> {
         self.silence.record_message(now.monotonic, from);
+        if self.reject_other_history(from, &message) {
+            return None;
+        }
         match message {
             PeerMessage::Raft(envelope, clocks) => self.receive_raft(now, from, envelope, clocks),
             PeerMessage::Progress(progress) => self.replica.receive_progress(from, progress),

@@ -7,6 +7,7 @@ use quorate_replica::{AdminRequest, Reply, ReplyTo, RequestNumber, Response};
 use quorate_store::{BlockedId, Value};
 
 use crate::auto_membership::changes;
+use crate::other_history::OTHER_HISTORY;
 use crate::peers::Peers;
 use crate::pending::{DISK_FULL, UNCERTAIN};
 use crate::request::check_administration;
@@ -75,8 +76,8 @@ impl Group {
         if let Some(Err(error)) = batch.catch_up.take().map(|it| self.check_catch_up(it, peers)) {
             return self.pending.fail(number, error);
         }
-        if let Some(obstacle) = self.obstacle(Duty::Serve, peers) {
-            return self.pending.fail(number, obstacle.error());
+        if let Some(error) = self.refusal(peers) {
+            return self.pending.fail(number, error);
         }
         if let Some(request) = batch.backup {
             return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max, peers);
@@ -127,6 +128,17 @@ impl Group {
         match batch.admin {
             Some(admin) => self.administrate(now, reply_to, admin.request, admin.user.as_ref()),
             None => self.pass_to_replica(now, reply_to, batch.request, self.pending.is_idle_wait(number)),
+        }
+    }
+
+    /// The error for a request that this node does not serve.
+    fn refusal(&self, peers: &Peers) -> Option<&'static str> {
+        if let Some(obstacle) = self.obstacle(Duty::Serve, peers) {
+            Some(obstacle.error())
+        } else if self.has_other_history() {
+            Some(OTHER_HISTORY)
+        } else {
+            None
         }
     }
 

@@ -100,7 +100,8 @@ impl Raft {
             Message::Heartbeat { .. } => self.validate_leader(*from, *term),
             Message::Snapshot { id, offset, bytes, .. } => {
                 self.validate_leader(*from, *term)?;
-                validate_chunk(*term, *id, *offset, bytes.len() as u64)
+                validate_chunk(*term, *id, *offset, bytes.len() as u64)?;
+                self.validate_committed(id.last)
             }
             Message::AppendReply { stamp, outcome } if *term == own_term => match outcome {
                 // The stamp is from an earlier term and cannot be checked.
@@ -158,11 +159,16 @@ impl Raft {
         Ok(())
     }
 
-    /// Checks that a committed entry at this index has the same term.
+    /// Checks that a committed entry at this index has the same term. Of a discarded entry, it is only known
+    /// that its term is at most that of the start of the log.
     fn validate_committed(&self, position: Position) -> Checked {
-        let is_committed = position.index <= self.commit && position.index >= self.log.start().index;
-        let is_equal = !is_committed || self.log.position(position.index) == Some(position);
-        check(is_equal, InvalidMessage::ReplacesCommitted(position.index))
+        let start = self.log.start();
+        let may_be_equal = if position.index < start.index {
+            position.term <= start.term
+        } else {
+            position.index > self.commit || self.log.position(position.index) == Some(position)
+        };
+        check(may_be_equal, InvalidMessage::ReplacesCommitted(position.index))
     }
 
     /// Checks the reply to a message that this node has sent as leader of its current term. `index` is the
@@ -197,6 +203,7 @@ mod tests {
 
     use super::super::config::Config;
     use super::super::effects::{Effects, WriteAck};
+    use super::super::log::Log;
     use super::super::membership::{Change, Membership};
     use super::super::membership_change::ChangeOutcome;
     use super::super::message::LeaderHeader;
@@ -301,6 +308,20 @@ mod tests {
         ] {
             assert_eq!(send(&mut follower(), 3, append(previous, entries)), reason);
         }
+    }
+
+    #[test]
+    fn a_later_term_in_place_of_a_discarded_entry_is_not_acknowledged() {
+        let mut raft = follower();
+        raft.log = Log::recovered(at(2, 3), vec![noop(3)]);
+        let header = LeaderHeader { stamp: MessageStamp::default(), priority: 0 };
+        let id = SnapshotId { last: at(1, 4), bytes: 0, digest: 1 };
+        let snapshot = Message::Snapshot { header, id, offset: 0, bytes: Arc::default() };
+
+        for message in [append(at(1, 4), Vec::new()), append(at(0, 0), vec![noop(4)]), snapshot] {
+            assert_eq!(send(&mut raft, 4, message), Some(InvalidMessage::ReplacesCommitted(Index(1))));
+        }
+        assert_eq!(send(&mut raft, 4, append(at(1, 1), Vec::new())), None);
     }
 
     #[test]

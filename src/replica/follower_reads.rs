@@ -78,6 +78,12 @@ impl Replica {
         while let Some((_, read)) = self.reads_after_entries.pop_front_if(|(index, _)| *index <= applied) {
             self.postponed_reads.push_back(read);
         }
+
+        // A read index has no term, so a longer log of another history would reach it, too. The leader's
+        // entry at that index has the leader's term.
+        if self.is_serving() && !self.has_applied_term() {
+            return;
+        }
         while let Some(read) = self.awaited_reads.pop_front_if(|read| read.index <= applied) {
             self.postponed_reads.push_back(read.id);
         }

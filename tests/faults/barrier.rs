@@ -1,5 +1,7 @@
 //! No port of a follower overtakes a confirmed change. Node 1 leads, and node 3 is behind.
 
+mod other_history;
+
 use std::thread;
 use std::time::Duration;
 

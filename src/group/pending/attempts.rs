@@ -114,7 +114,9 @@ impl Forwarded {
     /// The attempts that can be repeated, if this node has executed all entries up to `applied`, and has
     /// removed those that it has found there.
     pub(crate) fn lost(&self, applied: Position) -> Vec<RequestNumber> {
-        let withdrawn = self.withdrawn.filter(|(.., index)| *index <= applied.index);
+        // Without the term, a longer log of another history would reach the index, too.
+        let withdrawn =
+            self.withdrawn.filter(|(term, _, index)| *term <= applied.term && *index <= applied.index);
         let is_over = |(number, attempt): &(&RequestNumber, &Attempt)| {
             attempt.term < applied.term
                 || withdrawn.is_some_and(|(term, last, _)| attempt.term == term && **number <= last)
@@ -180,6 +182,7 @@ mod tests {
         forwarded.confirm_withdrawal(RequestNumber(99), Term(3), Index(0));
         forwarded.confirm_withdrawal(RequestNumber(11), Term(3), Index(7));
         assert_eq!(lost(&forwarded, 6, 3), [0; 0]);
+        assert_eq!(lost(&forwarded, 9, 2), [0; 0], "this is not the log of that leader");
         assert_eq!(lost(&forwarded, 7, 3), [11]);
     }
 }

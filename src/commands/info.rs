@@ -325,8 +325,9 @@ fn latency_stats(node: &NodeInfo) -> String {
 
 fn cluster(node: &NodeInfo, role: ListenerRole) -> String {
     let Some(shard) = &node.shard else {
+        let recovery = if node.is_empty_shard() { "shard_recovery:empty\r\n" } else { "" };
         return format!(
-            "cluster_enabled:{}\r\n{}",
+            "cluster_enabled:{}\r\n{recovery}{}",
             u8::from(role.is_in_cluster(node)),
             unfit_for_shards(node)
         );

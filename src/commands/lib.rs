@@ -109,7 +109,7 @@ pub use context::{
     SaveFiles, SavePoint, SavedFile, Scope, SentinelAddresses, ShardCounts, SharedModes, SharedStatistics,
     SharedSubscriptions, SharedTracking, SlowCommand, StandIn, Statistics, SubscriptionCounts,
     SubscriptionKind, Subscriptions, SyncOptions, Tracking, id_in_cluster, node_and_connection, redirect_of,
-    share_pool,
+    share_pool, show_empty_shard,
 };
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;

@@ -84,8 +84,13 @@ fn own_shard(node: &NodeInfo, uses_tls: bool) -> ShardView {
     };
     let mut members: Vec<&Member> = node.members.iter().collect();
     members.sort_by_key(|member| (member.id != master, member.id));
+    let slots = match &node.shard {
+        Some(shard) => shard.slots(),
+        None if node.is_empty_shard() => SlotSet::default(),
+        None => SlotSet::all(),
+    };
     ShardView {
-        slots: node.shard.as_ref().map_or_else(SlotSet::all, |shard| shard.slots()),
+        slots,
         epoch: claim.map_or(node.status.term.0, |claim| epoch(node, claim)),
         offset: node.status.commit.0,
         has_failed: false,
@@ -158,14 +163,15 @@ pub(super) fn info(call: &mut Call<'_, '_>) {
     let own = own_shard(node, false);
     let others: usize = shards.iter().filter(|shard| shard.has_failed).map(|shard| shard.slots.len()).sum();
     let failed = others + if node.status.leader.is_some() { 0 } else { own.slots.len() };
-    let state = if failed < usize::from(SLOTS) { "ok" } else { "fail" };
+    let assigned = if node.is_empty_shard() { 0 } else { usize::from(SLOTS) };
+    let state = if failed < assigned { "ok" } else { "fail" };
     let text = format!(
-        "cluster_enabled:{}\r\ncluster_state:{state}\r\ncluster_slots_assigned:{SLOTS}\r\n\
+        "cluster_enabled:{}\r\ncluster_state:{state}\r\ncluster_slots_assigned:{assigned}\r\n\
          cluster_slots_ok:{}\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:{failed}\r\n\
          cluster_known_nodes:{}\r\ncluster_size:{}\r\ncluster_current_epoch:{}\r\n\
          cluster_my_epoch:{}\r\ncluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n",
         u8::from(call.client.role.is_in_cluster(node)),
-        usize::from(SLOTS) - failed,
+        assigned - failed,
         shards.iter().map(|shard| shard.nodes.len()).sum::<usize>(),
         shards.iter().filter(|shard| !shard.slots.is_empty()).count(),
         shards.iter().map(|shard| shard.epoch).fold(own.epoch, u64::max),

@@ -19,6 +19,7 @@ use super::backup::{self, Backups};
 use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests};
 use crate::commit_reports::OpenReport;
+use crate::empty_shard::ShardExpectation;
 use crate::forwarded_writes::ForwardedWrites;
 use crate::leadership::Leadership;
 use crate::leases::LeaseUse;
@@ -82,6 +83,7 @@ pub struct Group {
     /// Whether a request was submitted since the replica's last turn began, so that it needs another turn.
     pub(crate) has_new_requests: bool,
     pub(crate) shard_holds: ShardHolds,
+    pub(crate) shard_expectation: ShardExpectation,
     /// The clock reading of this turn. Every message to another replica contains it.
     clocks: ClockReading,
     /// Whether the log's disk is full.
@@ -140,6 +142,7 @@ impl Group {
             has_flushed: false,
             has_new_requests: false,
             shard_holds: ShardHolds::default(),
+            shard_expectation: ShardExpectation::None,
             clocks: ClockReading::default(),
             is_disk_full: false,
             shards_of_leader: None,

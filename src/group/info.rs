@@ -7,7 +7,7 @@ use quorate_base::budget::MemoryUse;
 use quorate_base::time::Now;
 use quorate_commands::{
     ClientsInfo, ClockInfo, DenialLog, KeyspaceInfo, Link, NodeInfo, PersistenceInfo, SharedModes,
-    SharedStatistics, SharedSubscriptions, SharedTracking,
+    SharedStatistics, SharedSubscriptions, SharedTracking, show_empty_shard,
 };
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +102,7 @@ impl ClusterView<'_> {
     pub fn info(&self, now: Now) -> NodeInfo {
         let clients = &self.shared.clients;
         clients.statistics.borrow().set_archive(self.store().archive());
+        show_empty_shard(&clients.statistics.borrow(), self.group.is_empty_shard());
         let clocks = self.wall_clocks(now);
         let others = self.shared.members.iter().map(|member| member.id).filter(|id| *id != self.id());
         let links = others.map(|to| Link {

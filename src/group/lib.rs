@@ -13,6 +13,7 @@ mod client_budget;
 mod clock_check;
 mod commit_reports;
 mod disk_plan;
+mod empty_shard;
 mod file_checks;
 mod flow_control;
 mod forwarded_writes;
@@ -56,6 +57,7 @@ pub use buffers::{Buffers, ConnectionId, ConnectionIds, ConnectionKind, Received
 pub use client_budget::ConnectionAccount;
 pub use clock_check::ClockCheck;
 pub use disk_plan::{DiskRecord, DiskRecordFile, DiskSpace, MeasureDisk};
+pub use empty_shard::{expect_shard, record_shard_call};
 pub use file_checks::FileChecks;
 pub use group::Group;
 pub use info::{ClientsState, EtcdCounts};

@@ -1,7 +1,7 @@
 //! The requests that wait on a node because its port for shards says so.
 
 use quorate_base::time::{Instant, Span};
-use quorate_commands::{Batch, Run, Slots, publishes_to_all_shards, slots_of};
+use quorate_commands::{Batch, Invocation, Run, Slots, publishes_to_all_shards, slots_of};
 use quorate_store::Store;
 
 use crate::ClusterView;
@@ -20,12 +20,14 @@ impl ShardHolds {
 
     /// Whether a request must wait even if another node has forwarded it.
     pub(crate) fn holds_forwarded(&self, store: &Store, batch: &Batch) -> bool {
-        // A script can use keys that it has not declared, also in a transaction.
-        let may_use_any_key = |run| matches!(run, Run::Script { .. } | Run::Transaction);
-        self.keys
-            && store.shard().is_some()
-            && batch.commands().any(|it| may_use_any_key(it.command.run) || slots_of(&it) != Slots::None)
+        self.keys && store.shard().is_some() && batch.commands().any(|it| may_use_keys(&it))
     }
+}
+
+/// Whether a command can use keys. A script can use some that it has not declared, also in a transaction.
+pub(crate) fn may_use_keys(invocation: &Invocation<'_>) -> bool {
+    matches!(invocation.command.run, Run::Script { .. } | Run::Transaction)
+        || slots_of(invocation) != Slots::None
 }
 
 impl ClusterView<'_> {

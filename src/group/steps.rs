@@ -164,6 +164,7 @@ impl Group {
     /// Applies what the entries of this turn have changed: the first password, the version and the members.
     pub fn begin_output(&mut self, now: Instant, peers: &mut Peers, shared: &mut Shared) {
         self.set_phase(Phase::AwaitingPassword, shared.awaits_password(self.store()), shared);
+        self.check_empty_shard(peers, &mut shared.notices);
         let active = self.replica.store().version_of_data();
         let has_new_version = std::mem::replace(&mut peers.identities.versions.active, active) != active;
         // The connections change before the messages of this turn are sent: new members need a connection,

@@ -5,6 +5,7 @@ use quorate_commands::{Access, AuthenticatedUser};
 use quorate_raft::NodeId;
 use quorate_replica::{AdminRequest, Reply, ReplyTo, RequestNumber, Response};
 use quorate_store::{BlockedId, Value};
+use quorate_wire::resp::errors::EMPTY_SHARD;
 
 use crate::auto_membership::changes;
 use crate::other_history::OTHER_HISTORY;
@@ -76,7 +77,7 @@ impl Group {
         if let Some(Err(error)) = batch.catch_up.take().map(|it| self.check_catch_up(it, peers)) {
             return self.pending.fail(number, error);
         }
-        if let Some(error) = self.refusal(peers) {
+        if let Some(error) = self.refusal(&batch, peers) {
             return self.pending.fail(number, error);
         }
         if let Some(request) = batch.backup {
@@ -90,7 +91,9 @@ impl Group {
             false => Some(batch),
         };
         let Some(batch) = batch else { return };
-        if self.shard_holds.holds_own(self.replica.store(), &batch.request.batch) {
+        // A new leader knows whether it has data when it has executed its log.
+        let awaits_log = self.lacks_keys_for(&batch.request.batch) && self.leads();
+        if awaits_log || self.shard_holds.holds_own(self.replica.store(), &batch.request.batch) {
             return self.pending.enqueue(number, batch);
         }
         let Some(leader) = self.leader(now.monotonic, peers) else {
@@ -132,11 +135,13 @@ impl Group {
     }
 
     /// The error for a request that this node does not serve.
-    fn refusal(&self, peers: &Peers) -> Option<&'static str> {
+    fn refusal(&self, batch: &ClientBatch, peers: &Peers) -> Option<&'static str> {
         if let Some(obstacle) = self.obstacle(Duty::Serve, peers) {
             Some(obstacle.error())
         } else if self.has_other_history() {
             Some(OTHER_HISTORY)
+        } else if self.lacks_keys_for(&batch.request.batch) && self.has_current_store(peers) {
+            Some(EMPTY_SHARD)
         } else {
             None
         }

@@ -12,8 +12,8 @@ use quorate_base::time::Span;
 use quorate_net::{Address, Socket, TlsConnector};
 use quorate_node::auto_membership::message::{Answer, INQUIRIES, Inquiry, MESSAGE_BYTES_MAX, is_complete};
 use quorate_node::auto_membership::{FirstStart, InquirySettings, Newcomer, Question, Reply};
-use quorate_node::peers::ClusterKey;
 use quorate_node::peers::handshake::{NotForUs, hello_of_caller, rejection};
+use quorate_node::peers::{BETWEEN_SHARDS, ClusterKey};
 use quorate_raft::NodeId;
 use quorate_runtime::{Mailbox, MailboxSender, arbitrary_seed, await_events, mailbox};
 use quorate_wire::frame::cluster_of;
@@ -37,6 +37,7 @@ pub(super) struct Inquiring<'a> {
     secret: &'a [u8],
     /// Whether the wait has taken so long that it was logged.
     is_overdue: bool,
+    is_called_as_shard: bool,
     /// Each inquiry has a thread, which sends one reply and ends.
     replies: (MailboxSender<Reply>, Mailbox<Reply>),
 }
@@ -53,16 +54,27 @@ impl Inquiring<'_> {
         let newcomer = Newcomer::new(settings, new_cluster, arbitrary_seed()).with_first_pause(FIRST_PAUSE);
         let is_test = cfg!(debug_assertions) && std::env::var_os("TEST_NO_CREATION_DELAY").is_some();
         let newcomer = if is_reachable && !is_test { newcomer } else { newcomer.without_creation_delay() };
-        Inquiring { newcomer, id, secret, is_overdue: false, replies: mailbox(REPLICAS_MAX, None) }
+        let replies = mailbox(REPLICAS_MAX, None);
+        Inquiring { newcomer, id, secret, is_overdue: false, is_called_as_shard: false, replies }
     }
 }
 
+/// What an empty node has learned while it waited.
+pub(super) struct Inquired {
+    pub(super) first_start: FirstStart,
+    pub(super) is_called_as_shard: bool,
+}
+
 impl Waiter for Inquiring<'_> {
-    type Result = FirstStart;
+    type Result = Inquired;
 
     fn read(&mut self, input: &[u8]) -> Result<Option<Vec<u8>>, NotForUs> {
         if cluster_of(input) == Some(INQUIRIES) {
             return Ok(is_complete(input).then(|| self.newcomer.answer(input)));
+        }
+        if cluster_of(input) == Some(BETWEEN_SHARDS) {
+            self.is_called_as_shard = true;
+            return Ok(Some(Vec::new()));
         }
         // A member connects again, and is accepted when this node has started.
         let Some((cluster, hello)) = hello_of_caller(input, self.id, self.secret)? else { return Ok(None) };
@@ -74,7 +86,7 @@ impl Waiter for Inquiring<'_> {
         &mut self,
         now: quorate_base::time::Instant,
         listeners: &Listeners,
-    ) -> io::Result<Option<FirstStart>> {
+    ) -> io::Result<Option<Inquired>> {
         self.replies.1.drain().for_each(|reply| self.newcomer.receive(reply));
         for Question { nonce, address, bytes, until } in self.newcomer.turn(now) {
             let tls = listeners.tls.as_ref().map(|tls| tls.connector.clone()).unwrap_or_default();
@@ -90,7 +102,8 @@ impl Waiter for Inquiring<'_> {
             warn!("{report}");
             self.is_overdue = true;
         }
-        Ok(self.newcomer.first_start.clone())
+        let is_called_as_shard = self.is_called_as_shard;
+        Ok(self.newcomer.first_start.clone().map(|first_start| Inquired { first_start, is_called_as_shard }))
     }
 }
 

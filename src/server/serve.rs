@@ -120,7 +120,7 @@ fn serve_in(
     let tls = certificates.as_ref().map(|certificates| certificates.loaded.clone());
     let mut listeners = Listeners { tls, ..Listeners::default() };
     let opened = data_directory::open(settings, &secret, (&mut listeners, &mut certificates), &mut signals)?;
-    let Some(Opened { mut files, node, is_new }) = opened else { return Ok(()) };
+    let Some(Opened { mut files, node, is_new, is_called_as_shard }) = opened else { return Ok(()) };
     let (NodeIdentity { identity, founders }, versions) = (node, supported_versions());
     let recorded_peers = files.read_peers().map_err(|error| data_directory::file_failure(data, &error))?;
     let storage = open_node_storage(settings, identity, versions, !recorded_peers.is_empty())?;
@@ -134,8 +134,9 @@ fn serve_in(
     let is_locked = declared.has_password();
     warn_of_addresses(settings, &listeners, is_locked || !storage.store.users().needs_no_password());
     let Announced { roles, clients, for_sentinel, etcd_url, http_url } = Announced::new(settings, &listeners);
+    let of_settings = Options::of(settings, &secret);
     let options =
-        Options { roles, for_sentinel, http_url, declared, replacement, ..Options::of(settings, &secret) };
+        Options { roles, for_sentinel, http_url, declared, replacement, is_called_as_shard, ..of_settings };
     let peers = PeerSettings {
         key: ClusterKey::from_lines(identity.cluster, &secret),
         cluster_name: settings.cluster.as_str().into(),

@@ -16,7 +16,7 @@ use quorate_node::ListenerRole;
 use quorate_node::peers::{BETWEEN_SHARDS, ClientAddresses, ClusterKey, PeerSettings};
 use quorate_node::recovery::{Findings, Storage};
 use quorate_node::workers::{LogWorker, SnapshotWorker};
-use quorate_node::{Node, SnapshotSchedule};
+use quorate_node::{Node, SnapshotSchedule, expect_shard};
 use quorate_raft::Config;
 use quorate_runtime::{Clock, MailboxSender, Placement, arbitrary_seed, mailbox};
 use quorate_storage::disk::Directory;
@@ -107,6 +107,8 @@ pub(super) struct Options {
     pub(super) replacement: Option<Replacement>,
     /// See [`Settings::compared_fields`].
     pub(super) compared_settings: String,
+    /// Whether another shard has called this node before its start.
+    pub(super) is_called_as_shard: bool,
 }
 
 impl Options {
@@ -274,6 +276,9 @@ fn create_node(
     let mut node = Node::new(setup, clock.present());
     if options.settings.local_reads {
         node.group.enable_local_reads(process);
+    }
+    if options.is_called_as_shard {
+        expect_shard(&mut node.group);
     }
     node.group.watch_memory(process_info::measure_memory);
     if options.roles.contains(&ListenerRole::Single) {

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 
+use super::auto_membership::lose_disk;
 use super::backup::{program, succeed};
 use super::client::Reply;
 use super::nodes::{Nodes, wait_until};
@@ -301,4 +302,92 @@ fn a_recovered_receiver_serves_slots_without_their_keys_only_on_request() {
     succeed(&set.0[0], &["shard", "resume", &id(1).to_string(), "--connect", "unix:c1"]);
     assert_eq!(run(&mut set.client(1), "GET b"), Reply::Nil);
     succeed(&set.0[1], &STATUS);
+}
+
+/// Two shards, of which the first holds the lock `a`. The second one is stopped, and has lost all its disks.
+fn with_lost_disks(name: &str, size: u16, before: impl FnOnce(&ShardSet)) -> ShardSet {
+    let mut set = ShardSet::of([1, size].map(|size| Nodes::new(name, size).for_shard().started()).into());
+    set.move_slots(0, 1, HALF);
+    assert_eq!(run(&mut set.client(0), "SET a first NX"), Reply::ok());
+    assert_eq!(run(&mut set.client(1), "SET b old"), Reply::ok());
+    before(&set);
+    (1..=size).for_each(|node| lose_disk(&mut set.0[1], node));
+    set
+}
+
+fn assert_serves_no_keys(nodes: &Nodes, node: u16) {
+    let mut client = nodes.client(node);
+    for words in [
+        &["SET", "a", "second", "NX"][..],
+        &["GET", "b"],
+        &["BLPOP", "b", "1"],
+        &["EVAL", "return redis.call('set', 'a', 'second')", "0"],
+        &["SCAN", "0"],
+        &["FLUSHALL"],
+    ] {
+        let reply = client.run_once(words);
+        assert!(reply.is_error("CLUSTERDOWN nothing was done"), "{words:?}: {reply:?}");
+    }
+
+    assert_eq!(run(&mut client, "CLUSTER SLOTS"), Reply::Array(Vec::new()));
+    assert!(run(&mut client, "CLUSTER INFO").text().contains("cluster_state:fail"));
+}
+
+#[test]
+fn a_shard_that_has_lost_its_only_disk_serves_no_keys_until_it_is_restored() {
+    let back_up = |set: &ShardSet| drop(succeed(&set.0[0], &["backup", "all", "--connect", "unix:c1"]));
+    let mut set = with_lost_disks("recoveries-only-disk", 1, back_up);
+    // The first shard calls while the node waits for the calls of members.
+    set.0[1].set_prelude("unset TEST_NO_CREATION_DELAY");
+    set.0[1].restart(1);
+    assert_serves_no_keys(&set.0[1], 1);
+    set.0[1].await_log(1, "is meant to be a shard");
+    assert_fails(&set.0[1], &STATUS, 1, "this shard has no data");
+
+    lose_disk(&mut set.0[1], 1);
+    let (backup, live) = (file(&set, "all", 1), format!("unix:{}", set.0[0].socket(1).display()));
+    succeed(&set.0[1], &["restore", &backup, "--data", "d1", "--rejoin", &live]);
+    start(&mut set.0[1]);
+    wait_until("it serves", || set.client(1).run_once(&["GET", "b"]) == Reply::bulk("old"));
+}
+
+#[test]
+fn a_shard_that_has_lost_all_disks_serves_no_keys_until_it_is_added_again() {
+    let mut set = with_lost_disks("recoveries-all-disks", 3, |_| {});
+    set.0[1].start_all();
+    for node in 1..=3 {
+        wait_until("the node is called", || set.0[1].client(node).run_once(&["GET", "b"]) != Reply::Nil);
+        set.0[1].await_log(node, "is meant to be a shard");
+        assert_serves_no_keys(&set.0[1], node);
+    }
+
+    let empty = format!("tcp:{}", set.0[1].tcp_address(1).expect("it has one"));
+    succeed(&set.0[0], &["shard", "forget", &id(1).to_string(), "--force", "--connect", "unix:c1"]);
+    succeed(&set.0[0], &["shard", "add", &empty, "--connect", "unix:c1"]);
+    assert_eq!(set.state(1).slots().len(), 8192);
+    assert_eq!(set.router().run(&["SET", "a", "second", "NX"]), Reply::Nil);
+    assert_eq!(set.router().run(&["SET", "b", "new"]), Reply::ok());
+}
+
+#[test]
+fn the_call_of_a_shard_does_not_stop_a_cluster_that_has_had_keys() {
+    let mut set = with_lost_disks("recoveries-other-cluster", 1, |_| {});
+    set.0[0].kill(1);
+    set.0[1].restart(1);
+    assert_eq!(run(&mut set.client(1), "SET lock 1"), Reply::ok());
+    assert_eq!(run(&mut set.client(1), "DEL lock"), Reply::Integer(1));
+
+    set.0[0].restart(1);
+    set.0[0].await_log(1, "it is not a node of the shard");
+    assert_eq!(set.client(1).run_once(&["SET", "lock", "2"]), Reply::ok());
+}
+
+#[test]
+fn the_call_of_a_removed_shard_does_not_stop_the_last_one() {
+    let mut set = ShardSet::started("recoveries-last", 2, 1);
+    succeed(&set.0[0], &["shard", "keep", "--connect", "unix:c1"]);
+    set.0[1].kill(1);
+    set.0[1].restart(1);
+    set.0[1].await_log(1, "it is not a node of the shard");
+    assert_eq!(set.client(0).run_once(&["SET", "a", "1"]), Reply::ok());
 }

@@ -48,7 +48,7 @@ pub use slow_log::SlowCommand;
 pub use stand_in::{SavePoint, StandIn};
 pub use statistics::{
     CommandCounts, FileHealth, KeyCounts, LeaderChange, LeaseStatistics, MemberHealth, RecentLatencies,
-    Rejection, SharedStatistics, Statistics,
+    Rejection, SharedStatistics, Statistics, show_empty_shard,
 };
 pub use subscriptions::{
     Kind as SubscriptionKind, Scope, SharedSubscriptions, SubscriptionCounts, Subscriptions,

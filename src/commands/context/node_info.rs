@@ -304,6 +304,11 @@ impl NodeInfo {
         self.keyspace.databases.iter().map(|(keys, _)| keys).sum()
     }
 
+    /// Whether the cluster is meant to be a shard, but has no data, and so no slots.
+    pub(crate) fn is_empty_shard(&self) -> bool {
+        self.statistics.borrow().is_empty_shard.get()
+    }
+
     /// The state for clients that use TLS: with the addresses that such clients need.
     pub fn for_tls(&self) -> NodeInfo {
         NodeInfo { members: Arc::clone(&self.members_for_tls), ..self.clone() }

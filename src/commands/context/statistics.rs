@@ -131,6 +131,13 @@ pub struct Statistics {
     /// When a client of the etcd API last sent a request.
     pub last_etcd_request: Option<Instant>,
     archive: Cell<Option<ArchiveState>>,
+    /// Whether the cluster is meant to be a shard, but has no data, and so no slots.
+    pub(crate) is_empty_shard: Cell<bool>,
+}
+
+/// Sets whether INFO and CLUSTER show the cluster as a shard that has no data.
+pub fn show_empty_shard(statistics: &Statistics, is_empty_shard: bool) {
+    statistics.is_empty_shard.set(is_empty_shard);
 }
 
 /// Like the fields of [`Statistics`] with the same names, but finer, and for a few seconds.

@@ -126,7 +126,8 @@ impl Group {
         // Earlier releases would only send the commit index with their next heartbeat.
         let is_supported = peers.supports(leader, Rule::FollowerReads);
         let is_paused = now < self.reads.paused_until && !self.reads.too_long.contains(&number);
-        let is_leader_needed = is_paused || self.replica.needs_access_times() || !self.is_serving(self.id());
+        let has_data = self.is_serving(self.id()) && !self.is_empty_shard();
+        let is_leader_needed = is_paused || self.replica.needs_access_times() || !has_data;
         if !is_supported || is_leader_needed || !can_follower_execute(&batch) {
             return Some(batch);
         }

@@ -84,6 +84,7 @@ impl Group {
             // The client may have left long ago. If not, its node sends the request again.
             self.output.replies.push(Reply { reply_to, response: Response::NotLeader(request) });
         } else if self.shard_holds.holds_forwarded(self.replica.store(), &request.batch)
+            || self.lacks_keys_for(&request.batch)
             || self.hold_for_subscribers(now.monotonic, &request.batch, peers)
         {
             // The other node sends the request again after a pause.

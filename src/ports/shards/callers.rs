@@ -9,6 +9,7 @@ use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Batch;
 use quorate_group::{
     Buffers, ClientBatch, ClusterView, ConnectionId, Duty, Outcome, Read, Received, Requester,
+    record_shard_call,
 };
 use quorate_store::Value;
 use quorate_store::shards::{Operation, ShardId};
@@ -196,6 +197,7 @@ impl Caller {
     ) -> Result<State, String> {
         match (&self.state, message) {
             (State::New, Message::Hello(hello)) => {
+                record_shard_call(cluster);
                 if !cluster.may(Duty::Serve) || cluster.store().shard().is_none_or(|it| it.id != hello.to) {
                     return Err(format!("it is not a node of the shard {}", hello.to));
                 }

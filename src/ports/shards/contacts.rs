@@ -27,7 +27,10 @@ const IDLE_TIMEOUT: Span = Span::milliseconds(10_000);
 
 /// The pause after the first failure. It doubles with each further one.
 const PAUSE_MIN: Span = Span::milliseconds(5);
-const PAUSE_MAX: Span = Span::milliseconds(1_000);
+
+/// The longest sum of the pauses until a node is tried again. A node that has lost its disk learns only from
+/// these calls that it was a shard.
+const ROUND_PAUSE_MAX: Span = Span::milliseconds(1_000);
 
 /// Which part of the leader gets the response to a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -169,7 +172,7 @@ impl Contacts {
                 self.shards.insert(connection.link.id, *to);
             }
             if let Err(cause) = served {
-                let closed = contact.fail(now, &cause, &mut respond);
+                let closed = contact.fail(now, &cause, nodes.len(), &mut respond);
                 closed.into_iter().for_each(|id| {
                     self.shards.remove(&id);
                     cluster.close(id, Vec::new());
@@ -287,6 +290,7 @@ impl Contact {
         &mut self,
         now: Instant,
         cause: &str,
+        node_count: usize,
         respond: &mut impl FnMut(Purpose, Option<Value>),
     ) -> Option<ConnectionId> {
         let connection = self.connection.take();
@@ -301,7 +305,8 @@ impl Contact {
             }
             self.failures += 1;
         }
-        self.deadline = now + PAUSE_MIN.times(1 << self.failures.min(10)).min(PAUSE_MAX);
+        let pause_max = ROUND_PAUSE_MAX.divided(node_count.max(1) as u64);
+        self.deadline = now + PAUSE_MIN.times(1 << self.failures.min(10)).min(pause_max);
         purposes.into_iter().for_each(|purpose| respond(purpose, None));
         connection.map(|connection| connection.link.id)
     }

@@ -19,7 +19,7 @@ use super::filling::{cannot_create, lock_directory};
 use super::{
     LOG_DIRECTORY, Opened, cluster_id, file_failure, format, node_list, space, wal_failure, without_clients,
 };
-use crate::first_start::Inquiring;
+use crate::first_start::{Inquired, Inquiring};
 use crate::joining::wait_as;
 use crate::serve::listen;
 use crate::service_manager::{ServiceState, notify};
@@ -59,7 +59,8 @@ pub(super) fn format_directory(
     notify(ServiceState::Inquiring);
     let waiter = Inquiring::new(inquiries, new_cluster, secret, !listeners.peers.is_empty());
     let found = without_clients(settings, listeners, |it| wait_as(waiter, it, certificates, signals))?;
-    let Some(FirstStart { cluster, founders, identities }) = found else { return Ok(None) };
+    let Some(Inquired { first_start, is_called_as_shard }) = found else { return Ok(None) };
+    let FirstStart { cluster, founders, identities } = first_start;
     match founders.is_empty() {
         true => info!("joining the cluster of the other nodes"),
         false => info!("creating a new cluster of {}", node_list(&founders.iter().copied().collect())),
@@ -67,7 +68,7 @@ pub(super) fn format_directory(
     files.write_peers(&identities).map_err(cannot_store)?;
     let node = NodeIdentity { identity: wal::Identity { cluster, node: id, incarnation }, founders };
     format(data, &mut files, &node)?;
-    Ok(Some(Opened { files, node, is_new: true }))
+    Ok(Some(Opened { files, node, is_new: true, is_called_as_shard }))
 }
 
 /// A directory that has only lost the file `identity` must not say that it is empty. A log without entries

@@ -60,6 +60,8 @@ pub(super) struct Opened {
     pub(super) node: NodeIdentity,
     /// Whether this start formatted the directory.
     pub(super) is_new: bool,
+    /// Whether another shard has called this node while it waited for its cluster.
+    pub(super) is_called_as_shard: bool,
 }
 
 /// Opens the data directory. If it is not formatted, and `--bootstrap` or `--join` is set, opens the
@@ -108,7 +110,7 @@ pub(super) fn open(
     if let Some(node) = files.read_identity(id).map_err(|error| file_failure(data, &error))? {
         check_cluster(settings, &node)?;
         files.remove_incarnation().map_err(|error| file_failure(data, &error))?;
-        return Ok(Some(Opened { files, node, is_new: false }));
+        return Ok(Some(Opened { files, node, is_new: false, is_called_as_shard: false }));
     }
     let (cluster, founders) = match joined_cluster {
         Some(cluster) => (cluster, Vec::new()),
@@ -120,7 +122,7 @@ pub(super) fn open(
     let identity = wal::Identity { cluster, node: id, incarnation: Incarnation(arbitrary_seed()) };
     let node = NodeIdentity { identity, founders };
     format(data, &mut files, &node)?;
-    Ok(Some(Opened { files, node, is_new: true }))
+    Ok(Some(Opened { files, node, is_new: true, is_called_as_shard: false }))
 }
 
 /// Waits for the cluster. Meanwhile, clients get a connection error instead of no reply.

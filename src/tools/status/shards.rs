@@ -22,6 +22,11 @@ pub(super) fn recovery(report: &Report) -> Option<(u8, &'static str)> {
         "unconfirmed" => {
             Some((EXIT_FAILED, "the recovered shard serves no keys until it has reached all others"))
         }
+        "empty" => Some((
+            EXIT_FAILED,
+            "this shard has no data, and serves no keys: add it if it is new, or see 'A lost shard' in \
+             docs/shards.md",
+        )),
         "incomplete" => Some((EXIT_DEGRADED, "the recovered shard does not serve slots whose keys are lost")),
         _ => None,
     }

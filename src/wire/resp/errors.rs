@@ -11,6 +11,10 @@ pub const REMOVED: &str =
 pub const SUPERSEDED: &str =
     "CLUSTERDOWN nothing was done: another cluster has superseded that of this node; use another one";
 
+/// The reply of a cluster that is meant to be a shard, and has no data.
+pub const EMPTY_SHARD: &str =
+    "CLUSTERDOWN nothing was done: this shard has lost its data, or was not added yet; see 'quorate status'";
+
 /// The reply to a request that times out and cannot have taken effect.
 pub const NO_LEADER: &str =
     "CLUSTERDOWN nothing was done: no leader is known; an election is in progress, or a majority is down";

@@ -277,7 +277,7 @@ fn create_node(
     if options.settings.local_reads {
         node.group.enable_local_reads(process);
     }
-    if options.is_called_as_shard {
+    if options.settings.sharded || options.is_called_as_shard {
         expect_shard(&mut node.group);
     }
     node.group.watch_memory(process_info::measure_memory);

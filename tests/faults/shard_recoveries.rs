@@ -391,3 +391,26 @@ fn the_call_of_a_removed_shard_does_not_stop_the_last_one() {
     set.0[1].await_log(1, "it is not a node of the shard");
     assert_eq!(set.client(0).run_once(&["SET", "a", "1"]), Reply::ok());
 }
+
+#[test]
+fn with_the_setting_sharded_an_empty_cluster_needs_no_call_and_can_be_added() {
+    let nodes = |size| Nodes::new("recoveries-setting", size).for_shard().with(&["--sharded"]).started();
+    let mut set = ShardSet([1, 3].map(nodes).into());
+    assert_serves_no_keys(&set.0[0], 1);
+    (1..=3).for_each(|node| assert_serves_no_keys(&set.0[1], node));
+
+    let second = format!("tcp:{}", set.0[1].tcp_address(1).expect("it has one"));
+    succeed(&set.0[0], &["shard", "add", &second, "--connect", "unix:c1"]);
+    assert_eq!(set.router().run(&["SET", "a", "1"]), Reply::ok());
+    assert_eq!(set.router().run(&["SET", "b", "1"]), Reply::ok());
+
+    // The store of a node that replaces a lost disk is empty, too.
+    lose_disk(&mut set.0[1], 3);
+    set.0[1].restart(3);
+    assert!(!set.0[1].log(3).contains("is meant to be a shard"));
+
+    (1..=3).for_each(|node| set.0[1].kill(node));
+    lose_disk(&mut set.0[0], 1);
+    set.0[0].restart(1);
+    assert_serves_no_keys(&set.0[0], 1);
+}

@@ -65,6 +65,7 @@ pub struct Settings {
     pub(super) bootstrap: bool,
     pub(super) join: bool,
     pub(super) auto_membership: bool,
+    pub(super) sharded: bool,
     pub(super) election_timeout: Span,
     pub(super) first_election_delay: Span,
     pub(super) heartbeat: Span,
@@ -216,6 +217,12 @@ static SETTINGS: &[Setting] = &[
         value: Value::Switch(|settings| &mut settings.join),
         default: DefaultValue::Text("false"),
         help: "join an existing cluster if the data directory is empty",
+    },
+    Setting {
+        name: "sharded",
+        value: Value::Switch(|settings| &mut settings.sharded),
+        default: DefaultValue::Text("false"),
+        help: "serve no keys while the cluster is empty and was not added as a shard",
     },
     Setting {
         name: "election-timeout",

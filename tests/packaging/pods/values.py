@@ -122,6 +122,19 @@ def check_two_uses() -> None:
                names_of_clusters("", write_parent(folder, CHART, ("cache",))), ["shop"])
 
 
+def check_sharded() -> None:
+    two = "shards=2 clientsUseClusterMode=true"
+    for values, is_set in (("", False), (two, True), (f"{two} image.tag=own", True),
+                           (f"{two} image.tag=0.5.0", False)):
+        done = render(values)
+        expect(f"'{values}' results in the setting sharded: {done.stderr}",
+               (done.returncode, 'data: {sharded: "true"}' in done.stdout), (0, is_set))
+
+    first_pods = [re.findall(r"quorate/pods\W+(\w+)", render(values).stdout)[0]
+                  for values in ("", two)]
+    expect("the pods of the first shard beside a second one", first_pods[1], first_pods[0])
+
+
 def check_table_of_settings() -> None:
     schema = json.loads(Path(CHART, "values.schema.json").read_bytes())
     reserved = schema["properties"]["settings"]["propertyNames"]["not"]["enum"]
@@ -140,6 +153,7 @@ def check_values() -> None:
 
     check_dependencies()
     check_two_uses()
+    check_sharded()
     check_table_of_settings()
     for values, part in VALID:
         done = render(values)

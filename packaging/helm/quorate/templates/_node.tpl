@@ -124,6 +124,8 @@ env:
 - {name: QUORATE_DATA, value: /data}
 - {name: QUORATE_CLUSTER, value: {{ include "quorate.shard.name" . | quote }}}
 - {name: QUORATE_AUTO_MEMBERSHIP, value: "true"}
+- name: QUORATE_SHARDED
+  valueFrom: {configMapKeyRef: {name: {{ $root.name }}-sharded, key: sharded, optional: true}}
 - {name: QUORATE_PEERS, value: {{ include "quorate.shard.peers" . | quote }}}
 - {name: QUORATE_PEER, value: "{{ include "quorate.listen" (list $root $scheme 16379) }}"}
 - {name: QUORATE_PEER_SECRET_FILE, value: /secret/peer-secret}

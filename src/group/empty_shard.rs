@@ -11,29 +11,16 @@ use quorate_commands::{Batch, Categories, Invocation};
 use quorate_store::{Database, Revision, Store};
 
 use crate::peers::Peers;
-use crate::shard_holds::may_use_keys;
+use crate::shard_holds::{ShardExpectation, may_use_keys};
 use crate::{ClusterView, Group, Notice};
 
 const EXPLANATION: &str = "this cluster is meant to be a shard, but has no data, so it serves no keys. \
     Add a new shard with 'quorate shard add'; otherwise see 'A lost shard' in docs/shards.md";
 
-/// Whether a cluster without data is meant to be a shard.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum ShardExpectation {
-    /// Nothing says so.
-    #[default]
-    None,
-    /// It is, and the operator was not told yet.
-    Expected,
-    Reported,
-    /// The cluster has had a key, or was a shard. A removed shard may still call the last one.
-    HasData,
-}
-
 /// Records that the cluster of this node is meant to be a shard.
 pub fn expect_shard(group: &mut Group) {
-    if group.shard_expectation == ShardExpectation::None {
-        group.shard_expectation = ShardExpectation::Expected;
+    if group.shard_holds.expectation == ShardExpectation::None {
+        group.shard_holds.expectation = ShardExpectation::Expected;
     }
 }
 
@@ -56,7 +43,7 @@ fn needs_data(invocation: &Invocation<'_>) -> bool {
 impl Group {
     /// Whether the cluster is meant to be a shard, and the store of this node has no data.
     pub(crate) fn is_empty_shard(&self) -> bool {
-        matches!(self.shard_expectation, ShardExpectation::Expected | ShardExpectation::Reported)
+        matches!(self.shard_holds.expectation, ShardExpectation::Expected | ShardExpectation::Reported)
             && !has_data(self.store())
     }
 
@@ -73,11 +60,11 @@ impl Group {
 
     /// Called after entries were executed. Ends the expectation, or tells the operator about it.
     pub(crate) fn check_empty_shard(&mut self, peers: &Peers, notices: &mut Vec<Notice>) {
-        match self.shard_expectation {
+        match self.shard_holds.expectation {
             ShardExpectation::HasData => {}
-            _ if has_data(self.store()) => self.shard_expectation = ShardExpectation::HasData,
+            _ if has_data(self.store()) => self.shard_holds.expectation = ShardExpectation::HasData,
             ShardExpectation::Expected if self.has_current_store(peers) => {
-                self.shard_expectation = ShardExpectation::Reported;
+                self.shard_holds.expectation = ShardExpectation::Reported;
                 notices.push(Notice::ShardProblem(EXPLANATION.to_owned()));
             }
             _ => {}

@@ -19,7 +19,6 @@ use super::backup::{self, Backups};
 use super::peers::{PeerMessage, Peers};
 use super::pending::{DISK_FULL, PendingRequests};
 use crate::commit_reports::OpenReport;
-use crate::empty_shard::ShardExpectation;
 use crate::forwarded_writes::ForwardedWrites;
 use crate::leadership::Leadership;
 use crate::leases::LeaseUse;
@@ -83,7 +82,6 @@ pub struct Group {
     /// Whether a request was submitted since the replica's last turn began, so that it needs another turn.
     pub(crate) has_new_requests: bool,
     pub(crate) shard_holds: ShardHolds,
-    pub(crate) shard_expectation: ShardExpectation,
     /// The clock reading of this turn. Every message to another replica contains it.
     clocks: ClockReading,
     /// Whether the log's disk is full.
@@ -142,7 +140,6 @@ impl Group {
             has_flushed: false,
             has_new_requests: false,
             shard_holds: ShardHolds::default(),
-            shard_expectation: ShardExpectation::None,
             clocks: ClockReading::default(),
             is_disk_full: false,
             shards_of_leader: None,
@@ -453,7 +450,7 @@ impl Group {
             self.deliver_replies(now, read_at, &mut vec![reply], peers);
         }
         self.answer_from_log(now.monotonic);
-        self.record_log_conflict(&mut peers.notices);
+        peers.notices.extend(self.log_conflicts.record(&self.output.invalid, &self.replica));
         // Otherwise the applied entries may be others than the leader's; see `other_history`.
         if self.replica.has_applied_term() {
             self.pending.release(executed);

@@ -13,9 +13,10 @@
 use std::collections::BTreeMap;
 
 use quorate_raft::{InvalidMessage, Message, NodeId, Position};
+use quorate_replica::Replica;
 
+use crate::Notice;
 use crate::peers::PeerMessage;
-use crate::{Group, Notice};
 
 /// The reply to all requests of such a node.
 pub(crate) const OTHER_HISTORY: &str =
@@ -31,59 +32,64 @@ pub(crate) struct LogConflicts {
     rejected: Option<(NodeId, Position)>,
 }
 
-impl Group {
-    /// Rejects the append of a node that has reported a contradicting commit. Returns whether it has.
+impl LogConflicts {
+    /// Records reported commits. Refuses the appends of a node whose commit contradicts those of `replica`.
     ///
     /// The consensus core would acknowledge an append that precedes its log in memory, because it assumes
     /// that every leader has all committed entries (R4).
     #[inline]
-    pub(crate) fn reject_other_history(&mut self, from: NodeId, message: &PeerMessage) -> bool {
+    pub(crate) fn check(
+        &mut self,
+        from: NodeId,
+        message: &PeerMessage,
+        replica: &Replica,
+    ) -> Result<(), InvalidMessage> {
         match message {
             PeerMessage::Committed(report) => {
-                self.log_conflicts.reports.insert(from, report.commit);
-                false
+                self.reports.insert(from, report.commit);
+                Ok(())
             }
             PeerMessage::Raft(envelope, _) if matches!(envelope.message, Message::Append { .. }) => {
-                let Some(reported) = self.log_conflicts.reports.get(&from) else { return false };
+                let Some(reported) = self.reports.get(&from) else { return Ok(()) };
 
                 // Terms never decrease in a log.
-                let own = self.replica.commit_position();
+                let own = replica.commit_position();
                 let is_conflict = reported.index <= own.index && reported.term > own.term;
-                if is_conflict {
-                    self.output.invalid.push((from, InvalidMessage::ReplacesCommitted(reported.index)));
-                }
-                is_conflict
+                if is_conflict { Err(InvalidMessage::ReplacesCommitted(reported.index)) } else { Ok(()) }
             }
-            _ => false,
+            _ => Ok(()),
         }
     }
 
-    /// Records a conflict among the invalid messages of this turn, and tells the operator the choices.
-    pub(crate) fn record_log_conflict(&mut self, notices: &mut Vec<Notice>) {
-        let mut invalid = self.output.invalid.iter();
-        let conflict = invalid.find(|(_, reason)| matches!(reason, InvalidMessage::ReplacesCommitted(_)));
-        let Some(&(sender, _)) = conflict else { return };
+    /// Records a conflict among the invalid messages of a turn. Returns the choices for the operator, if the
+    /// conflict is new.
+    pub(crate) fn record(
+        &mut self,
+        invalid: &[(NodeId, InvalidMessage)],
+        replica: &Replica,
+    ) -> Option<Notice> {
+        let (sender, _) =
+            invalid.iter().find(|(_, it)| matches!(it, InvalidMessage::ReplacesCommitted(_)))?;
+        let rejected = Some((*sender, replica.applied_position()));
+        let is_new = self.rejected != rejected;
+        self.rejected = rejected;
 
-        let rejected = Some((sender, self.replica.applied_position()));
-        let is_new = self.log_conflicts.rejected != rejected;
-        self.log_conflicts.rejected = rejected;
-
-        if is_new && self.has_other_history() {
-            notices.push(Notice::NotAdded(format!(
+        (is_new && self.has_other_history(replica)).then(|| {
+            Notice::NotAdded(format!(
                 "node {} leads without entries that this node has committed. This node keeps its data, and \
                  serves none of it. Empty its directory to continue with the leader's data; to keep these \
                  entries, see 'Two clusters run' in docs/operations.md",
                 sender.0
-            )));
-        }
+            ))
+        })
     }
 
-    /// Whether the committed entries of this node contradict the leader's log. A false message of another
+    /// Whether the committed entries of `replica` contradict the leader's log. A false message of another
     /// member does not stop a node that has a leader.
-    pub(crate) fn has_other_history(&self) -> bool {
-        self.log_conflicts.rejected.is_some_and(|(sender, applied)| {
-            applied == self.replica.applied_position()
-                && self.status().leader.is_none_or(|leader| leader == sender)
+    pub(crate) fn has_other_history(&self, replica: &Replica) -> bool {
+        self.rejected.is_some_and(|(sender, applied)| {
+            applied == replica.applied_position()
+                && replica.status().leader.is_none_or(|leader| leader == sender)
         })
     }
 }

@@ -10,6 +10,20 @@ use crate::ClusterView;
 pub(crate) struct ShardHolds {
     publishers: bool,
     keys: bool,
+    pub(crate) expectation: ShardExpectation,
+}
+
+/// Whether a cluster without data is meant to be a shard; see `empty_shard`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum ShardExpectation {
+    /// Nothing says so.
+    #[default]
+    None,
+    /// It is, and the operator was not told yet.
+    Expected,
+    Reported,
+    /// The cluster has had a key, or was a shard. A removed shard may still call the last one.
+    HasData,
 }
 
 impl ShardHolds {

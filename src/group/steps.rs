@@ -101,7 +101,8 @@ impl Group {
         own: Incarnation,
     ) -> Option<PeerMessage> {
         self.silence.record_message(now.monotonic, from);
-        if self.reject_other_history(from, &message) {
+        if let Err(reason) = self.log_conflicts.check(from, &message, &self.replica) {
+            self.output.invalid.push((from, reason));
             return None;
         }
         match message {

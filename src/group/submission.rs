@@ -138,7 +138,7 @@ impl Group {
     fn refusal(&self, batch: &ClientBatch, peers: &Peers) -> Option<&'static str> {
         if let Some(obstacle) = self.obstacle(Duty::Serve, peers) {
             Some(obstacle.error())
-        } else if self.has_other_history() {
+        } else if self.log_conflicts.has_other_history(&self.replica) {
             Some(OTHER_HISTORY)
         } else if self.lacks_keys_for(&batch.request.batch) && self.has_current_store(peers) {
             Some(EMPTY_SHARD)

@@ -171,9 +171,13 @@ fn serve_in(
         on_ready: Box::new(move || announce_ready(owns_process, id)),
     };
     run_in(host, setup, options).map_err(|error| Failure::io(format!("node {}: {error}", id.0)))?;
-    // The next start replaces a file that could not be removed.
-    socket_files(settings).into_iter().for_each(|path| drop(fs::remove_file(path)));
+    remove_socket_files(settings);
     Ok(())
+}
+
+/// The next start replaces a file that could not be removed.
+fn remove_socket_files(settings: &Settings) {
+    socket_files(settings).into_iter().for_each(|path| drop(fs::remove_file(path)));
 }
 
 /// Opens the log and the snapshots. Damage may cost entries if other nodes can have them.

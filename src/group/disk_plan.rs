@@ -8,7 +8,8 @@
 //! room that the node had before. All that it depends on is in a [`DiskRecord`], which survives a restart.
 //!
 //! The disk is *short* of space if the next snapshot would leave less than an eighth free. Then the node
-//! gives up what it only keeps as a precaution, which is the previous snapshot and the log after it.
+//! gives up what it only keeps as a precaution, which is the previous snapshot and the log after it. After a
+//! snapshot has failed, the log *stops* growing before it takes the room for the next one.
 
 use std::fmt::Debug;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -56,12 +57,9 @@ const SMALL_DATA_BYTES: u64 = 1 << 20;
 /// On a large disk, the room divided by this is added instead.
 const SMALL_DATA_DIVISOR: u64 = 1 << 10;
 
-/// While the data exceeds the capacity, a snapshot is repeated after this many seconds, and one more for each
-/// MiB of it. Its other contents may have shrunk.
+/// While the data exceeds the capacity or the log is stopped, a snapshot is repeated after this many seconds,
+/// and one more for each MiB of it. It may be smaller than its estimate.
 const REPEAT_SECONDS: u64 = 5;
-
-/// For this many seconds after a snapshot, the files that it has replaced may still take space.
-const DELETION_SECONDS: u64 = 5;
 
 /// The space for a node on its disk, in bytes. Both are 0 if that is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -118,39 +116,30 @@ pub trait DiskRecordFile: Debug + Send + Sync + UnwindSafe + RefUnwindSafe {
     fn write(&mut self, record: DiskRecord);
 }
 
-/// A snapshot that did not fit. Sizes are in bytes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FailedSnapshot {
-    /// The size of its data in memory.
-    pub(crate) memory: u64,
-    /// The free space afterwards.
-    pub(crate) free: u64,
-}
-
 /// The space on the disk, and what follows from it. Arguments named `memory` are the size of the store.
 #[derive(Debug, Default)]
 pub(crate) struct DiskPlan {
     pub(crate) source: Option<MeasureDisk>,
+    /// The room if there were no other files; 0 if that is unknown.
+    pub(crate) whole_room: u64,
     space: DiskSpace,
     last: DiskRecord,
     file: Option<Box<dyn DiskRecordFile>>,
     /// How many bytes were written since the last measurement.
     unmeasured: u64,
-    /// About how many seconds have passed since the last snapshot.
+    /// About how many seconds have passed since the last attempt to take a snapshot has ended.
     pub(crate) age_seconds: u64,
-    /// Whether this process has completed that snapshot.
-    pub(crate) has_replaced_files: bool,
-    /// The last attempt to take a snapshot, if it has failed.
-    pub(crate) failure: Option<FailedSnapshot>,
+    /// If that attempt has failed: the result of [`DiskPlan::spare`] afterwards.
+    pub(crate) failure: Option<u64>,
+    /// The result of [`DiskPlan::must_stop_log`] when no snapshot was being written.
+    pub(crate) is_log_stopped: bool,
 }
 
 impl DiskPlan {
-    /// Measures the disk, and returns the free space.
-    pub(crate) fn measure(&mut self, memory: u64) -> u64 {
+    pub(crate) fn measure(&mut self, memory: u64) {
         if let Some(source) = self.source {
             self.set_space(source(PLENTY_BYTES + PLENTY_FACTOR * self.snapshot_bytes(memory)), memory);
         }
-        self.space.free
     }
 
     pub(crate) fn set_space(&mut self, space: DiskSpace, memory: u64) {
@@ -223,11 +212,13 @@ impl DiskPlan {
 
     /// How many bytes of keys and values the disk can hold; 0 if that is unknown.
     pub(crate) fn capacity(&self) -> u64 {
-        if !self.is_known() {
-            return 0;
-        }
+        if self.is_known() { self.capacity_of(self.planned_room()) } else { 0 }
+    }
+
+    /// How many bytes of keys and values this room can hold.
+    pub(crate) fn capacity_of(&self, room: u64) -> u64 {
         let shrunk = |bytes: u64| bytes / self.expansion_percent() * 100;
-        let allowed = snapshot_bytes_max(self.planned_room());
+        let allowed = snapshot_bytes_max(room);
         (self.last.memory + shrunk(allowed)).saturating_sub(shrunk(self.last.snapshot)).max(1)
     }
 
@@ -236,29 +227,43 @@ impl DiskPlan {
         self.is_known() && self.space.free < self.snapshot_bytes(memory) + self.space.room() / GROWTH_DIVISOR
     }
 
+    /// What the next snapshot would leave free.
+    pub(crate) fn spare(&self, memory: u64) -> u64 {
+        self.space.free.saturating_sub(self.snapshot_bytes(memory))
+    }
+
+    /// Whether the last snapshot has failed, and the log is about to fill the disk, or to take the room that
+    /// the next snapshot needs when the files of other programs are gone.
+    pub(crate) fn must_stop_log(&self, memory: u64) -> bool {
+        let room = self.space.room();
+        let left = self.planned_room().saturating_sub(self.space.used + self.snapshot_bytes(memory));
+        self.failure.is_some() && left.min(self.space.free) < 2 * room / MARGIN_DIVISOR + pending_bytes(room)
+    }
+
     /// Whether the disk needs a snapshot, after the log has grown by `growth` bytes since the last attempt.
     pub(crate) fn needs_snapshot(&self, growth: u64, memory: u64) -> bool {
         if !self.is_known() {
             return false;
         }
-        let (room, free) = (self.space.room(), self.space.free);
+        let (room, spare) = (self.space.room(), self.spare(memory));
         let least = room / MARGIN_DIVISOR / 2;
+        let is_old = self.age_seconds > REPEAT_SECONDS + (self.last.snapshot >> 20);
         let is_useful = match self.failure {
             // The log of a full disk cannot grow, so more space and less data are reasons of their own.
-            Some(failed) => free > failed.free + least || memory + least < failed.memory,
+            Some(spare_before) => spare > spare_before + least,
             // Near the capacity, the size of changed data must be known, and deleted data must free its
             // space.
             None => {
                 let has_changed = memory.abs_diff(self.last.memory) > memory.max(self.last.memory) / 4;
-                let is_old = self.age_seconds > REPEAT_SECONDS + (self.last.snapshot >> 20);
                 has_changed && memory > self.capacity() / 2
                     || is_old && memory > self.capacity()
                     || has_changed && self.last.snapshot > room / GROWTH_DIVISOR
             }
         };
-        let spare = free.saturating_sub(self.snapshot_bytes(memory));
         let is_urgent = growth > least.max(spare / 2) && self.is_short(memory);
-        growth > room / GROWTH_DIVISOR || (is_useful || is_urgent) && free >= self.snapshot_bytes(memory)
+        growth > room / GROWTH_DIVISOR
+            || is_old && self.is_log_stopped
+            || (is_useful || is_urgent) && spare > 0
     }
 
     /// What must wait for a snapshot, of which `written` bytes are written, and since whose start the log has
@@ -266,10 +271,7 @@ impl DiskPlan {
     pub(crate) fn waiting(&self, written: u64, growth: u64, memory: u64) -> Waiting {
         let (room, snapshot) = (self.space.room(), self.snapshot_bytes(memory));
         let (rest, margin) = (snapshot.saturating_sub(written), room / MARGIN_DIVISOR);
-        let is_deleting = self.has_replaced_files && self.age_seconds <= DELETION_SECONDS;
-        let lacks_space = (room / GROWTH_DIVISOR..rest - rest / 8).contains(&self.space.free);
-        if !self.is_known() || lacks_space && !is_deleting {
-            // The snapshot will probably fail. Writes only wait for its end, so that they find no full disk.
+        if !self.is_known() {
             return Waiting::Nothing;
         }
         let planned = 2 * (snapshot_bytes_max(room) + margin);
@@ -389,7 +391,7 @@ mod tests {
 
     #[test]
     fn a_failed_snapshot_is_repeated_when_there_is_more_space_or_less_data() {
-        let failure = Some(FailedSnapshot { memory: 400 * MB, free: 500 * MB });
+        let failure = Some(plan(500, 400, 400).spare(400 * MB));
         for (free, data, is_due) in [(525, 400, false), (526, 400, true), (500, 375, false), (500, 374, true)]
         {
             let failed = DiskPlan { failure, ..plan(free, 400, 400) };
@@ -406,7 +408,7 @@ mod tests {
             (483, 0, 0, 400, LogWrites),
             (483, 51, 0, 400, Nothing),
             (525, 0, 0, 600, LogWrites),
-            (524, 0, 0, 600, Nothing),
+            (524, 0, 0, 600, LogWrites),
             (199, 100, 0, 600, LogWrites),
             (900, 0, 451, 400, Requests),
             (900, 0, 500, 400, LogWrites),
@@ -415,9 +417,31 @@ mod tests {
             let waiting = plan(free, data, data).waiting(written * MB, growth * MB, data * MB);
             assert_eq!(waiting, expected, "{free} free, {written} of {data} written, {growth} of log");
         }
-        for (age_seconds, expected) in [(DELETION_SECONDS, LogWrites), (DELETION_SECONDS + 1, Nothing)] {
-            let after_snapshot = DiskPlan { age_seconds, has_replaced_files: true, ..plan(300, 600, 600) };
-            assert_eq!(after_snapshot.waiting(0, 0, 600 * MB), expected);
+    }
+
+    #[test]
+    fn after_a_failed_snapshot_the_log_leaves_the_room_for_the_next_one() {
+        // Another program has taken 500 MB, so the margin is 102 MB.
+        for (data, log, failure, must_stop) in [
+            (600, 297, Some(0), false),
+            (600, 298, Some(0), true),
+            (600, 298, None, false),
+            (400, 597, Some(0), false),
+            (400, 598, Some(0), true),
+        ] {
+            let mut plan = DiskPlan { failure, ..plan(1_000, data, data) };
+            plan.last.room = 1_600 * MB;
+            plan.space = DiskSpace { free: (1_100 - data - log) * MB, used: (data + log) * MB };
+            assert_eq!(plan.must_stop_log(data * MB), must_stop, "{data} of data, {log} of log");
+        }
+    }
+
+    #[test]
+    fn a_stopped_log_does_not_depend_on_the_estimate_of_the_snapshot() {
+        for (age_seconds, is_due) in [(100, false), (700, true)] {
+            let plan =
+                DiskPlan { age_seconds, failure: Some(0), is_log_stopped: true, ..plan(300, 600, 600) };
+            assert_eq!(plan.needs_snapshot(0, 600 * MB), is_due);
         }
     }
 }

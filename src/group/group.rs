@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use quorate_base::time::{Instant, Now, Span};
-use quorate_commands::Condition;
+use quorate_commands::{Condition, Growth};
 use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, Raft, StorageRead, StoredData, Term};
 use quorate_replica::{
     ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
@@ -84,8 +84,10 @@ pub struct Group {
     pub(crate) shard_holds: ShardHolds,
     /// The clock reading of this turn. Every message to another replica contains it.
     clocks: ClockReading,
-    /// Whether the log's disk is full.
+    /// Whether the log's disk is full, or the rest of it is needed for a snapshot.
     pub is_disk_full: bool,
+    /// Whether writes to the log fail because of that.
+    is_log_blocked: bool,
     /// The contents of the [`PeerMessage::Shards`] with the highest index.
     pub(crate) shards_of_leader: Option<(Index, u64)>,
     /// Whether clients must empty their caches, because this node is too far behind.
@@ -142,6 +144,7 @@ impl Group {
             shard_holds: ShardHolds::default(),
             clocks: ClockReading::default(),
             is_disk_full: false,
+            is_log_blocked: false,
             shards_of_leader: None,
             has_stale_caches: false,
             removed_candidates: Vec::new(),
@@ -167,14 +170,24 @@ impl Group {
     /// gets the stored reply.
     pub(crate) fn rejects_write(&self, request: &Request) -> bool {
         let store = self.replica.store();
+        let grows = |invocation| Growth::of(store, &invocation) != Growth::default();
         self.lacks_disk_space()
             && !request.batch.is_read_only()
+            && (!self.takes_deletions() || request.batch.commands().any(grows))
             && quorate_commands::stored_replies(store, request.once.as_ref(), &request.batch).is_none()
     }
 
+    /// Whether writes that add nothing pass although disks are full, because they let a snapshot fit.
+    fn takes_deletions(&self) -> bool {
+        !self.is_log_blocked && self.snapshots.disk.is_short(self.replica.store().databases().memory() as u64)
+    }
+
     pub(crate) fn lacks_disk_space(&self) -> bool {
-        let has_space = |node| !self.has_full_disk(node);
-        self.is_disk_full || self.is_other_disk_full() && !self.replica.membership().has_quorum(has_space)
+        self.is_disk_full || self.is_other_disk_full() && !self.has_majority_with_space()
+    }
+
+    pub(crate) fn has_majority_with_space(&self) -> bool {
+        self.replica.membership().has_quorum(|node| !self.has_full_disk(node))
     }
 
     fn is_other_disk_full(&self) -> bool {
@@ -242,6 +255,13 @@ impl Group {
         let is_full =
             self.integrity.is_full || self.replica.condition().is_halted() && self.replica.is_log_full();
         if is_full && matches!(envelope.message, Message::Append { .. }) && self.is_serving(from) {
+            return;
+        }
+        // A stopped log takes entries only while the leader needs it to commit deletions.
+        if self.snapshots.disk.is_log_stopped
+            && let Message::Append { commit, .. } = envelope.message
+            && (self.has_majority_with_space() || commit > self.replica.status().last.index)
+        {
             return;
         }
         self.replica.on(now, Event::Peer(envelope));
@@ -362,7 +382,8 @@ impl Group {
     /// the snapshot worker.
     pub fn apply(&mut self, now: Now, storage: &mut StorageRequests) {
         if self.has_flushed {
-            self.replica.expiry.is_log_full = self.leads() && self.lacks_disk_space();
+            self.replica.expiry.is_log_full =
+                self.leads() && self.lacks_disk_space() && !self.takes_deletions();
             self.replica.apply(now, &mut self.output);
         }
         for chunk in self.output.snapshot_chunks.drain(..) {
@@ -376,6 +397,7 @@ impl Group {
         self.request_entries(now.monotonic);
         self.check_files(now.monotonic, storage);
         let mut next = self.snapshots.next(&mut self.replica);
+        self.is_disk_full = self.is_log_blocked || self.snapshots.disk.is_log_stopped;
         if let Some(SnapshotRequest::Finish { pinned } | SnapshotRequest::DeleteOlder { pinned }) = &mut next
         {
             // Backups in progress still read these snapshots, so they must not be deleted.
@@ -406,8 +428,8 @@ impl Group {
             LogReport::Fragment(to, fragment) => self.fragment_read(now.monotonic, to, fragment),
             LogReport::Checked(progress) => self.log_checked(now.monotonic, progress),
             LogReport::Damaged(damage) => self.file_checks.note_log_damage(damage),
-            LogReport::DiskFull => self.is_disk_full = true,
-            LogReport::SpaceAvailable => self.is_disk_full = false,
+            LogReport::DiskFull => self.is_log_blocked = true,
+            LogReport::SpaceAvailable => self.is_log_blocked = false,
         }
     }
 

@@ -74,7 +74,7 @@ pub use resources::{MeasureMemory, Measurement, Task};
 pub use roster::{Lineage, Roster};
 pub use shared_changes::{SharedChange, UNKNOWN_SHARDS};
 pub use silence::{Silence, arrival_time};
-pub use snapshot_schedule::SnapshotSchedule;
+pub use snapshot_schedule::{SnapshotSchedule, set_whole_room};
 pub use standing::{Duty, Obstacle, Phase};
 pub use succession::{Origin, Successor, inviter, is_probe};
 pub use view::{ClusterView, Shared};

@@ -364,8 +364,8 @@ impl Notice {
                 capacity >> 20
             ),
             Notice::DiskLow { data, capacity } => format!(
-                "the data needs {} MiB, and the disks can hold {} MiB; above that, writes are refused. Use \
-                 larger disks, or let a cache evict with a maxmemory below that size",
+                "the data needs {} MiB, and the disks can hold {} MiB; above that, writes are refused or \
+                 evict keys. Use larger disks, or give a cache a maxmemory below that size",
                 data >> 20,
                 capacity >> 20
             ),

@@ -23,7 +23,7 @@ use quorate_commands::Condition;
 use quorate_raft::{Index, LogWrite, Position, Status};
 use quorate_replica::Replica;
 
-use crate::disk_plan::{DiskPlan, DiskRecord, DiskRecordFile, FailedSnapshot, MeasureDisk, Waiting};
+use crate::disk_plan::{DiskPlan, DiskRecord, DiskRecordFile, MeasureDisk, Waiting};
 use crate::recovery::ReplicatedState;
 use crate::workers::{SnapshotReport, SnapshotRequest};
 
@@ -262,6 +262,9 @@ impl SnapshotSchedule {
     /// The next request to the snapshot worker, if there is one now.
     pub(super) fn next(&mut self, replica: &mut Replica) -> Option<SnapshotRequest> {
         self.set_waiting(Waiting::Nothing, replica);
+        if !self.is_in_progress() {
+            self.disk.is_log_stopped = self.disk.must_stop_log(memory_of(replica));
+        }
         self.needs_copy &= replica.condition() == Condition::Diverged;
         if replica.condition() != Condition::Serving && !(self.is_copy && self.is_in_progress()) {
             return self.next_in_doubt(replica);
@@ -347,10 +350,10 @@ impl SnapshotSchedule {
             }
             SnapshotReport::NotTaken(position) => {
                 self.cancelled = Some(position.index).filter(|_| !self.is_copy);
-                self.disk.failure = self.cancelled.map(|_| FailedSnapshot {
-                    memory: self.memory_at_start.unwrap_or(0),
-                    free: self.disk.measure(memory_of(replica)),
-                });
+                self.disk.measure(memory_of(replica));
+                self.disk.failure =
+                    self.cancelled.map(|_| self.disk.spare(self.memory_at_start.unwrap_or(0)));
+                self.disk.age_seconds = 0;
                 self.cancel(position, replica);
             }
             SnapshotReport::Read { to, id, offset, bytes } => {
@@ -391,7 +394,7 @@ impl SnapshotSchedule {
     /// the next snapshot may be in progress already, and continues.
     fn complete(&mut self, position: Position, bytes: u64) {
         (self.last_bytes, self.may_have_older, self.disk.failure) = (bytes, true, None);
-        (self.disk.age_seconds, self.disk.has_replaced_files) = (0, true);
+        self.disk.age_seconds = 0;
         if position == self.position {
             self.state = SnapshotState::Idle;
         }
@@ -420,6 +423,11 @@ impl SnapshotSchedule {
     pub fn is_in_progress(&self) -> bool {
         self.state != SnapshotState::Idle
     }
+}
+
+/// Sets the room that the node would have without the files of other programs, in bytes.
+pub fn set_whole_room(schedule: &mut SnapshotSchedule, bytes: u64) {
+    schedule.disk.whole_room = bytes;
 }
 
 /// The size of the store, in bytes.

@@ -1,4 +1,4 @@
-//! Evicts keys above the memory limit.
+//! Evicts keys above `maxmemory`, and for writes above a lower capacity (see `write_window`).
 //!
 //! The leader proposes a log entry that evicts as many keys as necessary, up to a maximum. It proposes the
 //! next such entry only when this one was executed. So memory returns to the limit soon after each write.
@@ -12,17 +12,10 @@ use crate::leadership::Proposal;
 const EVICTION_INTERVAL: Span = Span::milliseconds(1);
 
 impl Replica {
-    /// By how many bytes the keys and values exceed their limit.
-    fn excess_memory(&self) -> usize {
-        self.resources
-            .eviction_limit()
-            .map_or(0, |limit| self.store.databases().memory().saturating_sub(limit))
-    }
-
     /// Whether the leader should evict keys. Keys that this or an earlier leader has chosen before must be
     /// deleted first.
     fn must_evict(&self) -> bool {
-        self.excess_memory() > 0
+        self.resources.due_bytes(self.store.databases().memory()) > 0
             && !self.is_pending(Proposal::Eviction)
             && self.raft.is_leader()
             && self.is_serving()
@@ -55,8 +48,14 @@ impl Replica {
         if !self.must_evict() {
             return;
         }
-        let victims = self.store.databases().choose_victims(self.memory_limit().policy, self.excess_memory());
-        if !victims.is_empty() {
+
+        let databases = self.store.databases();
+        let keys = databases.memory();
+        let victims = databases.choose_victims(self.memory_limit().policy, self.resources.due_bytes(keys));
+        let bytes = victims.iter().map(|(database, key)| databases.memory_of(*database, key)).sum();
+        if !victims.is_empty()
+            && (self.resources.excess_bytes(keys) > 0 || self.resources.window.claim(bytes))
+        {
             self.propose_as(now, Proposal::Eviction, &quorate_commands::eviction(&victims));
         }
     }

@@ -79,6 +79,7 @@ use quorate_raft::{
 use quorate_store::{BlockingEvent, ClusterTime, ClusterVersion, OutdatedKey, Rule, Store};
 pub use resources::{
     Bottleneck, Headroom, MemoryReport, NodeReport, Pressure, ReplicationLimits, Resource, hold_store,
+    set_own_disk,
 };
 pub use skips::{Skip, Skips};
 pub use upgrade::UpgradeNote;

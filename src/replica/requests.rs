@@ -141,7 +141,7 @@ impl Replica {
             ReplyTo::Tracked(node, number, _) => Some(Attempt { node: node.0, number: number.0 }),
             _ => None,
         };
-        let content = Update::encode_with(time, attempt, once, self.room_for(batch, &request), batch);
+        let content = Update::encode_with(time, attempt, once, self.room_for(batch, &request, growth), batch);
         let kept = matches!(reply_to, ReplyTo::Local(_)).then(|| Arc::clone(&content));
         match self.propose_encoded(time, content) {
             ProposalOutcome::Appended(position) => {

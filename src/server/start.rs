@@ -16,7 +16,7 @@ use quorate_node::ListenerRole;
 use quorate_node::peers::{BETWEEN_SHARDS, ClientAddresses, ClusterKey, PeerSettings};
 use quorate_node::recovery::{Findings, Storage};
 use quorate_node::workers::{LogWorker, SnapshotWorker};
-use quorate_node::{Node, SnapshotSchedule, expect_shard};
+use quorate_node::{Node, SnapshotSchedule, expect_shard, set_whole_room};
 use quorate_raft::Config;
 use quorate_runtime::{Clock, MailboxSender, Placement, arbitrary_seed, mailbox};
 use quorate_storage::disk::Directory;
@@ -29,7 +29,7 @@ use signal_hook::iterator::Signals;
 
 use super::allocator::Pages;
 use super::certificates::Certificates;
-use super::data_directory::room;
+use super::data_directory::{room, space};
 use super::declared::Sources;
 use super::event_loop::{EventLoop, LoopState, WAKE};
 use super::heartbeat_thread::HeartbeatThread;
@@ -163,6 +163,7 @@ fn snapshot_schedule(growth_min: u64, data: &Path, storage: &Storage<Directory>)
     let mut schedule = SnapshotSchedule::new(growth_min, last_bytes, storage.written_at_snapshot);
     schedule.count_recovery(storage.findings.duration, storage.writer.written_bytes());
     schedule.watch_disk(process_info::disk_space);
+    set_whole_room(&mut schedule, space::file_system_bytes(data));
     let (start, next) = storage.writer.range();
     let (record, file) = room::open(data, next > start.index.next());
     schedule.keep_disk_record(record, file);

@@ -250,7 +250,7 @@ rules! {
         PartialDeliveries,
         /// A node tells the others that a write to its log does not end.
         StalledDiskReports,
-        /// A leader evicts no keys for the capacity of the disks.
+        /// A leader evicts no keys for the capacity of the disks without a write.
         NoEvictionForDisks,
         /// Nodes report their subscribers through the log, and PUBLISH and PUBSUB count them in scripts.
         SubscriberCounts,

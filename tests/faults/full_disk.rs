@@ -282,7 +282,7 @@ fn assert_only_growth_stops(nodes: &Nodes, id: u16, keys: usize) {
 #[test]
 fn a_cache_keeps_its_keys_when_another_program_or_a_restore_leaves_little_space() {
     let Some((mut nodes, _mounts)) = on_disks("shrunk-disk", &[160]) else { return };
-    let Some(_small) = Mount::new(&nodes.data(2), 48) else { return };
+    let Some(_small) = Mount::new(&nodes.data(2), 40) else { return };
     nodes = nodes.with(&CACHE).started();
     let mut client = nodes.client(1);
     (0..200).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
@@ -302,18 +302,101 @@ fn a_cache_keeps_its_keys_when_another_program_or_a_restore_leaves_little_space(
 }
 
 #[test]
-fn a_cache_on_a_small_disk_evicts_only_for_maxmemory() {
+fn a_cache_on_a_disk_of_twice_its_maxmemory_evicts_for_its_writes() {
     let Some((mut nodes, _mounts)) = on_disks("small-cache", &[64]) else { return };
-    nodes = nodes.with_election_timeout(20_000).with(&CACHE).started();
+    nodes = nodes.with_election_timeout(20_000);
+    nodes = nodes.with(&["--maxmemory", "32mb", "--maxmemory-policy", "allkeys-lru"]).started();
     let mut client = nodes.client(1);
-    let errors: Vec<_> = (0..300).flat_map(|key| write(&mut client, key..key + 1)).collect();
     let number = |field| nodes.info(1, field).parse::<u64>().unwrap();
-    assert_eq!(number("evicted_keys"), 0);
-    assert!(!errors.is_empty() && errors.iter().all(|it| it.is_error(TOO_LARGE)), "{errors:?}");
-    assert_eq!(client.run(&["CONFIG", "SET", "maxmemory", "12mb"]), Reply::ok());
-    (300..600).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
-    wait_until("the data fits", || number("used_memory") <= number("maxmemory"));
+    (0..500).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    wait_until("the data fits", || number("used_memory") < number("disk_capacity") + VALUE_BYTES as u64);
+    assert!(number("used_memory") > number("disk_capacity") / 10 * 9, "only what is necessary is evicted");
     succeed(&nodes, &["status", "--connect", "unix:c1"]);
+
+    // No key expires, so there is no victim.
+    assert_eq!(client.run(&["CONFIG", "SET", "maxmemory-policy", "volatile-lru"]), Reply::ok());
+    let errors: Vec<_> = (500..510).flat_map(|key| write(&mut client, key..key + 1)).collect();
+    assert!(!errors.is_empty() && errors.iter().all(|it| it.is_error(TOO_LARGE)), "{errors:?}");
+
+    let lower = ["CONFIG", "SET", "maxmemory", "12mb", "maxmemory-policy", "allkeys-lru"];
+    assert_eq!(client.run(&lower), Reply::ok());
+    wait_until("the data fits", || number("used_memory") <= number("maxmemory"));
+    drop(nodes);
+}
+
+#[test]
+fn a_cache_evicts_nothing_for_the_files_of_another_program() {
+    let Some((mut nodes, _mounts)) = on_disks("crowded-cache", &[96]) else { return };
+    fs::create_dir(nodes.data(1).join("lost+found")).unwrap();
+    fs::write(nodes.data(1).join("lost+found/ballast"), vec![1; 56 << 20]).unwrap();
+    nodes = nodes.with_election_timeout(20_000).with(&CACHE).started();
+    let errors: Vec<_> = (0..200).flat_map(|key| write(&mut nodes.client(1), key..key + 1)).collect();
+    assert!(!errors.is_empty() && errors.iter().all(|it| it.is_error(TOO_LARGE)), "{errors:?}");
+    assert_eq!(nodes.info(1, "evicted_keys"), "0");
+    drop(nodes);
+}
+
+/// The values that fill a disk of 48 MiB almost to its capacity.
+const KEYS_ON_48_MIB: usize = 170;
+
+/// Stores these values, and lets another file take a third of the disks of some nodes. Then overwrites them
+/// with more than the disks hold, until a write is refused. Returns that error.
+fn overwrite_beside_file(nodes: &Nodes, crowded: &[u16]) -> Option<Reply> {
+    let mut client = nodes.client(nodes.leader());
+    (0..KEYS_ON_48_MIB).for_each(|key| assert_eq!(write(&mut client, key..key + 1), []));
+    for id in crowded {
+        let has_snapshot = || {
+            let newest = nodes.files(*id, "snapshots", ".snapshot").pop().and_then(|it| it.metadata().ok());
+            newest.is_some_and(|file| file.len() > (KEYS_ON_48_MIB * VALUE_BYTES) as u64)
+        };
+        wait_until("a snapshot has all keys", || {
+            has_snapshot() || nodes.client(*id).run(&["BGSAVE"]).is_error("MISCONF")
+        });
+        let ballast = || fs::write(nodes.data(*id).join("ballast"), vec![1; 16 << 20]).is_ok();
+        wait_until("the previous snapshot is deleted", ballast);
+    }
+    (0..300).map(|key| key % KEYS_ON_48_MIB).find_map(|key| write(&mut client, key..key + 1).pop())
+}
+
+#[test]
+fn after_a_failed_snapshot_the_log_leaves_room_for_the_next_one() {
+    let Some((mut nodes, _mounts)) = on_disks("room-for-snapshot", &[48]) else { return };
+    nodes = nodes.with_election_timeout(20_000).started();
+    let error = overwrite_beside_file(&nodes, &[1]);
+    assert!(error.as_ref().is_some_and(|it| it.is_error("MISCONF")), "{error:?}");
+
+    // Clients go on writing while the file is removed.
+    let mut client = nodes.client(1);
+    fs::remove_file(nodes.data(1).join("ballast")).unwrap();
+    let count = || nodes.log(1).matches("took a snapshot").count();
+    let before = count();
+    wait_until("writes continue", || write(&mut client, 0..1).is_empty() && count() > before);
+    assert_eq!(client.run(&["FLUSHALL"]), Reply::ok());
+    drop(nodes);
+}
+
+#[test]
+fn after_failed_snapshots_a_cluster_takes_deletions_and_then_writes() {
+    let Some((mut nodes, _mounts)) = on_disks("only-deletions", &[48; 3]) else { return };
+    nodes.start_all();
+    assert!(overwrite_beside_file(&nodes, &[1, 2, 3]).is_some());
+    wait_until("a deletion passes", || nodes.client(1).run(&["FLUSHALL"]) == Reply::ok());
+    wait_until("all have space", || (1..=3).all(|id| nodes.info(id, "log_is_full") == "0"));
+    wait_until("writes continue", || write(&mut nodes.client(1), 0..1).is_empty());
+    drop(nodes);
+}
+
+#[test]
+fn a_follower_whose_snapshot_has_failed_catches_up_when_the_other_file_is_gone() {
+    let Some((mut nodes, _mounts)) = on_disks("stopped-follower", &[256, 256, 48]) else { return };
+    nodes.start_all();
+    wait_until("node 1 leads", || nodes.client(1).run(&["RAFT.TRANSFER", "1"]) == Reply::ok());
+    assert_eq!(overwrite_beside_file(&nodes, &[3]), None);
+    wait_until("its log is stopped", || nodes.info(3, "log_is_full") == "1");
+
+    fs::remove_file(nodes.data(3).join("ballast")).unwrap();
+    wait_until("it has space again", || nodes.info(3, "log_is_full") == "0");
+    wait_until("it has caught up", || nodes.info(3, "commit") == nodes.info(1, "commit"));
     drop(nodes);
 }
 

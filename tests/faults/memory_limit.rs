@@ -185,6 +185,66 @@ fn writes_stop_waiting_when_nothing_is_left_to_evict() {
     assert_eq!(fill(&nodes, 1, "new", 1), (1, None));
 }
 
+/// Loads a cache, and starts it again with a tenth too little memory for its keys. `version`: the cluster
+/// version before that.
+fn cache_above_its_capacity(name: &str, version: u16) -> Nodes {
+    let mut nodes = Nodes::new(name, 1).with(&["--maxmemory", "40mb", "--maxmemory-policy", "allkeys-lru"]);
+    nodes.set_release(1, version);
+    nodes.start_all();
+    let mut client = nodes.client(1);
+    assert_eq!(client.run(&["SET", "first", "v"]), Reply::ok());
+    for key in 0..300 {
+        assert_eq!(client.run(&["SETRANGE", &key.to_string(), "99999", "x"]), Reply::Integer(100_000));
+    }
+
+    nodes.kill(1);
+    nodes.set_release(1, 8);
+    nodes.start(1, &["--memory-budget", "40m"]);
+    nodes.await_ready(1);
+    wait_until("the version is active", || nodes.info(1, "cluster_version") == "8");
+    let is_above = || (1..number(&nodes, 1, "used_memory")).contains(&number(&nodes, 1, "memory_capacity"));
+    wait_until("the keys exceed the capacity", || is_above() || number(&nodes, 1, "evicted_keys") > 0);
+    nodes
+}
+
+/// The number of evicted keys, after some log entries that add nothing. A due eviction is among them.
+fn evicted_keys(nodes: &Nodes) -> usize {
+    for _ in 0..10 {
+        assert_eq!(nodes.client(1).run(&["CONFIG", "SET", "maxmemory", "40mb"]), Reply::ok());
+    }
+    number(nodes, 1, "evicted_keys")
+}
+
+#[test]
+fn neither_a_start_nor_an_upgrade_evicts_below_maxmemory() {
+    for version in [7, 8] {
+        let nodes = cache_above_its_capacity(&format!("idle-cache-{version}"), version);
+        assert_eq!(evicted_keys(&nodes), 0, "from version {version}");
+        assert_eq!(nodes.client(1).run(&["DBSIZE"]), Reply::Integer(301));
+    }
+}
+
+#[test]
+fn below_maxmemory_a_write_evicts_at_most_twice_what_it_adds() {
+    let nodes = cache_above_its_capacity("small-memory", 8);
+    let mut client = nodes.client(1);
+    assert_eq!(client.run(&["DEL", "first"]), Reply::Integer(1));
+    assert_eq!(client.run(&["SET", "short", "v"]), Reply::ok());
+    assert_eq!(evicted_keys(&nodes), 0, "all other keys are much larger");
+
+    // A script needs room for what it adds, although the memory has none.
+    let script = "return redis.call('SETRANGE', KEYS[1], 99999, 'x')";
+    for count in 1..=60 {
+        assert_eq!(client.run(&["EVAL", script, "1", &format!("new{count}")]), Reply::Integer(100_000));
+        assert!(number(&nodes, 1, "evicted_keys") <= 2 * count + 1, "the short key may be among them");
+    }
+    let fits = || number(&nodes, 1, "used_memory") < number(&nodes, 1, "memory_capacity") + 100_000;
+    wait_until("the keys fit", fits);
+
+    set(&nodes, 1, &["maxmemory", "5mb"]);
+    wait_until("a lower maxmemory needs no write", || number(&nodes, 1, "used_memory") <= 5 << 20);
+}
+
 /// Commands that need a key of their type, so that they do something.
 const PREPARATION: &[&str] = &[
     "SET text 1",

@@ -5,7 +5,7 @@ use quorate_base::pool::{Account, Pool, UNLIMITED, to_usize};
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{Condition, ProcessInfo};
 use quorate_raft::NodeId;
-use quorate_replica::{MemoryReport, NodeReport, Pressure, hold_store};
+use quorate_replica::{MemoryReport, NodeReport, Pressure, hold_store, set_own_disk};
 use quorate_store::Rule;
 
 use super::{MeasureMemory, Measured, Measurement, Resources, Task};
@@ -148,6 +148,7 @@ impl Group {
             disk.age_seconds += 1;
             resources.disk_measured_at = Some(now);
         }
+        set_own_disk(&mut self.replica, to_usize(disk.capacity_of(disk.whole_room)));
         let capacity = Some(disk.capacity()).filter(|bytes| *bytes > 0);
         if std::mem::replace(&mut resources.own.disk, capacity) != capacity || is_due {
             resources.has_news = true;

@@ -55,7 +55,7 @@ impl ClusterView<'_> {
             | Resource::SharedMemory(node)
             | Resource::Disk(node) => node,
         });
-        let has_quorum = group.replica.membership().has_quorum(|node| !group.has_full_disk(node));
+        let has_quorum = group.has_majority_with_space();
         let others = self.members().iter().map(|member| member.id).filter(|_| !has_quorum);
         at_limit.or_else(|| leader.into_iter().chain(others).find(|node| group.has_full_disk(*node)))
     }

@@ -21,7 +21,7 @@ const GUARANTEED_REQUESTS_BYTES: usize = 8 << 20;
 const EXCESS_BYTES_MIN: usize = 16 << 20;
 
 /// When the keys are at their limit, the consumers of a queue may add a tenth of it, or this if that is more.
-const MARGIN_BYTES_MIN: usize = 1 << 20;
+pub(super) const MARGIN_BYTES_MIN: usize = 1 << 20;
 
 /// The part of that margin for writes that blocked clients wait for.
 pub(super) const WAKING_BYTES: usize = MARGIN_BYTES_MIN / 4;
@@ -57,6 +57,8 @@ pub(crate) struct Usage {
     pub(crate) full_at: Option<usize>,
     /// The spare memory of this node, which need not be a voter.
     pub(crate) own_spare: Option<usize>,
+    /// How many bytes of keys the disk of this node would hold without the files of other programs.
+    pub(crate) own_disk: usize,
 }
 
 /// The lowest limit for the keys.
@@ -64,7 +66,7 @@ pub(crate) struct Usage {
 pub(crate) struct KeysLimit {
     pub(crate) bytes: usize,
     pub(crate) resource: Resource,
-    /// Whether keys are evicted above it. Otherwise growth is refused.
+    /// Whether writes evict keys above it. Otherwise growth is refused.
     pub(crate) evicts: bool,
 }
 
@@ -79,7 +81,7 @@ pub(crate) struct Limits {
     /// Whether writes that blocked clients wait for pass nevertheless. The clients themselves may have filled
     /// the memory, and then no consumer would ever free any.
     pub(crate) may_wake: bool,
-    /// The size above which keys are evicted.
+    /// The size above which keys are evicted even without a write, which is `maxmemory`.
     pub(crate) eviction: Option<usize>,
     /// How many bytes of keys the memory holds, whatever `maxmemory` allows.
     pub(crate) memory_capacity: Option<Bound>,
@@ -99,20 +101,26 @@ pub(crate) struct Limits {
 impl Limits {
     /// The limits that follow from the reports of the voters, the settings and the data.
     pub(crate) fn of(bounds: &Bounds, usage: Usage) -> Limits {
-        let Usage { version, maxmemory, keys, sessions, .. } = usage;
+        let Usage { version, maxmemory, can_evict, keys, sessions, .. } = usage;
         let smallest = Pool::new(bounds.total.map_or(UNLIMITED, |total| total.bytes));
         let [planned, measured, beside_others] = memory_bounds(bounds, usage);
         let disk = bounds.disk.filter(|_| version.has(Rule::DiskCapacities));
-        let evicting = evicting_limit(measured, usage).filter(|_| version.has(Rule::Eviction));
-        let refusing = |bound: Option<Bound>, resource: fn(NodeId) -> Resource| {
-            bound.map(|Bound { bytes, node }| KeysLimit { bytes, resource: resource(node), evicts: false })
+
+        // A capacity far below the data is a mistake, such as a small node that joins. One far below that of
+        // the whole disk comes from other programs. Neither may cost the keys.
+        let evicts = |bound: Option<Bound>, needed: usize| {
+            can_evict && bound.is_some_and(|bound| needed - needed / 5 <= bound.bytes)
         };
+        let limit = |bound: Option<Bound>, resource: fn(NodeId) -> Resource, evicts: bool| {
+            bound.map(|Bound { bytes, node }| KeysLimit { bytes, resource: resource(node), evicts })
+        };
+        let own_use = if sessions > keys { Resource::Sessions } else { Resource::Memory };
         let candidates = [
-            evicting,
-            refusing(planned, Resource::Memory),
-            refusing(measured, if sessions > keys { Resource::Sessions } else { Resource::Memory }),
-            refusing(beside_others, Resource::SharedMemory),
-            refusing(disk, Resource::Disk),
+            maxmemory.map(|bytes| KeysLimit { bytes, resource: Resource::Maxmemory, evicts: can_evict }),
+            limit(planned, Resource::Memory, false),
+            limit(measured, own_use, evicts(measured, keys)),
+            limit(beside_others, Resource::SharedMemory, false),
+            limit(disk, Resource::Disk, evicts(disk, keys.max(usage.own_disk))),
         ];
         let lowest = candidates.into_iter().flatten().min_by_key(|limit| limit.bytes);
         let lowest = lowest.filter(|_| version.has(Rule::Eviction));
@@ -148,7 +156,7 @@ impl Limits {
             may_wake: fullness == Some(Fullness::Full)
                 && !(is_over(planned) || is_over(disk))
                 && keys <= maxmemory.unwrap_or(UNLIMITED).min(usage.full_at.unwrap_or(keys) + WAKING_BYTES),
-            eviction: evicting.filter(|limit| limit.evicts).map(|limit| limit.bytes),
+            eviction: maxmemory.filter(|_| can_evict && lowest.is_some()),
             memory_capacity,
             padding: memory_capacity.filter(|_| lowest.is_some()).map(|bound| left(bound).min(padding_max)),
             disk_bytes: disk.map(left),
@@ -157,6 +165,11 @@ impl Limits {
             entry_growth,
             replication: ReplicationLimits::new(spare, usage.own_spare.unwrap_or(UNLIMITED), on_full_node),
         }
+    }
+
+    /// See [`KeysLimit::evicts`].
+    pub(crate) fn evicts(&self) -> bool {
+        self.keys.is_some_and(|limit| limit.evicts)
     }
 }
 
@@ -220,16 +233,6 @@ fn padding_beside_copies(smallest: &Pool, spare: usize, usage: Usage) -> usize {
 /// What cluster version 7 allows the keys. An upgrade keeps it, even if only one copy of a string fits.
 fn earlier_capacity(pool: &Pool, usage: Usage) -> usize {
     to_usize(Budget::new(pool.total() as u64).keys_max()).max(usage.maxmemory.unwrap_or(0))
-}
-
-/// `maxmemory`, or what the memory of the nodes themselves leaves of it.
-fn evicting_limit(measured: Option<Bound>, usage: Usage) -> Option<KeysLimit> {
-    let maxmemory = usage.maxmemory?;
-    // A capacity far below the data is a mistake, such as a small node that joins. It must not cost the keys.
-    let lower = measured.filter(|it| it.bytes < maxmemory && usage.keys <= it.bytes + it.bytes / 4);
-    let (bytes, resource) =
-        lower.map_or((maxmemory, Resource::Maxmemory), |it| (it.bytes, Resource::Memory(it.node)));
-    Some(KeysLimit { bytes, resource, evicts: usage.can_evict })
 }
 
 fn is_near(limit: KeysLimit, keys: usize) -> bool {

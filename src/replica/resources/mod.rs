@@ -31,7 +31,7 @@ pub use reports::{MemoryReport, NodeReport};
 
 use self::execution::Copies;
 use self::headroom::RoomCheck;
-use self::limits::{Limits, Usage, WAKING_BYTES};
+use self::limits::{Limits, MARGIN_BYTES_MIN, Usage, WAKING_BYTES};
 use self::queue::WriteQueue;
 use self::reports::Bounds;
 use self::write_window::WriteWindow;
@@ -81,6 +81,8 @@ struct OwnMemory {
 pub(crate) struct Resources {
     bounds: Bounds,
     own: Option<OwnMemory>,
+    /// See [`Usage::own_disk`].
+    own_disk: usize,
     copies: Copies,
     room_check: RoomCheck,
     /// The memory limit in the configuration of this node. It applies until CONFIG SET changes it.
@@ -101,6 +103,7 @@ impl Resources {
         Resources {
             bounds: Bounds::default(),
             own: None,
+            own_disk: 0,
             copies: Copies::default(),
             room_check: RoomCheck::default(),
             configured: MemoryLimit::default(),
@@ -117,10 +120,21 @@ impl Resources {
         self.own.map_or(Pressure::None, |own| own.pressure)
     }
 
-    /// The size above which keys are evicted, in bytes.
-    pub(crate) fn eviction_limit(&self) -> Option<usize> {
-        self.limits.eviction
+    /// By how many bytes keys of this size exceed `maxmemory`, if some can be evicted.
+    pub(crate) fn excess_bytes(&self, keys: usize) -> usize {
+        self.limits.eviction.map_or(0, |limit| keys.saturating_sub(limit))
     }
+
+    /// How many bytes of keys to evict: that excess, or what makes room for the writes above a lower limit.
+    pub(crate) fn due_bytes(&self, keys: usize) -> usize {
+        let for_writes = if self.limits.evicts() { self.window.due_bytes() } else { 0 };
+        for_writes.max(self.excess_bytes(keys))
+    }
+}
+
+/// Sets how many bytes of keys the disk of this node would hold without the files of other programs.
+pub fn set_own_disk(replica: &mut Replica, capacity: usize) {
+    replica.resources.own_disk = capacity;
 }
 
 /// Lets the accounts of a store hold its present sizes.
@@ -245,6 +259,7 @@ impl Replica {
             history: self.store.etcd_history_bytes(),
             full_at: self.resources.full_at,
             own_spare: self.resources.own.map(|own| own.spare),
+            own_disk: self.resources.own_disk,
         };
         let limits = Limits::of(&self.resources.bounds, usage);
         self.resources.full_at = limits.fullness.map(|_| usage.full_at.unwrap_or(keys));
@@ -282,12 +297,18 @@ impl Replica {
     }
 
     /// The room for the log entry with these commands of a request. `None` if it needs none.
-    pub(crate) fn room_for(&self, batch: &Batch, request: &Request) -> Option<Room> {
+    pub(crate) fn room_for(&self, batch: &Batch, request: &Request, growth: Growth) -> Option<Room> {
         // Only an entry with a room shortens the history.
         let needs_room = batch.needs_room() || self.resources.drops_history;
         let needs_room = needs_room && self.version().has(Rule::EntryRooms);
         let wakes = admission::passes_to_wake(batch, &self.store, &self.resources.limits);
-        let growth_min = if wakes { WAKING_BYTES } else { 0 };
+        // A cache that is above its capacity shrinks only by writes. They make room for keys, not for tokens.
+        let evicts = self.resources.limits.evicts() && growth != Growth::default() && !request.has_token();
+        let growth_min = match (evicts, wakes) {
+            (true, _) => batch.size() + MARGIN_BYTES_MIN,
+            (false, true) => WAKING_BYTES,
+            (false, false) => 0,
+        };
         let mut room =
             needs_room.then(|| self.room(batch.size(), growth_min)).filter(|room| room.is_limited())?;
         // A request with an id is never divided, and other shards wait for one that changes users.

@@ -140,12 +140,28 @@ fn a_silent_voter_stops_no_write_and_limits_entries_only_by_its_size() {
 }
 
 #[test]
-fn measured_memory_lowers_maxmemory_but_a_small_node_does_not_empty_the_cache() {
-    let with = |third, usage| summary(limits(&[plain(), plain(), third], usage));
-    assert_eq!(with(plain(), cache(200, 200)), (200, Resource::Maxmemory, Some(200)));
-    assert_eq!(with(node(256, 70, 0), cache(170, 170)), (159, Resource::Memory(NodeId(3)), Some(159)));
-    assert_eq!(with(node(64, 4, 0), cache(170, 170)), (51, Resource::Memory(NodeId(3)), Some(170)));
-    assert_eq!(with(node(256, 70, 0), keys(170)), (159, Resource::Memory(NodeId(3)), None));
+fn writes_evict_above_the_measured_memory_but_a_small_node_does_not_empty_the_cache() {
+    let with = |third, usage| {
+        let found = limits(&[plain(), plain(), third], usage);
+        (summary(found), found.evicts())
+    };
+    let third = Resource::Memory(NodeId(3));
+    assert_eq!(with(plain(), cache(200, 200)), ((200, Resource::Maxmemory, Some(200)), true));
+    assert_eq!(with(node(256, 70, 0), cache(170, 170)), ((159, third, Some(170)), true));
+    assert_eq!(with(node(64, 4, 0), cache(170, 170)), ((51, third, Some(170)), false));
+    assert_eq!(with(node(256, 70, 0), keys(170)), ((159, third, None), false));
+}
+
+#[test]
+fn writes_evict_for_small_disks_but_not_for_other_programs_or_far_too_much_data() {
+    let evicts = |size, own_disk: usize| {
+        let nodes = [NodeReport { disk: Some(80 * MIB), ..plain() }; 3];
+        limits(&nodes, Usage { own_disk: own_disk * MIB, ..cache(size, 170) }).evicts()
+    };
+    assert_eq!(
+        [evicts(81, 80), evicts(100, 100), evicts(101, 80), evicts(81, 101)],
+        [true, true, false, false]
+    );
 }
 
 #[test]

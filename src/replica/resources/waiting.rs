@@ -45,7 +45,7 @@ impl Replica {
             WaitReason::Growth if !window.is_active() => false,
             // No memory becomes free by itself, so the consumers of a queue only wait for each other.
             WaitReason::Growth if resources.limits.fullness.is_some() => window.is_filled(),
-            WaitReason::Growth => resources.awaits_disk || !window.has_room(self.store.databases().memory()),
+            WaitReason::Growth => resources.awaits_disk || !window.has_room(),
             WaitReason::Job => self.large.has_write(),
         }
     }

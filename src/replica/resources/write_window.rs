@@ -1,11 +1,8 @@
 //! Flow control for writes under a memory limit: how many of them may be in the log before they are executed.
 //!
-//! The writes in the log that are not executed yet may need a *window* of 5 % of the limit, by estimate. No
-//! further write is appended while they need more, or while they would raise the memory above the *ceiling*,
-//! which is one window above the limit. Eviction then lowers the memory, and writes continue.
-//!
-//! If the memory is far above a new limit, writes must not wait until all of the excess is evicted. So the
-//! ceiling begins at the present memory, and falls by half of the memory that is freed.
+//! Above the limit, writes must make room: two freed bytes pay for each byte that they add. What is unpaid,
+//! and what the writes in the log will need by estimate, must fit into a *window* of 5 % of the limit. So
+//! writes wait for their own eviction, but not until the memory has fallen to a much lower limit.
 
 use std::collections::VecDeque;
 
@@ -41,8 +38,10 @@ pub(crate) struct WriteWindow {
     limit: usize,
     /// The size of the window, in bytes.
     size: usize,
-    /// The ceiling, if it is above its usual value.
-    raised_ceiling: usize,
+    /// The bytes that this leader's writes have added above the limit, less half of those freed since.
+    unpaid: usize,
+    /// How much must be unpaid before the next eviction, because its keys are large, in bytes.
+    awaited: usize,
     appended: VecDeque<AppendedWrite>,
     /// The sum of the estimates in `appended`.
     total: Growth,
@@ -56,7 +55,8 @@ impl Default for WriteWindow {
         WriteWindow {
             limit: 0,
             size: 0,
-            raised_ceiling: 0,
+            unpaid: 0,
+            awaited: 0,
             appended: VecDeque::new(),
             total: Growth::default(),
             unpredictable_bytes: UNPREDICTABLE_BYTES_AT_FIRST,
@@ -71,9 +71,8 @@ impl WriteWindow {
             *self = WriteWindow::default();
             return;
         };
-        if std::mem::replace(&mut self.limit, bytes) != bytes {
-            self.raised_ceiling = memory;
-        }
+        self.limit = bytes;
+        self.unpaid = self.unpaid.min(memory.saturating_sub(bytes));
         let [usual, small] = [WINDOWS_PER_LIMIT, SMALL_WINDOWS_PER_LIMIT].map(|count| bytes.div_ceil(count));
         self.size = match resource {
             Resource::Maxmemory => usual,
@@ -95,10 +94,21 @@ impl WriteWindow {
         growth.bytes.saturating_add(growth.unpredictable.saturating_mul(self.unpredictable_bytes))
     }
 
-    /// Whether another write may be appended while the keys use this memory.
-    pub(super) fn has_room(&self, memory: usize) -> bool {
-        let ceiling = self.limit.saturating_add(self.size).max(self.raised_ceiling);
-        !self.is_filled() && memory.saturating_add(self.bytes(self.total)) < ceiling
+    /// Whether another write may be appended.
+    pub(super) fn has_room(&self) -> bool {
+        self.unpaid.saturating_add(self.bytes(self.total)) < self.size
+    }
+
+    /// How many bytes of keys to choose for the writes so far.
+    pub(super) fn due_bytes(&self) -> usize {
+        if self.unpaid >= self.awaited.min(self.size) { self.unpaid } else { 0 }
+    }
+
+    /// Returns whether the writes so far may evict keys of this size: they have added half as much, or they
+    /// fill the window and would wait for ever. Otherwise nothing is due until then.
+    pub(crate) fn claim(&mut self, bytes: usize) -> bool {
+        self.awaited = if bytes > 2 * self.unpaid { bytes.div_ceil(2) } else { 0 };
+        self.due_bytes() > 0
     }
 
     /// How many of these commands belong into the next log entry, and their estimate. The first one always
@@ -125,15 +135,15 @@ impl WriteWindow {
 
     /// Records that a log entry was executed, with the memory before and after it.
     pub(crate) fn record_applied(&mut self, index: Index, before: usize, after: usize) {
-        let lowered = self.raised_ceiling.saturating_sub(before.saturating_sub(after) / 2);
-        self.raised_ceiling = lowered.min(after.saturating_add(self.size));
+        let added = after.saturating_sub(before);
+        self.unpaid = self.unpaid.saturating_sub(before.saturating_sub(after).div_ceil(2));
         while let Some(AppendedWrite { growth, .. }) =
             self.appended.pop_front_if(|first| first.index <= index)
         {
             self.total.bytes = self.total.bytes.saturating_sub(growth.bytes);
             self.total.unpredictable -= growth.unpredictable;
-            let unexpected = after.saturating_sub(before).saturating_sub(growth.bytes);
-            if let Some(measured) = unexpected.checked_div(growth.unpredictable) {
+            self.unpaid += added;
+            if let Some(measured) = added.saturating_sub(growth.bytes).checked_div(growth.unpredictable) {
                 // The estimate rises at once and falls slowly, because cheap and costly scripts can
                 // alternate.
                 let decayed = self.unpredictable_bytes - self.unpredictable_bytes / 8;
@@ -149,17 +159,24 @@ mod tests {
 
     const LIMIT: usize = 20_000_000;
     const WINDOW: usize = 1_000_000;
+    const KEYS: KeysLimit = KeysLimit { bytes: LIMIT, resource: Resource::Maxmemory, evicts: true };
     const SCRIPT: Growth = Growth { bytes: 0, unpredictable: 1 };
 
     fn window(memory: usize) -> WriteWindow {
         let mut window = WriteWindow::default();
-        window
-            .set_limit(Some(KeysLimit { bytes: LIMIT, resource: Resource::Maxmemory, evicts: true }), memory);
+        window.set_limit(Some(KEYS), memory);
         window
     }
 
     fn bytes(bytes: usize) -> Growth {
         Growth { bytes, unpredictable: 0 }
+    }
+
+    /// Executes a write, or an eviction if the memory falls.
+    fn apply(window: &mut WriteWindow, before: usize, after: usize) {
+        window.record_appended(Index(9), bytes(after.saturating_sub(before)));
+        window.record_applied(Index(9), before, after);
+        window.set_limit(Some(KEYS), after);
     }
 
     #[test]
@@ -168,22 +185,43 @@ mod tests {
         let commands = [bytes(600_000), bytes(400_000), bytes(0), bytes(1)];
         assert_eq!(window.first_part(commands.into_iter()), (3, bytes(WINDOW)));
         assert_eq!(window.first_part([bytes(LIMIT); 2].into_iter()), (1, bytes(LIMIT)));
-        window.record_appended(Index(1), bytes(400_000));
-        assert!(window.has_room(LIMIT + 599_999) && !window.has_room(LIMIT + 600_000));
-        window.record_appended(Index(2), bytes(600_000));
-        assert!(!window.has_room(0));
-        window.record_applied(Index(2), 0, WINDOW);
-        assert!(window.has_room(LIMIT + WINDOW - 1) && !window.has_room(LIMIT + WINDOW));
+        for (memory, has_room) in [(LIMIT + 599_999, true), (LIMIT + 600_000, false)] {
+            let mut window = self::window(0);
+            apply(&mut window, 0, memory);
+            window.record_appended(Index(10), bytes(400_000));
+            assert_eq!(window.has_room(), has_room);
+        }
+        window.record_appended(Index(1), bytes(WINDOW));
+        assert!(!window.has_room());
+        window.record_applied(Index(1), 0, WINDOW);
+        apply(&mut window, WINDOW, LIMIT + WINDOW);
+        assert!(!window.has_room());
+        apply(&mut window, LIMIT + WINDOW, LIMIT + WINDOW - 1);
+        assert!(window.has_room());
     }
 
     #[test]
     fn far_above_a_new_limit_writes_get_half_of_the_freed_memory() {
         let mut window = window(5 * LIMIT);
-        assert!(!window.has_room(5 * LIMIT));
-        window.record_applied(Index(1), 5 * LIMIT, 5 * LIMIT - 1_000);
-        assert!(window.has_room(5 * LIMIT - 501) && !window.has_room(5 * LIMIT - 500));
-        window.record_applied(Index(2), 5 * LIMIT - 1_000, 0);
-        assert!(!window.has_room(LIMIT + WINDOW));
+        apply(&mut window, 5 * LIMIT, 5 * LIMIT + WINDOW + 500);
+        apply(&mut window, 5 * LIMIT + WINDOW + 500, 5 * LIMIT + WINDOW - 500);
+        assert!(!window.has_room());
+        apply(&mut window, 5 * LIMIT + WINDOW - 500, 5 * LIMIT + WINDOW - 502);
+        assert!(window.has_room());
+    }
+
+    #[test]
+    fn a_large_key_is_evicted_when_writes_have_added_half_of_it_or_fill_the_window() {
+        for (key, needed) in [(9_000, 4_500), (5 * WINDOW, WINDOW)] {
+            let mut window = window(2 * LIMIT);
+            window.record_applied(Index(1), LIMIT, 2 * LIMIT);
+            assert_eq!(window.due_bytes(), 0, "that was no write of this leader");
+
+            apply(&mut window, 2 * LIMIT, 2 * LIMIT + needed - 1);
+            assert!(window.due_bytes() > 0 && !window.claim(key) && window.due_bytes() == 0);
+            apply(&mut window, 2 * LIMIT + needed - 1, 2 * LIMIT + needed);
+            assert!(window.due_bytes() == needed && window.claim(key));
+        }
     }
 
     #[test]

@@ -48,12 +48,13 @@ pub(super) fn condition_warning(address: &Address, report: &Report) -> Option<St
 
 /// Why writes that add data get `OOM`, if they do.
 pub(super) fn refusal(report: &Report) -> Option<&'static str> {
-    if disk_limit(report).is_some_and(|limit| report.number("used_memory") > Some(limit)) {
+    // Earlier releases do not say whether they refuse writes.
+    let is_refusing = report.fields.get("writes_refused").map(|cause| !cause.is_empty());
+    let exceeds_disks = disk_limit(report).is_some_and(|limit| report.number("used_memory") > Some(limit));
+    if is_refusing.unwrap_or(true) && exceeds_disks {
         return Some("the data is too large for the disks: writes that add more get OOM");
     }
-    // Earlier releases do not say whether they refuse writes.
-    let is_full =
-        report.fields.get("writes_refused").map_or_else(|| is_out_of_memory(report), |it| !it.is_empty());
+    let is_full = is_refusing.unwrap_or_else(|| is_out_of_memory(report));
     is_full.then_some("the memory is full: writes that need more get OOM")
 }
 

@@ -168,6 +168,8 @@ named! {
     IgnoreMemoryLimit = "ignore-memory-limit",
     /// A leader evicts keys although half of the memory is free.
     EvictTooEarly = "evict-too-early",
+    /// A new leader with a small disk evicts keys below `maxmemory` before any client has written.
+    EvictWithoutWrite = "evict-without-write",
     /// A follower evicts other keys than the leader.
     EvictOtherKeys = "evict-other-keys",
     /// With the policy `allkeys-lru`, followers answer reads, so the leader does not know which keys are
@@ -478,7 +480,7 @@ named! {
     HideLocalReads = "hide-local-reads",
     /// A transaction continues after one of its commands has reached a limit.
     SplitTransactions = "split-transactions",
-    /// The estimated capacity of the disks evicts keys, like a lower `maxmemory`.
+    /// The estimated capacity of the disks evicts keys without a write, like a lower `maxmemory`.
     EvictForDisk = "evict-for-disk",
     /// A node that catches up learns that a skipped entry is committed before it gets `_skip`.
     CommitBeforeSkip = "commit-before-skip",

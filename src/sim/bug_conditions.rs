@@ -57,6 +57,7 @@ impl Bug {
                 &[Isolate]
             }
             IgnorePause | LoseReportsInPause => &[Pause],
+            EvictWithoutWrite => &[TransferLeadership, Crash],
             OmitClusterTime => &[JumpClock, TransferLeadership],
             TrustOldConnections => &[ChangeMembers, ChangeMembers, ChangeMembers, Isolate],
             TakeDownForEmpty | TakeNoLeaderForEmpty | KeepIncarnation | ForgetFirstEntry | KeepLostMember
@@ -171,6 +172,8 @@ impl Settings {
                 self.config.inflight_max = 2;
             }
             ForgetVote | ReuseRequestNumbers => self.disk.sync = Span(200_000),
+            // With small disks, the oracle lets writes evict below `maxmemory`.
+            EvictWithoutWrite => self.disk_bytes = Some(4 << 10),
             LoseEntriesFromDisk => self.config.cached_log_bytes_max = 0,
             IgnoreFullDisk | StayFull => self.options.segment_bytes = 1_024,
             // With slow syncs, several writes are in progress.
@@ -216,6 +219,8 @@ impl Settings {
             | KeepCapacityOfDeadNode
             | OmitClusterTime => (clients.count, clients.gap) = (1, Span(300_000)),
             _ if bug.is_about_etcd() => (clients.count, clients.gap) = (1, Span(300_000)),
+            // A new leader must begin without a write.
+            EvictWithoutWrite => clients.count = 1,
             // Impatient clients try the old and the new leader.
             UnconfirmedRead
             | AnswerScriptsUnconfirmed

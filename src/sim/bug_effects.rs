@@ -94,6 +94,15 @@ impl World {
                 let policy = if node.group.leads() { memory_limit.policy } else { follower_policy };
                 node.group.replica.configure_memory_limit(MemoryLimit { policy, ..memory_limit });
             }
+            Bug::EvictWithoutWrite => {
+                let last = node.group.replica.status().last;
+                if last.term != bug_state.first_of_term.term {
+                    bug_state.first_of_term = last;
+                }
+                let has_written = last != bug_state.first_of_term;
+                let bytes = if has_written { memory_limit.bytes } else { memory_limit.bytes / 2 };
+                node.group.replica.configure_memory_limit(MemoryLimit { bytes, ..memory_limit });
+            }
             // The node never notices that it is cut off.
             Bug::KeepCachesWhenCutOff => node.ports.redis.up_to_date.confirmed = now.monotonic,
             Bug::IgnorePause => node.pause.last_turn = now.monotonic,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_base::time::Instant;
 use quorate_group::ConnectionId;
-use quorate_raft::{LeaseMessage, MessageStamp, NodeId, WriteAck};
+use quorate_raft::{LeaseMessage, MessageStamp, NodeId, Position, WriteAck};
 
 /// The state of the injected bugs for one machine.
 #[derive(Default)]
@@ -23,6 +23,8 @@ pub(super) struct BugState {
     pub(super) altered_scripts_in: u64,
     /// What the node has sent in this turn before it executed commands.
     pub(super) sent_before_commands: Vec<(ConnectionId, Vec<u8>)>,
+    /// For `EvictWithoutWrite`: the first entry that the node has had in the term of its last one.
+    pub(super) first_of_term: Position,
     /// For `ReuseReadIndex`: the first read index.
     pub(super) read_index: Option<i64>,
     /// For `TakeRevocationForRelease`: what each holder would reply.

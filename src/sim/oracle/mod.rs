@@ -162,7 +162,7 @@ const REPLACED: usize = usize::MAX;
 
 impl Oracle {
     pub(super) fn new(settings: &Settings, bug: Option<Bug>) -> Oracle {
-        let Settings { nodes, config, rates, memory_limit, .. } = settings;
+        let Settings { nodes, config, rates, .. } = settings;
         Oracle {
             members: Configurations::new(Membership::of_voters(&config.voters)),
             nodes: (0..*nodes).map(|_| NodeRecord::default()).collect(),
@@ -173,11 +173,7 @@ impl Oracle {
             committed: Vec::new(),
             newest_seen: 0,
             client_states: BTreeMap::new(),
-            model: ReferenceModel::new(
-                *memory_limit,
-                bug,
-                settings.shard.is_some() || settings.clients.has_generated,
-            ),
+            model: ReferenceModel::new(settings, bug),
             elapsed: TimestampCheck::new(rates),
         }
     }

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_commands::{Batch, Invocation, Update};
-use quorate_raft::{Entry, Payload};
+use quorate_raft::{Entry, Payload, Term};
 use quorate_store::{Bytes, ClusterVersion, Database, MemoryLimit, Rule, Store, Value};
 use quorate_wire::resp::errors::UndoneTransaction;
 use quorate_wire::resp::number::format_f64;
@@ -32,6 +32,7 @@ use crate::bug::Bug;
 use crate::command_bugs::apply_with_bug;
 use crate::random_scripts::is_random_call;
 use crate::requests::{add_copy, is_checked, is_cut, is_limit, lacks_room, reached_limit, token_of};
+use crate::settings::Settings;
 
 /// A client request.
 #[derive(Clone, Debug)]
@@ -74,6 +75,11 @@ pub(super) struct ReferenceModel {
     memory_limit: MemoryLimit,
     /// The highest memory usage of all keys together since the last eviction, in bytes.
     memory_peak: usize,
+    /// Whether the disks can be too small for `maxmemory`.
+    has_small_disks: bool,
+    /// Twice what the entries of `credit_term` have added, less what they have evicted, in bytes.
+    eviction_credit: usize,
+    credit_term: Term,
     /// The contents of all published messages.
     messages: Vec<Box<[u8]>>,
     /// The digest after each entry, beginning with that of the empty store.
@@ -107,9 +113,15 @@ pub(super) fn has_key_prefix(entry: &Entry, prefix: &[u8]) -> bool {
 }
 
 impl ReferenceModel {
-    pub(super) fn new(memory_limit: MemoryLimit, bug: Option<Bug>, has_only_store: bool) -> ReferenceModel {
-        let digests = vec![Store::default().digest()];
-        ReferenceModel { memory_limit, bug, has_only_store, digests, ..ReferenceModel::default() }
+    pub(super) fn new(settings: &Settings, bug: Option<Bug>) -> ReferenceModel {
+        ReferenceModel {
+            memory_limit: settings.memory_limit,
+            has_small_disks: settings.disk_bytes.is_some(),
+            bug,
+            has_only_store: settings.shard.is_some() || settings.clients.has_generated,
+            digests: vec![Store::default().digest()],
+            ..ReferenceModel::default()
+        }
     }
 
     /// Begins with the store after the entry at this index.
@@ -205,14 +217,13 @@ impl ReferenceModel {
             // Records messages, but not the keys that change.
             self.store.set_recorded(true, false);
             let steps_before = self.store.interpreter().steps();
+            let memory_before = self.store.databases().memory();
             let values = apply_with_bug(self.bug, &mut self.store, &update);
             self.note_script_usage(index, self.store.interpreter().steps() - steps_before, update.commands);
             for (invocation, value) in update.commands.zip(&values) {
                 note_success(&mut self.successful_commands, &invocation, value);
             }
-            if !self.has_only_store && { update.commands }.any(|it| it.command.name == "_evict") {
-                self.check_eviction(index)?;
-            }
+            self.check_eviction(index, entry.term, &update, memory_before)?;
             if self.has_only_store {
                 self.digests.push(self.store.digest());
                 return self.generated.check_entry(&self.store, &update, &values);
@@ -255,11 +266,24 @@ impl ReferenceModel {
         Ok(())
     }
 
-    /// C16: checks that the memory had exceeded its limit before an entry evicts keys.
-    fn check_eviction(&mut self, index: u64) -> Checked {
+    /// C16: checks that an entry evicts keys only above `maxmemory`, or for writes that its leader has taken.
+    /// Writes that fill the window evict a whole key, so the last eviction may exceed what is left for them.
+    fn check_eviction(&mut self, index: u64, term: Term, update: &Update<'_>, before: usize) -> Checked {
+        if std::mem::replace(&mut self.credit_term, term) != term {
+            self.eviction_credit = 0;
+        }
+        let after = self.store.databases().memory();
+        if self.has_only_store || !{ update.commands }.any(|it| it.command.name == "_evict") {
+            self.eviction_credit += 2 * after.saturating_sub(before);
+            return Ok(());
+        }
+
+        let is_for_write = self.has_small_disks && self.eviction_credit > 0;
+        self.eviction_credit = self.eviction_credit.saturating_sub(before.saturating_sub(after));
         let (peak, limit) = (std::mem::take(&mut self.memory_peak), self.memory_limit.bytes);
-        if peak as u64 <= limit {
-            let what = format!("entry {index} evicts keys, but there were at most {peak} of {limit} bytes");
+        if peak as u64 <= limit && !is_for_write {
+            let what =
+                format!("entry {index} evicts keys for no write, with at most {peak} of {limit} bytes");
             return fail("C16", what);
         }
         Ok(())

@@ -89,7 +89,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
         "C15",
         "Clients that wait are served in the order of their arrival, and each element goes to one of them.",
     ),
-    ("C16", "Keys are only evicted if the memory has exceeded its limit."),
+    ("C16", "Below maxmemory, keys are only evicted for writes, and only if the disks are small."),
     ("C17", "A script changes keys exactly like its commands, or changes nothing if it exceeds a limit."),
     ("C18", "With the policy allkeys-lru, the leader knows the reads of the clients of all nodes."),
     ("C19", "After a long pause, a node begins no request of a client that has closed its connection."),

@@ -124,8 +124,8 @@ def check_two_uses() -> None:
 
 def check_sharded() -> None:
     two = "shards=2 clientsUseClusterMode=true"
-    for values, is_set in (("", False), (two, True), (f"{two} image.tag=own", True),
-                           (f"{two} image.tag=0.5.0", False)):
+    for values, is_set in (("image.tag=0.7.0", False), (f"{two} image.tag=0.7.0", True),
+                           (f"{two} image.tag=0.6.0", False)):
         done = render(values)
         expect(f"'{values}' results in the setting sharded: {done.stderr}",
                (done.returncode, 'data: {sharded: "true"}' in done.stdout), (0, is_set))

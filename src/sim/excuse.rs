@@ -73,7 +73,7 @@ impl Excuse {
             }
             Excuse::DataOfOtherCluster => "A node with the data of another cluster waits until you empty it.",
             Excuse::OlderCopyUnnoticed => {
-                "An older copy of a directory is only noticed through a node that knows better."
+                "An older copy of a directory is only noticed through a voter that knows better."
             }
             Excuse::NoGoodCopy => "Damaged files are repaired while each entry has one good copy",
             Excuse::ScatteredCopies => "A repair waits if no node can join the good copies to one log",

@@ -14,6 +14,7 @@
 use std::fmt::Debug;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 
+use quorate_base::limits::FOLLOWER_INFLIGHT_BYTES_MAX;
 use quorate_storage::wal::LogSizes;
 
 /// Between two snapshots, the log may grow by the room divided by this. As much again is for segments without
@@ -237,7 +238,9 @@ impl DiskPlan {
     pub(crate) fn must_stop_log(&self, memory: u64) -> bool {
         let room = self.space.room();
         let left = self.planned_room().saturating_sub(self.space.used + self.snapshot_bytes(memory));
-        self.failure.is_some() && left.min(self.space.free) < 2 * room / MARGIN_DIVISOR + pending_bytes(room)
+        // A follower still writes the entries that it has received.
+        let margin = 2 * room / MARGIN_DIVISOR + pending_bytes(room) + FOLLOWER_INFLIGHT_BYTES_MAX as u64;
+        self.failure.is_some() && self.is_known() && left.min(self.space.free) < margin
     }
 
     /// Whether the disk needs a snapshot, after the log has grown by `growth` bytes since the last attempt.
@@ -421,13 +424,13 @@ mod tests {
 
     #[test]
     fn after_a_failed_snapshot_the_log_leaves_the_room_for_the_next_one() {
-        // Another program has taken 500 MB, so the margin is 102 MB.
+        // Another program has taken 500 MB, so the margin is 106 MB.
         for (data, log, failure, must_stop) in [
-            (600, 297, Some(0), false),
-            (600, 298, Some(0), true),
-            (600, 298, None, false),
-            (400, 597, Some(0), false),
-            (400, 598, Some(0), true),
+            (600, 293, Some(0), false),
+            (600, 294, Some(0), true),
+            (600, 294, None, false),
+            (400, 593, Some(0), false),
+            (400, 594, Some(0), true),
         ] {
             let mut plan = DiskPlan { failure, ..plan(1_000, data, data) };
             plan.last.room = 1_600 * MB;

@@ -190,6 +190,15 @@ impl Group {
         self.replica.membership().has_quorum(|node| !self.has_full_disk(node))
     }
 
+    /// Whether this follower drops entries, because they would take the room of a snapshot. It does so only
+    /// if the others can commit without it, or have done so up to `commit`. So deletions still pass.
+    fn has_no_room_for_entries(&self, commit: Index) -> bool {
+        let is_stopped = self.snapshots.disk.is_log_stopped;
+        let status = || self.replica.status();
+        is_stopped && (self.has_majority_with_space() || commit > status().last.index)
+            || self.snapshots.holds_log && commit > status().durable
+    }
+
     fn is_other_disk_full(&self) -> bool {
         self.records.with_full_disk().any(|node| self.replica.membership().get(node).is_some())
     }
@@ -257,10 +266,7 @@ impl Group {
         if is_full && matches!(envelope.message, Message::Append { .. }) && self.is_serving(from) {
             return;
         }
-        // A stopped log takes entries only while the leader needs it to commit deletions.
-        if self.snapshots.disk.is_log_stopped
-            && let Message::Append { commit, .. } = envelope.message
-            && (self.has_majority_with_space() || commit > self.replica.status().last.index)
+        if matches!(envelope.message, Message::Append { commit, .. } if self.has_no_room_for_entries(commit))
         {
             return;
         }

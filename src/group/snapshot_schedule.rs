@@ -65,7 +65,7 @@ pub struct SnapshotSchedule {
     /// The size of the blocks of the present snapshot so far, in bytes.
     block_bytes: u64,
     /// Whether log writes must wait for the present snapshot.
-    holds_log: bool,
+    pub(crate) holds_log: bool,
     /// The log writes that wait, oldest first. To the consensus core, this is like a slow disk.
     held_writes: VecDeque<LogWrite>,
     /// The least number of steps of scripts between two snapshots. Only the simulator changes it.

@@ -9,8 +9,9 @@ from developer.command_options import EXIT_PASSED, BuildFailed, UsageError
 from .variants import BY_NAME, OTHER_BUILD
 
 NONE = "none"
+RELEASE_0_4_0 = "4b2a43a5dc0631c8dd224e8327ec1eb0e4619640"
 RELEASES = {"last-release": last_release.COMMIT,
-            **{commit[:8]: commit for commit in last_release.RELEASES}}
+            **{commit[:8]: commit for commit in (*last_release.RELEASES, RELEASE_0_4_0)}}
 # The profiles of Cargo.toml with which a release can be built.
 PROFILES = ("release", "cluster", "quick")
 UNKNOWN_PROFILE = f"the folder in {build.FOLDER_VARIABLE} is not named {' or '.join(PROFILES)}"

@@ -95,6 +95,8 @@ impl Changes<'_> {
         if inquiry.directory.is_some_and(|directory| directory.first_entry > removed_at) {
             let change = Change::AddVoter { id: node, note: (&*inquiry.address).into(), replaces: None };
             self.replaced.take_if(|replaced| *replaced == node);
+            // The node calls no member before it has the log, and the settings may have an earlier address.
+            self.peers.record_announced_address(node, &inquiry.address);
             // Another directory with this id may have asked earlier, and could take the entry for its own.
             let added_by = self.replica.status().last.index.next();
             roster.name_new_member(

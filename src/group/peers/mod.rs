@@ -201,6 +201,11 @@ impl Peers {
         self.addresses.announced(id).filter(|_| self.incoming.is_connected(id)).map(Address::to_string)
     }
 
+    /// Records the address that a node has named as its own, without a connection.
+    pub(crate) fn record_announced_address(&mut self, id: NodeId, address: &str) {
+        self.addresses.record(id, address);
+    }
+
     /// The other nodes in the setting `peers`.
     pub fn listed(&self) -> impl Iterator<Item = NodeId> {
         self.addresses.listed().filter(|id| *id != self.id)

@@ -216,6 +216,18 @@ fn clones_with_other_peers_do_not_call_the_original() {
 }
 
 #[test]
+fn a_node_that_is_replaced_at_another_address_joins_despite_outdated_peers() {
+    let mut nodes = cluster();
+    await_lists(&nodes);
+    lose_disk(&mut nodes, 3);
+
+    let folder = nodes.folder.display().to_string();
+    nodes = nodes.with_peer_addresses(move |id| format!("unix:{folder}/p{}", if id == 3 { 13 } else { id }));
+    nodes.start(3, &[]);
+    await_voters(&mut nodes, &[1, 2, 3]);
+}
+
+#[test]
 fn a_node_that_release_0_6_0_has_stopped_as_an_older_copy_stays_superseded_until_that_is_undone() {
     let mut nodes = reachable(1).started();
     write(&nodes, 1, "old");

@@ -76,9 +76,9 @@ impl LogConflicts {
 
         (is_new && self.has_other_history(replica)).then(|| {
             Notice::NotAdded(format!(
-                "node {} leads without entries that this node has committed. This node keeps its data, and \
-                 serves none of it. Empty its directory to continue with the leader's data; to keep these \
-                 entries, see 'Two clusters run' in docs/operations.md",
+                "node {} leads without entries that this node has committed. This node serves none of \
+                 its data. Both sides may have confirmed writes: before you empty the directories \
+                 of one, see 'Two clusters run' in docs/operations.md",
                 sender.0
             ))
         })

@@ -54,7 +54,9 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
             node_list(foreign)
         ));
     }
-    warnings.extend(reports(rows).filter_map(describe_voters_ahead));
+    if best_report(rows).is_none() {
+        warnings.extend(reports(rows).filter_map(describe_voters_ahead));
+    }
     for (address, report) in rows {
         let cause = match report {
             Ok(report) if report.text("older_copy") == "1" => "as a copy of data that other nodes have",

@@ -61,7 +61,7 @@ fn a_node_with_a_longer_log_of_another_history_serves_none_of_it() {
         });
         assert!(reply.as_ref().is_some_and(is_refusal), "{words:?}: {reply:?}");
     }
-    nodes.await_log(3, "keeps its data, and serves none of it");
+    nodes.await_log(3, "serves none of its data");
     assert_eq!(nodes.client(1).run(&["GET", "k"]), Reply::bulk("present"));
 
     lose_disk(&mut nodes, 3);

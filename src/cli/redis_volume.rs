@@ -185,7 +185,7 @@ fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) 
         let is_current = |set: &DataSet| is_saved && volume.owns(&set.start).unwrap_or(false);
         for DataSet { whole, .. } in unchanged.iter().filter(|set| !is_current(set)) {
             let (path, data) = (whole.display(), data.display());
-            warn!("{path} is not loaded, because it is no restore. To load it, move {data} away");
+            warn!("{path} may lack writes, and is not loaded. To go back to it, move {data} away");
         }
         return Ok(());
     };

@@ -35,7 +35,7 @@ impl World {
             ForgetFirstEntry if self.lifecycle.empty.is_empty() => self.lose_disk(self.machines.len() - 1)?,
             ForgetFirstEntry => {}
             IgnoreCommitReports => self.roll_back_beside_lagging_node(leader)?,
-            UnconfirmedReadIndex => self.cut_off(&[leader, follower]),
+            UnconfirmedReadIndex => self.depose_unnoticed(leader, follower),
             UnconfirmedRead | AnswerScriptsUnconfirmed | ClockStopsInPause | UseTimeBeforePause => {
                 self.cut_off(&[leader]);
                 self.pause(leader);
@@ -95,6 +95,15 @@ impl World {
         for other in (0..self.machines.len()).filter(|other| !nodes.contains(other)) {
             self.network.cut.extend(nodes.iter().flat_map(|at| [(*at, other), (other, *at)]));
         }
+    }
+
+    /// Makes the other nodes elect a leader at once (R28), while this one still leads its follower.
+    fn depose_unnoticed(&mut self, leader: usize, follower: usize) {
+        let others = Vec::from_iter((0..self.machines.len()).filter(|at| ![leader, follower].contains(at)));
+        let until = self.now + ELECTION_TIMEOUT.times(2);
+
+        self.refuse_until(leader, &others, until);
+        self.refuse_until(follower, &others, until);
     }
 
     /// Delays messages until after an election.

@@ -1,6 +1,6 @@
 //! Faults that look like a failed leader, and the check that they cause no election (L10).
 
-use quorate_base::time::Span;
+use quorate_base::time::{Instant, Span};
 use quorate_group::peers::PeerMessage;
 use quorate_raft::{Envelope, Message, NodeId};
 
@@ -50,7 +50,12 @@ impl World {
         }
         self.sometimes.single_links_broken += u64::from(self.must_keep_leader);
         let until = self.now + up_to(&mut self.prng, ELECTION_TIMEOUT.times(3));
-        for other in others {
+        self.refuse_until(at, &others, until);
+    }
+
+    /// Resets the connections between a node and these others, and refuses new ones for a while.
+    pub(super) fn refuse_until(&mut self, at: usize, others: &[usize], until: Instant) {
+        for &other in others {
             self.network.refused.extend([((at, other), until), ((other, at), until)]);
         }
         let wires = self.network.wires.keys().copied();

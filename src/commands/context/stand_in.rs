@@ -1,6 +1,7 @@
 //! The state of a node that runs as `redis-server`. Commands request the RDB file, and the server writes it.
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
 use quorate_base::time::WallClock;
 
@@ -29,6 +30,8 @@ pub struct StandIn {
     pub changes: Cell<u64>,
     /// Whether the stop has the option SAVE or NOSAVE; `None` without either.
     pub saves_at_stop: Cell<Option<bool>>,
+    /// Unused. Programs that were written for release 0.6.0 can reach it.
+    pub transfers: Arc<()>,
 }
 
 impl StandIn {

@@ -152,11 +152,11 @@ fn create_node(matches: &ArgMatches, id: NodeId, restoring: &Filling) -> Result<
     shards::check_is_one_shard(&source)?;
     let live: Option<Address> = value(matches, "rejoin");
     let access = live.as_ref().map(|address| AccessOptions::of(matches).read([address])).transpose()?;
-    let loaded = load(&source, &restoring.download_path(), matches);
+    let replaces = replaced_addresses(matches, "restore")?;
+    let loaded = load(&source, &restoring.download_path(), &replaces, matches);
     show_progress("");
     let Loaded { mut state, summary, is_complete, needs_long_revisions } = loaded?;
 
-    let replaces = replaced_addresses(matches, "restore")?;
     let origin = if replaces.is_empty() && live.is_none() { Origin::Restore } else { Origin::Declaration };
     state.origin = Some(origin);
     // These options have their own texts.
@@ -191,10 +191,9 @@ fn finish(restoring: Filling, data: &Path, created: Created, advice: &str) -> Re
 }
 
 /// Finds out what kind of file this is, and loads it into memory. `copy` is for a temporary file.
-fn load(source: &Place, copy: &Path, matches: &ArgMatches) -> Result<Loaded, Failure> {
-    let replaces = replaced_addresses(matches, "restore")?;
+fn load(source: &Place, copy: &Path, replaces: &[String], matches: &ArgMatches) -> Result<Loaded, Failure> {
     // An unattended restore must not stop a cluster whose nodes or disks were only away.
-    let replaces = (!replaces.is_empty() || !matches.get_flag("if-empty")).then_some(replaces);
+    let replaces = (!replaces.is_empty() || !matches.get_flag("if-empty")).then(|| replaces.to_vec());
     if let Some(state) = archive::load(source, matches, "restore")? {
         let point = state.describe();
         let loaded = Loaded::of_cluster(&state.cluster, state.last, state.store, replaces);

@@ -248,8 +248,8 @@ impl Group {
         if self.is_superseded() {
             return;
         }
-        // A leader that its log does not know may lead a cluster with another history (R41). Otherwise this
-        // node soon steps down, because its followers have left.
+        // A leader ignores other leaders that are not members: their logs may have another history (R41). If
+        // such a leader is legitimate, this node loses its majority, and steps down anyway.
         let is_from_leader = matches!(
             envelope.message,
             Message::Append { .. } | Message::Heartbeat { .. } | Message::Snapshot { .. }

@@ -166,6 +166,6 @@ pub struct CommitReport {
     /// The members at that entry. Empty if the sender is superseded.
     #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub(crate) members: Vec<NodeId>,
-    /// Whether the sender votes among them.
+    /// Whether the sender votes among them. Only release 0.6.0 reads this.
     pub(crate) is_voter: bool,
 }

@@ -291,7 +291,7 @@ impl Configuration {
             let is_of_etcd = has_authentication || Roles(&cluster.users).is_or_has_role(name);
             self.users.get(name).is_some()
                 || is_of_etcd && !known_parts.contains(&parts::part_of(state))
-                // Otherwise nobody could disable the authentication.
+                // Keep `root`, because `etcdctl auth disable` requires that user.
                 || name == ROOT && self.keeps_authentication(cluster, record)
         };
         let removed = cluster.users.iter().filter(|(name, user)| !stays(name, user));

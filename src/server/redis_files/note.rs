@@ -1,4 +1,4 @@
-//! The note describes the files of Redis as the node has seen them last, whoever has written them.
+//! The note records the last known state of the Redis files, including those that other programs wrote.
 //!
 //! It lies beside them, so it stays true if the data directory is put back from a copy. Its name ends with a
 //! number that changes with each renewal, and so does that of the [`NAMES`] in the data directory. A copy

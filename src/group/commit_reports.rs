@@ -9,7 +9,7 @@
 
 use quorate_base::identity::Incarnation;
 use quorate_base::time::Instant;
-use quorate_raft::{Member, NodeId, Position};
+use quorate_raft::{Envelope, Index, Member, Message, NodeId, Position};
 use quorate_store::Rule;
 
 use crate::peers::{PeerMessage, Peers};
@@ -112,6 +112,20 @@ impl Group {
                 peers.notices.push(Notice::ContinuedOlderCopy { member });
             }
         }
+    }
+
+    /// For an append: a committed entry of this node in whose place the sender has reported another one.
+    ///
+    /// The consensus core would acknowledge an append that precedes its log in memory, because it assumes
+    /// that every leader has all committed entries (R4).
+    #[inline]
+    pub(crate) fn contradicted_entry(&self, envelope: &Envelope) -> Option<Index> {
+        let reported = self.open_reports.get(&envelope.from)?.report.commit;
+        let own = self.replica.commit_position();
+
+        // Terms never decrease in a log.
+        let is_conflict = reported.index <= own.index && reported.term > own.term;
+        (is_conflict && matches!(envelope.message, Message::Append { .. })).then_some(reported.index)
     }
 
     /// The voters whose reports keep this node, which has no leader, from becoming one.

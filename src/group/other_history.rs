@@ -5,62 +5,26 @@
 //! all requests.
 //!
 //! Until the leader's first append shows the conflict, the term protects the clients: an index from the
-//! leader counts as applied only if the last applied entry has the leader's term.
+//! leader counts as applied only if the last applied entry has the leader's term. A leader whose log is
+//! behind the newest copy gets a later term for that (R41).
 //!
-//! Known limitation: if both histories have had an election for the same term, their positions can be equal.
-//! Then only the digests tell them apart (R32).
+//! Known limitation: if both histories have had an election for the same term, and the leader's log has
+//! become the longer one, only the digests tell them apart (R32).
 
-use std::collections::BTreeMap;
-
-use quorate_raft::{InvalidMessage, Message, NodeId, Position};
+use quorate_raft::{InvalidMessage, NodeId, Position};
 use quorate_replica::Replica;
 
 use crate::Notice;
-use crate::peers::PeerMessage;
-
-/// The reply to all requests of such a node.
-pub(crate) const OTHER_HISTORY: &str =
-    "CLUSTERDOWN nothing was done: the data of this node contradicts that of the leader; use another one";
 
 /// What contradicts the committed entries of this node.
 #[derive(Debug, Default)]
 pub(crate) struct LogConflicts {
-    /// The commit that each node has reported on its latest connection (R41).
-    reports: BTreeMap<NodeId, Position>,
     /// The last node whose append was rejected, and the last applied entry at that time. Only a leader with
     /// the same history can bring further ones.
     rejected: Option<(NodeId, Position)>,
 }
 
 impl LogConflicts {
-    /// Records reported commits. Refuses the appends of a node whose commit contradicts those of `replica`.
-    ///
-    /// The consensus core would acknowledge an append that precedes its log in memory, because it assumes
-    /// that every leader has all committed entries (R4).
-    #[inline]
-    pub(crate) fn check(
-        &mut self,
-        from: NodeId,
-        message: &PeerMessage,
-        replica: &Replica,
-    ) -> Result<(), InvalidMessage> {
-        match message {
-            PeerMessage::Committed(report) => {
-                self.reports.insert(from, report.commit);
-                Ok(())
-            }
-            PeerMessage::Raft(envelope, _) if matches!(envelope.message, Message::Append { .. }) => {
-                let Some(reported) = self.reports.get(&from) else { return Ok(()) };
-
-                // Terms never decrease in a log.
-                let own = replica.commit_position();
-                let is_conflict = reported.index <= own.index && reported.term > own.term;
-                if is_conflict { Err(InvalidMessage::ReplacesCommitted(reported.index)) } else { Ok(()) }
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Records a conflict among the invalid messages of a turn. Returns the choices for the operator, if the
     /// conflict is new.
     pub(crate) fn record(

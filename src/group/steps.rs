@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use quorate_base::identity::Incarnation;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Member;
-use quorate_raft::{Index, Membership, NodeId, Status};
+use quorate_raft::{Index, InvalidMessage, Membership, NodeId, Status};
 use quorate_store::{ClusterVersion, Defragmentation, NodeVersions, Store, Value};
 
 use crate::auto_membership::AutoMembership;
@@ -101,11 +101,10 @@ impl Group {
         own: Incarnation,
     ) -> Option<PeerMessage> {
         self.silence.record_message(now.monotonic, from);
-        if let Err(reason) = self.log_conflicts.check(from, &message, &self.replica) {
-            self.output.invalid.push((from, reason));
-            return None;
-        }
         match message {
+            PeerMessage::Raft(envelope, _) if let Some(index) = self.contradicted_entry(&envelope) => {
+                self.output.invalid.push((from, InvalidMessage::ReplacesCommitted(index)));
+            }
             PeerMessage::Raft(envelope, clocks) => self.receive_raft(now, from, envelope, clocks),
             PeerMessage::Progress(progress) => self.replica.receive_progress(from, progress),
             PeerMessage::Lease(message, time) => self.replica.receive_lease_message(from, message, time),

@@ -8,7 +8,6 @@ use quorate_store::{BlockedId, Value};
 use quorate_wire::resp::errors::EMPTY_SHARD;
 
 use crate::auto_membership::changes;
-use crate::other_history::OTHER_HISTORY;
 use crate::peers::Peers;
 use crate::pending::{DISK_FULL, UNCERTAIN};
 use crate::request::check_administration;
@@ -138,8 +137,6 @@ impl Group {
     fn refusal(&self, batch: &ClientBatch, peers: &Peers) -> Option<&'static str> {
         if let Some(obstacle) = self.obstacle(Duty::Serve, peers) {
             Some(obstacle.error())
-        } else if self.log_conflicts.has_other_history(&self.replica) {
-            Some(OTHER_HISTORY)
         } else if self.lacks_keys_for(&batch.request.batch) && self.has_current_store(peers) {
             Some(EMPTY_SHARD)
         } else {

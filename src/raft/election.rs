@@ -35,7 +35,7 @@ pub(super) struct Campaign {
     resend_at: Instant,
     /// The time between the next two repetitions. It doubles each time.
     resend_interval: Span,
-    /// Whether the leader requested this election (R14).
+    /// Whether the leader requested this election (R14, R41).
     is_transfer: bool,
     /// When to start another pre-vote if this campaign has not won.
     pub(super) deadline: Instant,
@@ -102,12 +102,31 @@ impl Raft {
         self.advance_if_won(now);
     }
 
+    /// On a leader whose log lacks an entry that was committed in `term`: asks for another term (R41).
+    ///
+    /// Usually it was deposed, and loses the pre-vote. If a majority still follows it, the entry belongs to a
+    /// history that a rollback has abandoned. The later term keeps that log from replacing this one.
+    pub(super) fn seek_reelection(&mut self, now: Instant, term: Term) {
+        assert!(self.is_leader());
+        if term > self.hard_state.term {
+            self.enter_term(now, term);
+        } else {
+            self.become_follower(now, None);
+        }
+
+        if self.memberships.voters().contains(self.config.id) {
+            self.role = Role::PreCandidate(self.new_campaign(now, self.commit, true));
+            self.request_votes(now);
+            self.advance_if_won(now);
+        }
+    }
+
     /// Whether this node may start an election: it is a voter in the latest membership, or was removed by an
     /// entry that is not committed. If other voters lack that entry, this node may be the only one that can
     /// win (thesis 4.2.2).
     pub(super) fn can_campaign(&self) -> bool {
         let me = self.config.id;
-        if !self.eligibility.may_lead(self.log.last()) {
+        if !self.eligibility.may_lead(self.log.last(), false) {
             return false;
         }
         // A node that joined later may read old memberships in the log. If one contains this node's id as an
@@ -125,6 +144,7 @@ impl Raft {
     pub(super) fn become_candidate(&mut self, now: Instant, commit: Index, is_transfer: bool) {
         self.hard_state.term = self.hard_state.term.next();
         self.hard_state.vote = Some(self.config.id);
+        self.eligibility.record_vote();
         // Cancel the reply to a snapshot chunk: its stamp is from an earlier term (R9).
         self.chunk_reply_to = None;
         let campaign = self.new_campaign(now, commit, is_transfer);
@@ -190,11 +210,13 @@ impl Raft {
     pub(super) fn advance_if_won(&mut self, now: Instant) {
         match &self.role {
             // The campaign began before this node learned that it has lost data (R18, R41).
-            Role::PreCandidate(_) | Role::Candidate(_) if !self.eligibility.may_lead(self.log.last()) => {
+            Role::PreCandidate(campaign) | Role::Candidate(campaign)
+                if !self.eligibility.may_lead(self.log.last(), campaign.is_transfer) =>
+            {
                 self.become_follower(now, None);
             }
             Role::PreCandidate(campaign) if campaign.is_won(self.memberships.voters()) => {
-                self.become_candidate(now, campaign.commit, false);
+                self.become_candidate(now, campaign.commit, campaign.is_transfer);
             }
             Role::Candidate(campaign)
                 if campaign.is_won(self.memberships.voters()) && self.is_vote_stored() =>
@@ -229,10 +251,12 @@ impl Raft {
         last: Position,
         campaign: u64,
     ) {
+        let is_from_leader = self.leader() == Some(from);
         // The election would be in the term after `term`, so an equal term is sufficient.
-        let is_up_to_date =
-            term >= self.hard_state.term && self.eligibility.may_vote_for(self.log.last(), last);
-        let granted = is_up_to_date && !self.has_recent_leader(now);
+        let is_up_to_date = term >= self.hard_state.term
+            && self.eligibility.may_vote_for(self.log.last(), last, is_from_leader);
+        let granted = is_up_to_date && (is_from_leader || !self.has_recent_leader(now));
+
         self.send_reply(from, Message::PreVoteReply { campaign, granted, commit: self.commit });
         if granted {
             self.defer_to(now, from, last);
@@ -262,15 +286,16 @@ impl Raft {
     }
 
     /// Replies to a vote request. `receive` ignores such requests while a leader is active (R6).
-    pub(super) fn on_vote(&mut self, now: Instant, from: NodeId, last: Position) {
+    pub(super) fn on_vote(&mut self, now: Instant, from: NodeId, last: Position, is_transfer: bool) {
         let can_vote = self.hard_state.vote.is_none_or(|vote| vote == from);
-        let granted = can_vote && self.eligibility.may_vote_for(self.log.last(), last);
+        let granted = can_vote && self.eligibility.may_vote_for(self.log.last(), last, is_transfer);
         if granted {
             assert!(
                 !matches!(self.role, Role::Candidate(_) | Role::Leader(_)),
                 "a node votes once per term (S2)"
             );
             self.hard_state.vote = Some(from);
+            self.eligibility.record_vote();
             self.become_follower(now, None);
         }
         self.send_reply(from, Message::VoteReply { granted, commit: self.commit });

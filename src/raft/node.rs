@@ -282,7 +282,7 @@ impl Raft {
         if self.validate_term(commit.term).is_ok() {
             self.eligibility.record_commit(commit);
             if self.is_leader() && self.log.last() < commit {
-                self.become_follower(now, None);
+                self.seek_reelection(now, commit.term);
             }
         }
     }
@@ -417,7 +417,7 @@ impl Raft {
             return self.reject_stale(from, &message);
         }
         match message {
-            Message::Vote { last, .. } => self.on_vote(now, from, last),
+            Message::Vote { last, transfer } => self.on_vote(now, from, last, transfer),
             Message::VoteReply { granted, commit } => self.on_vote_reply(now, from, granted, commit),
             Message::Append { header, previous, entries, commit } => {
                 self.accept_leader(now, from, header);

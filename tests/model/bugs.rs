@@ -33,7 +33,7 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "votes, but not pre-votes, compare only the last indexes",
         file: "election.rs",
-        correct: "can_vote && self.eligibility.may_vote_for(self.log.last(), last)",
+        correct: "can_vote && self.eligibility.may_vote_for(self.log.last(), last, is_transfer)",
         wrong: "can_vote && last.index >= self.log.last().index",
         scope: "outdated-pre-vote",
         violates: "S6",
@@ -294,7 +294,7 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "a damaged node campaigns",
         file: "eligibility.rs",
-        correct: "self.lost_end.is_none() && self.may_vote_for(last, last)",
+        correct: "self.lost_end.is_none() && self.may_vote_for(last, last, is_transfer)",
         wrong: "true",
         scope: "repair-without-leader",
         violates: "S6",

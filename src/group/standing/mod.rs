@@ -9,6 +9,9 @@ mod tests;
 
 use quorate_wire::resp::errors::{NO_LEADER, REMOVED, SUPERSEDED};
 
+const OTHER_HISTORY: &str =
+    "CLUSTERDOWN nothing was done: the data of this node contradicts that of the leader; use another one";
+
 /// Something that a node may be unable to do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Duty {
@@ -56,6 +59,7 @@ pub enum Obstacle {
     In(Phase),
     Removed,
     Superseded,
+    OtherHistory,
     MayHaveToYield,
     UnknownDirectory,
     NoLeader,
@@ -73,7 +77,7 @@ impl Duty {
     fn obstacles(self) -> &'static [Obstacle] {
         use Obstacle::{
             CutOff, DataUnusable, DiskFull, Halted, In, LacksUsers, LeaderDataUnusable, LeaderUnreachable,
-            MayHaveToYield, NoLeader, Removed, Superseded, UnknownDirectory,
+            MayHaveToYield, NoLeader, OtherHistory, Removed, Superseded, UnknownDirectory,
         };
         match self {
             Duty::Vote => &[Superseded, MayHaveToYield, UnknownDirectory],
@@ -81,14 +85,17 @@ impl Duty {
             Duty::HandOver => &[In(Phase::ShuttingDown)],
             Duty::Execute => &[Halted],
             Duty::AwaitLog => &[CutOff, DiskFull, DataUnusable],
-            Duty::Serve => &[Removed, Superseded],
+            Duty::Serve => &[Removed, Superseded, OtherHistory],
             Duty::ShareLease => &[Removed, Superseded, In(Phase::ShuttingDown), DiskFull, DataUnusable],
             Duty::TakeRequests => &[In(Phase::ShuttingDown), In(Phase::Resuming)],
             Duty::SubmitQueue => &[In(Phase::Resuming)],
-            Duty::BeHealthy => &[Superseded, LeaderUnreachable, DataUnusable, LeaderDataUnusable, LacksUsers],
+            Duty::BeHealthy => {
+                &[Superseded, OtherHistory, LeaderUnreachable, DataUnusable, LeaderDataUnusable, LacksUsers]
+            }
             Duty::BeReady => &[
                 Removed,
                 Superseded,
+                OtherHistory,
                 In(Phase::ShuttingDown),
                 NoLeader,
                 LeaderUnreachable,
@@ -108,6 +115,7 @@ impl Obstacle {
         match self {
             Obstacle::Removed => "this node was removed from its cluster",
             Obstacle::Superseded => "another cluster has superseded that of this node",
+            Obstacle::OtherHistory => "the data of this node contradicts that of the leader",
             Obstacle::MayHaveToYield => "this node does not know yet whether another cluster has its place",
             Obstacle::UnknownDirectory => "this node has lost its disk, or waits for the entry that adds it",
             Obstacle::NoLeader => "no leader is known",
@@ -132,6 +140,7 @@ impl Obstacle {
         match self {
             Obstacle::Removed => REMOVED,
             Obstacle::Superseded => SUPERSEDED,
+            Obstacle::OtherHistory => OTHER_HISTORY,
             _ => NO_LEADER,
         }
     }

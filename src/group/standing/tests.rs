@@ -8,6 +8,7 @@ fn an_obstacle_prevents_only_its_duties() {
     for (obstacle, prevented) in [
         (Obstacle::MayHaveToYield, &[Vote][..]),
         (Obstacle::Superseded, &[Vote, ChangeMembers, Serve, BeHealthy, BeReady][..]),
+        (Obstacle::OtherHistory, &[Serve, BeHealthy, BeReady]),
         // Its log may only lack the entry that has added it again.
         (Obstacle::Removed, &[Serve, BeReady]),
         (Obstacle::UnknownDirectory, &[Vote]),

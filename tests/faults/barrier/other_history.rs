@@ -6,9 +6,23 @@ use crate::faults::auto_membership::{await_lists, cluster, lose_disk, replicate}
 use crate::faults::client::Reply;
 use crate::faults::nodes::{Nodes, wait_until};
 
-/// Starts nodes 1 and 2 from copies that lack the last writes of node 3, which is down. They have a later
-/// term and a shorter log, in which `k` is `present`.
-fn after_staggered_restore() -> Nodes {
+fn term(nodes: &Nodes) -> u64 {
+    nodes.info(nodes.leader(), "term").parse().unwrap()
+}
+
+fn raise_term(nodes: &Nodes, wanted: u64) {
+    wait_until("the term is reached", || {
+        let is_reached = term(nodes) >= wanted;
+        if !is_reached {
+            nodes.client(nodes.leader()).run(&["RAFT.TRANSFER"]);
+        }
+        is_reached
+    });
+}
+
+/// Starts nodes 1 and 2 from copies that lack the last writes of node 3, which is down. They have a shorter
+/// log, in which `k` is `present`, and their term is later by `terms_ahead`.
+fn after_staggered_restore(terms_ahead: i64) -> Nodes {
     let mut nodes = cluster("staggered-restore");
     await_lists(&nodes);
     for id in [1, 2] {
@@ -17,10 +31,11 @@ fn after_staggered_restore() -> Nodes {
         nodes.signal(id, "CONT");
         fs::rename(nodes.folder.join("copy-data"), nodes.folder.join(format!("copy{id}"))).unwrap();
     }
+
+    raise_term(&nodes, term(&nodes) + 3);
     (0..40).for_each(|_| replicate(&nodes, 3, "k", "abandoned"));
 
-    let term = |nodes: &Nodes, id| nodes.info(id, "term").parse::<u64>().unwrap();
-    let old_term = term(&nodes, 3);
+    let old_term = term(&nodes);
     nodes.kill(3);
     [1, 2].into_iter().for_each(|id| lose_disk(&mut nodes, id));
     for id in [1, 2] {
@@ -28,22 +43,27 @@ fn after_staggered_restore() -> Nodes {
         nodes.start(id, &[]);
     }
 
-    // A busy machine can cause elections after the copies were made.
-    wait_until("the copies have a later term", || {
-        let leader = nodes.leader();
-        let is_later = term(&nodes, leader) > old_term;
-        if !is_later {
-            nodes.client(leader).run(&["RAFT.TRANSFER"]);
-        }
-        is_later
-    });
+    raise_term(&nodes, old_term.strict_add_signed(terms_ahead));
     wait_until("they take a write", || nodes.client(1).run(&["SET", "k", "present"]) == Reply::ok());
     nodes
 }
 
 #[test]
 fn a_node_with_a_longer_log_of_another_history_serves_none_of_it() {
-    let mut nodes = after_staggered_restore();
+    check_that_node_3_yields(after_staggered_restore(1));
+}
+
+#[test]
+fn a_longer_log_of_the_same_term_replaces_no_confirmed_write() {
+    check_that_node_3_yields(after_staggered_restore(0));
+}
+
+#[test]
+fn a_log_of_a_later_term_replaces_no_confirmed_write() {
+    check_that_node_3_yields(after_staggered_restore(-2));
+}
+
+fn check_that_node_3_yields(mut nodes: Nodes) {
     nodes.start(3, &[]);
     let is_refusal = |reply: &Reply| matches!(reply, Reply::Error(text) if text.contains("contradicts"));
     wait_until("node 3 refuses reads", || {

@@ -34,7 +34,7 @@
 //!   use it as soon as both are upgraded. Existing variants never change.
 //!
 //! The commands for bitmaps have the flag `VERSION_4`, too, so that the simulator and
-//! `tests/faults/upgrades.rs` can use them to test upgrades.
+//! `tests/nodes/releases/upgrades.rs` can use them to test upgrades.
 //!
 //! # Known limitations
 //!

@@ -1,4 +1,4 @@
-"""Runs many seeds, and stores a few that cover all pairs for src/sim/tests/pairs.rs.
+"""Runs many seeds, and stores a few that cover all pairs for tests/simulation/pairs.rs.
 
 PYTHONPATH=tests python3 -m developer.pair_seeds target/release/quorate-sim 10000
 PYTHONPATH=tests python3 -m developer.pair_seeds target/release/quorate-sim 1000 --shards
@@ -17,7 +17,7 @@ from pathlib import Path
 
 from .build import REPOSITORY
 
-FOLDER = Path(REPOSITORY, "src", "sim", "tests", "pair_seeds")
+FOLDER = Path(REPOSITORY, "tests", "simulation", "pair_seeds")
 
 
 @dataclasses.dataclass

@@ -16,7 +16,7 @@ from clients.install import NotAvailable, etcdctl
 
 from . import build
 
-# tests/faults/redis.rs looks for the programs here.
+# tests/nodes/helpers/redis.rs looks for the programs here.
 FOLDER = os.path.join(build.REPOSITORY, "target", "servers")
 VERSIONS: Dict[str, str] = {"redis-server": "8.8", "valkey-server": "9.1"}
 # Any other package contains a program with its name.

@@ -139,8 +139,9 @@ pub(crate) fn examples() -> Vec<Vec<u8>> {
         include_str!("../../src/lua/tests/libraries.txt"),
         include_str!("../../src/lua/tests/encodings.txt"),
     ];
-    let counted =
-        include_str!("../step_counts/version-6.txt").lines().filter_map(|line| line.strip_prefix("eval "));
+    let counted = include_str!("../commands/step_counts/version-6.txt")
+        .lines()
+        .filter_map(|line| line.strip_prefix("eval "));
     let scripts =
         files.into_iter().flat_map(str::lines).chain(counted).filter_map(|line| line.split_once(" --> "));
     scripts.map(|(script, _)| script.into()).collect()

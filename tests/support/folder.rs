@@ -3,15 +3,14 @@
 use std::fs;
 use std::path::PathBuf;
 
+use crate::nodes::new_folder;
+
 /// Deleted with its contents when it is dropped.
 pub struct Folder(pub PathBuf);
 
 impl Folder {
     pub fn new(name: &str) -> Folder {
-        let folder = std::env::temp_dir().join(format!("quorate-{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&folder);
-        fs::create_dir_all(&folder).expect("a temporary folder can be made");
-        Folder(folder)
+        Folder(new_folder(&std::env::temp_dir(), name))
     }
 
     pub fn path(&self, name: &str) -> String {

@@ -513,8 +513,8 @@ impl Nodes {
     }
 }
 
-/// A new folder for a cluster. Two tests may use the same name.
-fn new_folder(parent: &Path, name: &str) -> PathBuf {
+/// A new, empty folder. Two tests may use the same name.
+pub(crate) fn new_folder(parent: &Path, name: &str) -> PathBuf {
     static FOLDERS: AtomicUsize = AtomicUsize::new(0);
     let number = FOLDERS.fetch_add(1, Ordering::Relaxed);
     let folder = parent.join(format!("quorate-{name}-{}-{number}", std::process::id()));

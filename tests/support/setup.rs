@@ -18,8 +18,11 @@ pub(crate) struct Setup {
 impl Setup {
     pub(crate) fn of_this_test() -> Setup {
         let shift = env::var("TEST_SETUP").map_or(0, |text| text.parse().expect("TEST_SETUP is a number"));
-        // The test harness names each thread after its test.
-        let bits = xxh3_64(thread::current().name().unwrap_or_default().as_bytes()) ^ shift;
+
+        // The test harness names each thread after its test. A test keeps its setup when it is moved.
+        let thread = thread::current();
+        let name = thread.name().and_then(|path| path.rsplit("::").next()).unwrap_or_default();
+        let bits = xxh3_64(name.as_bytes()) ^ shift;
         Setup { has_io_threads: bits & 1 != 0, uses_follower: bits & 2 != 0 }
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of the requests of the etcd API. `tests/etcd_difference.rs` compares them with etcd.
+//! Tests of the requests of the etcd API. `tests/nodes/etcd/difference.rs` compares them with etcd.
 
 use quorate_base::limits::ETCD_HISTORY_CHANGES_MAX;
 use quorate_base::prng::Prng;

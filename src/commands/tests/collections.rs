@@ -1,4 +1,4 @@
-//! Lists, hashes, sets and sorted sets. The replies are those of Redis 7.0.15; `tests/redis_difference`
+//! Lists, hashes, sets and sorted sets. The replies are those of Redis 7.0.15; `tests/commands/redis_difference`
 //! compares random commands.
 
 use super::*;

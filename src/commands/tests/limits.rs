@@ -1,5 +1,5 @@
 //! Undoing transactions and scripts at a limit, with requests that are generated from the table of commands.
-//! `tests/faults/limit_positions.rs` tries each limit with real nodes.
+//! `tests/nodes/commands/limit_positions.rs` tries each limit with real nodes.
 
 use quorate_base::limits::KEY_BYTES_MAX;
 use quorate_base::prng::Prng;

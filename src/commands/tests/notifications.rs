@@ -1,4 +1,4 @@
-//! Keyspace notifications: the setting, events in transactions, and expired keys. `tests/redis_difference`
+//! Keyspace notifications: the setting, events in transactions, and expired keys. `tests/commands/redis_difference`
 //! compares the events of all commands with those of Redis.
 
 use quorate_store::EventClasses;

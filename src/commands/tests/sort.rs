@@ -1,4 +1,4 @@
-//! SORT, OBJECT and MEMORY. `tests/redis_difference` compares the details with Redis.
+//! SORT, OBJECT and MEMORY. `tests/commands/redis_difference` compares the details with Redis.
 
 use super::*;
 

@@ -14,7 +14,7 @@
 //!
 //! Log entries of cluster version 5 keep the results and step counts that build 06f8c339 gives them, even
 //! where these are wrong, because that build may execute the same entries. They differ only where it would
-//! crash. `tests/step_counts` has examples for each version.
+//! crash. `tests/commands/step_counts` has examples for each version.
 //!
 //! | module | contents |
 //! |---|---|

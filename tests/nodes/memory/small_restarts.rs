@@ -1,0 +1,51 @@
+//! A full node with little memory and a long log can be restarted, recovered and restored within its limit.
+
+use std::process::{Command, Stdio};
+
+use crate::backups::backup::succeed;
+use crate::client::Reply;
+use crate::helpers::control_group::ControlGroup;
+use crate::nodes::{Nodes, program, wait_until};
+
+/// Runs the program in a group, and in the folder of these nodes. It must succeed.
+pub(crate) fn succeed_in_group(nodes: &Nodes, group: &ControlGroup, words: &str) {
+    let line = format!("echo $$ > {} && exec \"$0\" {words}", group.processes().display());
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &line, &program()]).current_dir(&nodes.folder).stdin(Stdio::null());
+    let output = shell.output().expect("sh is installed");
+    assert!(output.status.success(), "{words}: {output:?}");
+}
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_node_with_large_values_in_its_log_is_restarted_recovered_and_restored_in_64_mib() {
+    let Some(group) = ControlGroup::new("small-restarts", 64 << 20) else { return };
+    let nodes = Nodes::new("small-restarts", 1).with(&["--snapshot-bytes", "1g"]).with_long_timeouts();
+    let mut nodes = nodes.in_group(&group.processes()).started();
+    let (mut client, small, large) = (nodes.client(1), "v".repeat(10_000), "v".repeat(2_000_000));
+    for first in (0..2_000).step_by(20) {
+        let keys: Vec<String> = (first..first + 20).map(|key| key.to_string()).collect();
+        let words: Vec<&str> =
+            ["MSET"].into_iter().chain(keys.iter().flat_map(|key| [&key[..], &small])).collect();
+        wait_until("the keys are written", || client.run(&words) == Reply::ok());
+    }
+    for _ in 0..32 {
+        wait_until("the value is written", || client.run(&["SET", "large", &large]) == Reply::ok());
+    }
+    let check = |nodes: &mut Nodes, id| {
+        nodes.await_ready(id);
+        assert_eq!(nodes.client(id).run(&["DBSIZE"]), Reply::Integer(2_001));
+    };
+    nodes.kill(1);
+    nodes.start(1, &[]);
+    check(&mut nodes, 1);
+    nodes.kill(1);
+    succeed_in_group(&nodes, &group, "recover --id 1 --data d1 --yes");
+    nodes.start_without_peers(1);
+    check(&mut nodes, 1);
+    succeed(&nodes, &["backup", "--connect", "unix:c1", "copy"]);
+    nodes.kill(1);
+    succeed_in_group(&nodes, &group, "restore copy --id 2 --data d2");
+    nodes.start_without_peers(2);
+    check(&mut nodes, 2);
+}

@@ -1,0 +1,204 @@
+//! Tests with the simulator: runs without violations, injected bugs that must be found, and reproducible
+//! runs.
+//!
+//! ```text
+//! cargo test --release --test simulation injected_bug -- --ignored       QUORATE_BUG=NAME selects one bug
+//! cargo test --release --test simulation many_seeds -- --ignored         QUORATE_SEEDS=N sets their number
+//! ```
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorate_sim::{Bug, Fault, RunFailure, RunOptions, RunStatistics, run, shrink};
+
+/// The number of threads.
+const THREADS: usize = 2;
+
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok().map(|text| text.parse().expect("the variable holds a number"))
+}
+
+/// Prints the seed if an assertion in a node fails.
+struct SeedReport(u64, Option<(u16, u16)>);
+
+impl Drop for SeedReport {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let SeedReport(seed, shards) = self;
+            let command = match shards {
+                Some((fewest, most)) => format!("quorate-sim --seed {seed} --shards {fewest}-{most}"),
+                None => format!("quorate-sim --seed {seed}"),
+            };
+            eprintln!("seed {seed} fails; {command}");
+        }
+    }
+}
+
+/// Runs one seed. Every hundredth one is run twice to compare the traces.
+fn run_clean(seed: u64, shards: Option<(u16, u16)>) -> RunStatistics {
+    let report = SeedReport(seed, shards);
+    let options = RunOptions { seed, shards, ..RunOptions::default() };
+    let outcome = run(&options);
+    if let Some(violation) = outcome.violation {
+        panic!("seed {seed}: {violation}");
+    }
+    if seed.is_multiple_of(100) {
+        assert_eq!(run(&options).trace, outcome.trace, "two runs of seed {seed} have different traces");
+    }
+    drop(report);
+    outcome.summary
+}
+
+fn run_all(seeds: u64, shards: Option<(u16, u16)>) -> RunStatistics {
+    let next = AtomicU64::new(0);
+    let run_seeds = || {
+        let mut sum = RunStatistics::default();
+        loop {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed >= seeds {
+                return sum;
+            }
+            sum += run_clean(seed, shards);
+        }
+    };
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..THREADS).map(|_| scope.spawn(run_seeds)).collect();
+        let mut sum = RunStatistics::default();
+        for thread in threads {
+            sum += thread.join().expect("no seed fails");
+        }
+        sum
+    })
+}
+
+/// A run that is short enough for an unoptimized build. `./run.py sim` runs many long ones.
+fn short_run(seed: u64) -> RunOptions {
+    RunOptions { seed, nodes: Some(3), events: Some(2_000), ..RunOptions::default() }
+}
+
+fn check_short_run(options: &RunOptions) {
+    let result = run(options);
+    assert_eq!(result.violation, None);
+    assert!(result.summary.sometimes.replies_received > 0);
+}
+
+#[test]
+fn a_cluster_recovers_from_crashes() {
+    check_short_run(&RunOptions { faults: Some(vec![Fault::Crash, Fault::CrashAll]), ..short_run(0) });
+}
+
+#[test]
+fn a_cluster_recovers_from_partitions() {
+    check_short_run(&RunOptions { faults: Some(vec![Fault::Partition, Fault::Lose]), ..short_run(1) });
+}
+
+#[test]
+fn shards_recover_from_crashes() {
+    check_short_run(&RunOptions { shards: Some((2, 2)), faults: Some(vec![Fault::Crash]), ..short_run(3) });
+}
+
+#[test]
+#[ignore = "takes minutes, depending on QUORATE_SEEDS; see the head of the file"]
+fn many_seeds_violate_no_invariant() {
+    let sum = run_all(number("QUORATE_SEEDS").unwrap_or(5_000), None);
+    println!("{sum:#?}");
+    let only_in_violations = ["client histories too complex to check"];
+    assert_eq!(sum.sometimes.missing(), only_in_violations, "these situations never occurred");
+}
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn slots_move_between_shards_without_a_violation() {
+    let situations = run_all(20, Some((2, 5))).shards.all();
+    assert!(situations.iter().any(|(text, count)| text == "moves completed" && *count >= 10));
+}
+
+/// In each attempt, the log of the receiver is full when one of the parts arrives.
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_move_to_a_busy_shard_ends() {
+    run_clean(4_187, Some((2, 5)));
+}
+
+/// Each of these occurs in fewer than one of a thousand seeds.
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn rare_orders_of_events_violate_no_invariant() {
+    // A pause between the two steps of an EVAL_RO.
+    run_clean(1_372, None);
+    // All nodes crash before a leader whose time is behind has committed its first entry.
+    run_clean(11_211, None);
+    // The only snapshot is from before the damaged nodes were added.
+    run_clean(11_975, None);
+    let seeds = [
+        2_156, // A new shard knows only replaced nodes.
+        2_180, // A removed shard calls replaced nodes.
+        2_993, // Replaced nodes publish with later times than the new ones.
+        3_041, // A removed shard knows only a node that is cut off.
+        4_321, // A recovered shard is to leave before its confirmation.
+    ];
+    for seed in seeds {
+        run_clean(seed, Some((2, 5)));
+    }
+}
+
+/// The conditions of this bug have frequent recoveries.
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn shards_are_recovered_and_their_old_nodes_stop() {
+    let mut sum = RunStatistics::default();
+    for seed in 0..6 {
+        let bug = Some(Bug::KeepGeneration);
+        let result = run(&RunOptions { seed, bug, is_bug_disabled: true, ..RunOptions::default() });
+        assert_eq!(result.violation, None, "seed {seed}");
+        sum += result.summary;
+    }
+    assert!(sum.shards.all().iter().any(|(text, count)| text.starts_with("old clusters") && *count > 0));
+}
+
+#[test]
+#[ignore = "takes minutes, depending on QUORATE_SEEDS; see the head of the file"]
+fn many_seeds_reach_each_step_of_a_move_with_each_fault() {
+    let mut situations = run_all(number("QUORATE_SEEDS").unwrap_or(10_000), Some((2, 5))).shards.all();
+    situations.retain(|(_, count)| *count == 0);
+    assert_eq!(situations, [], "these situations never occurred");
+}
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_failing_run_is_shrunk() {
+    let faults = Some(vec![Fault::Crash, Fault::Clog, Fault::Duplicate]);
+    let mut options = RunOptions { bug: Some(Bug::ReadAtFollower), faults, ..RunOptions::default() };
+    let fails = |options: &RunOptions| {
+        let outcome = run(options);
+        outcome.violation.map(|violation| RunFailure { id: violation.id.to_owned(), size: outcome.size })
+    };
+    let failure = (0..60).find_map(|seed| {
+        options.seed = seed;
+        fails(&options).filter(|failure| failure.size.events > 400)
+    });
+    let failure = failure.expect("a long run that finds it");
+    let (small, smallest) = shrink((options, failure.clone()), 150, &mut |options| fails(options));
+    println!("{failure:?}, then {smallest:?}: {small:?}");
+    assert_eq!(smallest.id, failure.id);
+    assert!(smallest.size.events < failure.size.events, "{smallest:?}");
+    assert!(smallest.size.faults.len() < failure.size.faults.len(), "{smallest:?}");
+    assert_eq!(fails(&small), Some(smallest), "the smallest run can be reproduced");
+}
+
+/// Explicit options that are equal to those chosen by the seed do not change the run.
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn explicit_options_give_the_same_run() {
+    for seed in 10..20 {
+        let drawn = run(&RunOptions { seed, ..RunOptions::default() });
+        let named = RunOptions {
+            seed,
+            faults: Some(drawn.size.faults.clone()),
+            injections: Some((0..drawn.size.injections).collect()),
+            clients: Some(drawn.size.clients),
+            operations: Some(drawn.size.operations),
+            ..RunOptions::default()
+        };
+        assert_eq!(run(&named).trace, drawn.trace, "seed {seed}");
+    }
+}

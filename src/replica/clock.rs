@@ -136,7 +136,7 @@ impl ClusterClock {
     pub(super) fn reading(&self, now: Now, raft: &Raft) -> ClockReading {
         let time = match self.knowledge {
             Knowledge::Known(term) if !self.is_ahead_of_store => {
-                // Until the next `check`, a new leader's `knowledge` has the term of an earlier leader.
+                // Until the next `lead`, a new leader's `knowledge` has the term of an earlier leader.
                 let term = if raft.is_leader() { raft.status().term } else { term };
                 Some((term, self.time(now.monotonic)))
             }
@@ -200,6 +200,14 @@ impl ClusterClock {
             (self.micros, self.knowledge) = (0, Knowledge::LastTimestamp);
         }
         (self.check_at, self.wait_until, self.is_ahead_of_store) = (Instant(0), None, false);
+    }
+
+    /// Records that this replica leads `term`, so its time is that of this term. A halted leader makes no
+    /// [`ClusterClock::check`], and must still pass the time on with its next vote.
+    pub(super) fn lead(&mut self, term: Term) {
+        if self.is_known() {
+            self.knowledge = Knowledge::Known(term);
+        }
     }
 
     /// Whether a leader should compare wall clocks now.

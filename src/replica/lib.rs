@@ -601,6 +601,10 @@ impl Replica {
             self.leader_states = leader_states();
             self.clock.reset();
         }
+        if let Some(term) = led {
+            self.clock.lead(term);
+        }
+
         let is_due = self.clock.is_check_due(now.monotonic) && self.is_serving();
         let Some(leadership) = self.leadership.as_mut().filter(|_| is_due) else { return };
         let is_idle = leadership.record_clock_check(self.raft.status().last.index);

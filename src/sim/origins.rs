@@ -4,6 +4,7 @@
 //! These send generated requests, whose checks work with any data.
 
 use quorate_base::identity::{ClusterId, Incarnation};
+use quorate_base::lower_limits;
 use quorate_base::prng::Prng;
 use quorate_commands::{Batch, Update};
 use quorate_group::Roster;
@@ -167,6 +168,10 @@ impl World {
 
     /// Takes over what belongs to the whole run.
     fn continue_after(&mut self, old: World) {
+        // The checks must know the limits under which the nodes run.
+        self.settings.work_max = old.settings.work_max;
+        lower_limits::set(self.settings.reply_bytes_max, self.settings.work_max);
+
         self.postpone(old.now);
         self.lifecycle.predecessor = Some(old.cluster());
         (self.prng, self.trace, self.network) = (old.prng, old.trace, old.network);

@@ -129,6 +129,10 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(11_211, None);
     // The only snapshot is from before the damaged nodes were added.
     run_clean(11_975, None);
+    // A halted leader is the only voter of its successor that knows cluster time.
+    run_clean(21_418, None);
+    // A job delays a write beyond its timeout, in a cluster that was recovered.
+    run_clean(20_810, None);
     let seeds = [
         2_156, // A new shard knows only replaced nodes.
         2_180, // A removed shard calls replaced nodes.

@@ -111,6 +111,9 @@ impl Limits {
         let evicts = |bound: Option<Bound>, needed: usize| {
             can_evict && bound.is_some_and(|bound| needed - needed / 5 <= bound.bytes)
         };
+        let evicts_for_memory = evicts(measured, keys);
+        let measured = measured.map(|it| if evicts_for_memory { for_cache(it, bounds, usage) } else { it });
+
         let limit = |bound: Option<Bound>, resource: fn(NodeId) -> Resource, evicts: bool| {
             bound.map(|Bound { bytes, node }| KeysLimit { bytes, resource: resource(node), evicts })
         };
@@ -118,7 +121,7 @@ impl Limits {
         let candidates = [
             maxmemory.map(|bytes| KeysLimit { bytes, resource: Resource::Maxmemory, evicts: can_evict }),
             limit(planned, Resource::Memory, false),
-            limit(measured, own_use, evicts(measured, keys)),
+            limit(measured, own_use, evicts_for_memory),
             limit(beside_others, Resource::SharedMemory, false),
             limit(disk, Resource::Disk, evicts(disk, keys.max(usage.own_disk))),
         ];
@@ -193,6 +196,16 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
         Bound { bytes: bytes.min(most).saturating_sub(usage.sessions).max(1), node }
     };
     [planned, bounds.measured.map(for_keys), bounds.beside_others.map(for_keys)]
+}
+
+/// The capacity of a cache. A `maxmemory` that not even an idle node can hold takes no room from requests.
+fn for_cache(measured: Bound, bounds: &Bounds, usage: Usage) -> Bound {
+    let smallest = Pool::new(bounds.present_total.map_or(UNLIMITED, |total| total.bytes));
+    let most = smallest.spare().saturating_sub(smallest.working_bytes());
+    let usage = Usage { maxmemory: usage.maxmemory.filter(|bytes| *bytes <= most), ..usage };
+
+    let [_, lowered, _] = memory_bounds(bounds, usage);
+    lowered.unwrap_or(measured)
 }
 
 /// A capacity without what the other parts of a node may take, however little is free.

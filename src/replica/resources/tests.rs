@@ -153,6 +153,15 @@ fn writes_evict_above_the_measured_memory_but_a_small_node_does_not_empty_the_ca
 }
 
 #[test]
+fn a_cache_whose_maxmemory_cannot_fit_leaves_room_for_requests() {
+    for (maxmemory, longest, expected) in [(50, 2, 50), (1_000, 0, 47), (1_000, 2, 39)] {
+        let found =
+            limits(&[node(64, 4, 0)], Usage { longest_string: longest * MIB, ..cache(50, maxmemory) });
+        assert_eq!((summary(found).0, found.evicts()), (expected, true));
+    }
+}
+
+#[test]
 fn writes_evict_for_small_disks_but_not_for_other_programs_or_far_too_much_data() {
     let evicts = |size, own_disk: usize| {
         let nodes = [NodeReport { disk: Some(80 * MIB), ..plain() }; 3];

@@ -580,6 +580,15 @@ impl AsFd for Stream {
     }
 }
 
+/// Limits the bytes that the kernel holds until they are read from a TCP stream. Those of a Unix socket count
+/// for their sender. If that fails, the kernel's default applies.
+pub fn limit_received(stream: &Stream, bytes: usize) {
+    if let Some(stream) = stream.tcp() {
+        // The kernel doubles this size.
+        let _ = socket2::SockRef::from(stream).set_recv_buffer_size(bytes / 2);
+    }
+}
+
 impl Stream {
     /// Whether the other side is certainly on this machine: it uses a Unix socket or a loopback address. It
     /// is not enough that both sides have the same IP address. For clients on other machines, a port

@@ -395,11 +395,9 @@ impl EventLoop {
                 id
             }
         };
-        let others = self.state.connections.len() + self.io.open_count();
-        if let Some(bytes) = crate::socket_buffers::unsent_bytes_max(self.node.group.pool().spare(), others)
-            && !matches!(caller, Caller::Peer)
-        {
-            stream.limit_unsent(bytes);
+        if caller != Caller::Peer {
+            let others = self.state.connections.len() + self.io.open_count();
+            crate::socket_buffers::limit(&stream, self.node.group.pool(), others);
         }
         if stream.is_handshaking() {
             self.state.handshakes.begin(now.monotonic, id);

@@ -2,11 +2,16 @@
 //!
 //! The second client gets half as much as the first, and so on. So a thousand clients together get less than
 //! eight times as much. The limits have to be set in advance: closing a Unix socket does not free what its
-//! client has not read.
+//! client has not read, and a control group of version 2 is charged for requests before the node reads them.
 
 use std::ops::Range;
+use std::path::Path;
+use std::sync::LazyLock;
 
 use quorate_base::limits::IO_WINDOW_BYTES_MIN;
+use quorate_base::pool::Pool;
+use quorate_net::{Stream, limit_received};
+use quorate_system::process::kernel_file;
 
 /// The first client gets the spare memory divided by this.
 const DIVISOR: usize = 48;
@@ -17,15 +22,47 @@ const SOCKET_BYTES: Range<u32> = 8 << 10..200 << 10;
 /// The smallest window between the threads, in bytes.
 const WINDOW_BYTES_MIN: usize = 1 << 10;
 
+/// With a receive buffer of half this size, the large segments of a loopback interface wait for timers.
+const RECEIVED_BYTES_MIN: usize = 64 << 10;
+
+/// Receive buffers keep their default while all of them fit into the spare memory divided by this.
+const DEFAULTS_DIVISOR: usize = 8;
+
+/// The size to which Linux lets the receive buffer of a TCP socket grow, in bytes.
+static RECEIVED_BYTES_DEFAULT: LazyLock<usize> = LazyLock::new(|| {
+    let sizes = kernel_file(Path::new("/proc/sys/net/ipv4/tcp_rmem"));
+    sizes.split_whitespace().nth(2).and_then(|most| most.parse().ok()).unwrap_or(6 << 20)
+});
+
+/// Limits the buffers of a new client in the kernel, beside this number of other connections.
+pub(super) fn limit(stream: &Stream, pool: &Pool, connections: usize) {
+    if let Some(bytes) = unsent_bytes_max(pool.spare(), connections) {
+        stream.limit_unsent(bytes);
+    }
+    if let Some(bytes) = received_bytes_max(pool, connections, *RECEIVED_BYTES_DEFAULT) {
+        limit_received(stream, bytes);
+    }
+}
+
 fn part(spare: usize, connections: usize) -> usize {
     spare / DIVISOR / (connections + 1)
 }
 
 /// The limit for the unsent bytes in the kernel, beside this number of other connections. `None` stands for
 /// the kernel's default.
-pub(super) fn unsent_bytes_max(spare: usize, connections: usize) -> Option<u32> {
+fn unsent_bytes_max(spare: usize, connections: usize) -> Option<u32> {
     let bytes = u32::try_from(part(spare, connections)).ok()?;
     (bytes < SOCKET_BYTES.end).then_some(bytes.max(SOCKET_BYTES.start))
+}
+
+/// The limit for the received bytes in the kernel, beside this number of other connections. `None` keeps the
+/// kernel's limit, which is `default`.
+fn received_bytes_max(pool: &Pool, connections: usize, default: usize) -> Option<usize> {
+    // The connection can still be open when the keys have filled the node.
+    let spare = pool.spare().min(pool.total() - pool.planned_keys());
+    let do_defaults_fit = default.saturating_mul(connections + 1) <= spare / DEFAULTS_DIVISOR;
+
+    (!do_defaults_fit).then(|| part(spare, connections).max(RECEIVED_BYTES_MIN))
 }
 
 /// The window that the connection always has between the node and its I/O thread, in bytes.
@@ -36,6 +73,18 @@ pub(super) fn own_window(spare: usize, connections: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn receive_buffers_keep_their_default_while_they_fit_beside_the_keys() {
+        const DEFAULT: usize = 6 << 20;
+        assert_eq!(received_bytes_max(&Pool::new(16 << 30), 50, DEFAULT), None);
+
+        for (total, clients) in [(64 << 20, 50), (128 << 20, 150), (1 << 30, 1_000)] {
+            let pool = Pool::new(total);
+            let received = |others| received_bytes_max(&pool, others, DEFAULT).unwrap_or(DEFAULT);
+            assert!((0..clients).map(received).sum::<usize>() < (total - pool.planned_keys()) / 2, "{total}");
+        }
+    }
 
     #[test]
     fn many_connections_buffer_a_small_part_of_the_spare_memory() {

@@ -1,10 +1,14 @@
 //! Memory that no estimate knows, in real control groups.
 
+use std::io::{BufReader, Write};
+use std::net::TcpStream;
+use std::thread;
+
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::client::{Client, Reply, command};
+use crate::client::{Client, Reply, command, read_reply};
 use crate::helpers::control_group::ControlGroup;
-use crate::nodes::{Nodes, wait_until};
+use crate::nodes::{Nodes, free_port, wait_until};
 
 fn start(name: &str, size: u16, group: &ControlGroup, options: &[&str]) -> Nodes {
     let nodes = Nodes::new(name, size).with(options).in_group(&group.processes()).started();
@@ -13,7 +17,11 @@ fn start(name: &str, size: u16, group: &ControlGroup, options: &[&str]) -> Nodes
 }
 
 /// Sets these keys in one pipeline. Returns the first error.
-fn set_all(client: &mut Client, keys: impl Iterator<Item = usize>, bytes: usize) -> Result<(), Reply> {
+pub(super) fn set_all(
+    client: &mut Client,
+    keys: impl Iterator<Item = usize>,
+    bytes: usize,
+) -> Result<(), Reply> {
     let value = "v".repeat(bytes);
     let commands: Vec<_> = keys.map(|key| command(&["SET", &format!("key:{key:012}"), &value])).collect();
     client.send(&commands.concat()).unwrap();
@@ -259,4 +267,37 @@ fn thousands_of_clients_can_subscribe_at_once_until_the_memory_is_used() {
     let refused = replies.iter().filter(|reply| reply.is_error("ERR the clients of this node have too many"));
     let confirmed = replies.iter().filter(|reply| matches!(reply, Reply::Array(_))).count();
     assert!(confirmed >= 50 && confirmed + refused.count() == replies.len(), "{confirmed}");
+}
+
+/// Only control groups of version 2 are charged for the buffers of TCP.
+#[test]
+fn requests_that_wait_in_sockets_do_not_end_a_node() {
+    let Some(group) = ControlGroup::new("sockets", 128 << 20) else { return };
+    let address = format!("127.0.0.1:{}", free_port());
+    let nodes = start("sockets", 1, &group, &["--client", &format!("tcp:{address}")]);
+    // As in a pool, the connections are older than the data.
+    let streams: Vec<_> = (0..50).map(|_| TcpStream::connect(&address).unwrap()).collect();
+    for first in (0..7_200).step_by(100) {
+        set_all(&mut nodes.client(1), first..first + 100, 10_000).unwrap();
+    }
+
+    let value = "v".repeat(10_000);
+    let overwrite = |first: usize, mut stream: TcpStream| {
+        let set = |key| command(&["SET", &format!("key:{key:012}"), &value]);
+        let pipeline = Vec::from_iter((first..first + 200).map(set)).concat();
+        let mut replies = BufReader::new(stream.try_clone().unwrap());
+        for _ in 0..5 {
+            stream.write_all(&pipeline).expect("the node is alive");
+            for _ in 0..200 {
+                assert_eq!(read_reply(&mut replies).expect("the node is alive"), Reply::ok());
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for (number, stream) in streams.into_iter().enumerate() {
+            scope.spawn(move || overwrite(number * 140, stream));
+        }
+    });
+
+    assert_eq!(nodes.client(1).run(&["DBSIZE"]), Reply::Integer(7_200));
 }

@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 
+use super::last_defence::set_all;
 use crate::backups::backup::succeed;
 use crate::client::Reply;
 use crate::helpers::control_group::ControlGroup;
@@ -48,4 +49,28 @@ fn a_node_with_large_values_in_its_log_is_restarted_recovered_and_restored_in_64
     succeed_in_group(&nodes, &group, "restore copy --id 2 --data d2");
     nodes.start_without_peers(2);
     check(&mut nodes, 2);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_cache_with_more_maxmemory_than_memory_restarts_after_values_of_many_sizes() {
+    let Some(group) = ControlGroup::new("small-cache", 64 << 20) else { return };
+    let nodes =
+        Nodes::new("small-cache", 1).with(&["--maxmemory", "1g", "--maxmemory-policy", "allkeys-lru"]);
+    let mut nodes = nodes.in_group(&group.processes()).started();
+
+    for loads in [&[(15_000, 4_000)][..], &[(100, 200_000), (15_000, 200), (6, 2_000_000)]] {
+        let mut client = nodes.client(1);
+        for &(count, bytes) in loads {
+            let depth = (100_000_usize / bytes).max(1);
+            for first in (bytes * 100..bytes * 100 + count).step_by(depth) {
+                set_all(&mut client, first..first + depth, bytes).unwrap();
+            }
+        }
+
+        nodes.signal(1, "TERM");
+        assert_eq!(nodes.wait_for_exit(1).0, Some(0));
+        nodes.restart(1);
+    }
+    assert_eq!(nodes.client(1).run(&["STRLEN", "key:000200000005"]), Reply::Integer(2_000_000));
 }

@@ -1,6 +1,7 @@
 """The control group and the file system of a node. Both need root."""
 
 import contextlib
+import errno
 import functools
 import os
 import shutil
@@ -12,6 +13,9 @@ from pathlib import Path
 
 from bench.limited import CGROUPS, own_group
 
+# In version 2, only a group without processes passes on a controller. So they move to a group
+# with this name below it. tests/nodes/helpers/control_group.rs does the same.
+LEAF = "quorate-tests"
 # Mounts the image $0 at $1, and passes each line of its input to fsfreeze. It thaws the file
 # system at the end of the input, and so also if this process is killed.
 KEEPER = """
@@ -39,16 +43,20 @@ def _parent_group() -> Path:
     if control_group_version() == 1:
         return Path(own_group(os.path.join(CGROUPS, "memory")))
     own = Path(own_group(CGROUPS))
-    control = own / "cgroup.subtree_control"
-    if "memory" not in control.read_text().split():
-        # In version 2, only a group without processes passes on a controller.
-        if (own / "cgroup.procs").read_text().split() != [str(os.getpid())]:
-            raise OSError("other processes are in this group; begin the command with "
-                          "'systemd-run --scope -p Delegate=yes'")
-        (own / "clients").mkdir(exist_ok=True)
-        (own / "clients" / "cgroup.procs").write_text(str(os.getpid()))
-        control.write_text("+memory")
-    return own
+    parent = own.parent if own.name == LEAF else own
+    deadline = time.monotonic() + 30
+    while True:
+        try:
+            (parent / "cgroup.subtree_control").write_text("+memory")
+            return parent
+        except OSError as error:
+            if error.errno != errno.EBUSY or time.monotonic() > deadline:
+                raise
+
+        (parent / LEAF).mkdir(exist_ok=True)
+        for process in (parent / "cgroup.procs").read_text().split():
+            with contextlib.suppress(ProcessLookupError):
+                (parent / LEAF / "cgroup.procs").write_text(process)
 
 
 class ControlGroup:

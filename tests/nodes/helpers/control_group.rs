@@ -1,20 +1,48 @@
 //! A control group that limits the memory of processes, if the machine allows it.
 
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
 use std::time::Duration;
+use std::{fs, io, thread};
 
-/// The groups of this process that may limit memory, each with the name of the limit. A new group must be
-/// below them, or its processes would escape the limits of this one.
-fn own_groups() -> Vec<(String, &'static str)> {
-    let lines = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let group = |line: &str| match line.splitn(3, ':').collect::<Vec<_>>()[..] {
-        [_, "memory", path] => Some((format!("/sys/fs/cgroup/memory{path}"), "memory.limit_in_bytes")),
-        ["0", "", path] => Some((format!("/sys/fs/cgroup{path}"), "memory.max")),
-        _ => None,
-    };
-    lines.lines().filter_map(group).collect()
+use crate::nodes::{is_root, wait_until};
+
+/// In version 2, only a group without processes passes on a controller. So they move to a group with this
+/// name below it. tests/comparison/machine.py does the same.
+const LEAF: &str = "quorate-tests";
+
+/// The group in which the tests began, and the files for the limits of memory and swap. A new group must be
+/// below it, or its processes would escape the limits of this one.
+fn parent_group() -> io::Result<(PathBuf, [&'static str; 2])> {
+    let groups = fs::read_to_string("/proc/self/cgroup")?;
+    if let Some((_, path)) = groups.lines().find_map(|line| line.split_once(":memory:/")) {
+        let parent = Path::new("/sys/fs/cgroup/memory").join(path);
+        return Ok((parent, ["memory.limit_in_bytes", "memory.swappiness"]));
+    }
+
+    let path = groups.lines().find_map(|line| line.strip_prefix("0::/")).ok_or(io::ErrorKind::Unsupported)?;
+    let mut parent = Path::new("/sys/fs/cgroup").join(path);
+    if parent.ends_with(LEAF) {
+        parent.pop();
+    }
+    enable_memory_controller(&parent)?;
+    Ok((parent, ["memory.max", "memory.swap.max"]))
+}
+
+fn enable_memory_controller(group: &Path) -> io::Result<()> {
+    let enable = || fs::write(group.join("cgroup.subtree_control"), "+memory");
+    match enable() {
+        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => fs::create_dir_all(group.join(LEAF))?,
+        result => return result,
+    }
+
+    wait_until("all processes have left the control group", || {
+        for process in fs::read_to_string(group.join("cgroup.procs")).unwrap().lines() {
+            // It may have ended.
+            let _ = fs::write(group.join(LEAF).join("cgroup.procs"), process);
+        }
+        enable().is_ok()
+    });
+    Ok(())
 }
 
 /// A control group, removed when it is dropped. Its processes must have ended by then.
@@ -24,22 +52,25 @@ impl ControlGroup {
     /// A new group with a memory limit in bytes. If that is not possible, prints the reason and returns
     /// `None`.
     pub(crate) fn new(name: &str, limit: u64) -> Option<ControlGroup> {
-        let mut reasons = Vec::new();
-        for (parent, file) in own_groups() {
-            let path = Path::new(&parent).join(format!("quorate-{name}-{}", std::process::id()));
-            let made = fs::create_dir(&path).and_then(|()| {
-                let group = ControlGroup(path.clone());
-                fs::metadata(path.join(file))?;
-                fs::write(path.join(file), limit.to_string())?;
-                Ok(group)
-            });
-            match made {
-                Ok(group) => return Some(group),
-                Err(error) => reasons.push(format!("{}: {error}", path.display())),
-            }
+        if !is_root("a control group") {
+            return None;
         }
-        eprintln!("skipped: no control group can limit memory here ({})", reasons.join("; "));
-        None
+        let report =
+            |error: &io::Error| eprintln!("skipped: no control group can limit memory here: {error}");
+        ControlGroup::create(name, limit).inspect_err(report).ok()
+    }
+
+    fn create(name: &str, limit: u64) -> io::Result<ControlGroup> {
+        let (parent, [memory, swap]) = parent_group()?;
+        let path = parent.join(format!("quorate-{name}-{}", std::process::id()));
+        fs::create_dir(&path)?;
+
+        let group = ControlGroup(path);
+        fs::write(group.0.join(memory), limit.to_string())?;
+        if group.0.join(swap).exists() {
+            fs::write(group.0.join(swap), "0")?;
+        }
+        Ok(group)
     }
 
     /// The file to which a process writes its id to join the group.

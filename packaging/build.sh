@@ -32,6 +32,9 @@ stage=$out/stage
 rm -rf "$out"
 mkdir -p "$out" "$stage"
 
+notices=$stage/THIRD-PARTY-NOTICES
+PYTHONPATH=tests python3 -B -m packaging.notices > "$notices"
+
 # Both programs consist of the same compiled libraries, and are only linked differently.
 program=$stage/quorate
 static=$stage/quorate-static
@@ -48,7 +51,7 @@ install "$built" "$program"
 install_documentation() { # DIRECTORY
     install -d "$1/man/man1" "$1/bash-completion/completions" "$1/zsh/vendor-completions" \
         "$1/fish/vendor_completions.d" "$1/doc/quorate/packaging"
-    cp -R README.md docs "$1/doc/quorate"
+    cp -R README.md "$notices" docs "$1/doc/quorate"
     cp -R packaging/monitoring packaging/container packaging/helm packaging/kubernetes \
         packaging/one-address "$1/doc/quorate/packaging"
     chmod -R u=rwX,go=rX "$1/doc/quorate"
@@ -108,6 +111,7 @@ build_debian_package() {
 prepare_image() {
     install -D "$static" "$out/image/quorate"
     install -d "$out/image/data"
+    install -Dm 644 -t "$out/image/licenses" LICENSE-APACHE LICENSE-MIT "$notices"
     install -m 644 packaging/container/Containerfile "$out/image"
 }
 
@@ -141,6 +145,7 @@ prepare_redis_image() { # DIRECTORY_WITH_SHELLS
     for package in busybox-static bash-static; do
         install -Dm 644 "$1/usr/share/doc/$package/copyright" "$root/usr/share/doc/$package/copyright"
     done
+    install -Dm 644 -t "$root/usr/share/doc/quorate" LICENSE-APACHE LICENSE-MIT "$notices"
     install "$static" "$root/usr/local/bin/quorate"
     install packaging/container/redis/docker-entrypoint.sh "$root/usr/local/bin"
     ln -s usr/local/bin/quorate "$root/quorate"

@@ -17,6 +17,8 @@ from typing import NamedTuple
 
 from developer import build
 
+from . import notices
+
 ROOT = Path(build.REPOSITORY)
 MANUAL = ROOT / "docs" / "application-tests.md"
 LICENSES = ("LICENSE-APACHE", "LICENSE-MIT")
@@ -65,6 +67,11 @@ def _description() -> str:
     return re.sub(r"\[([^][]*)\]\(\S*\.md\S*?\)", r"\1", MANUAL.read_text("utf-8"))
 
 
+def _licenses() -> dict[str, bytes]:
+    own = {name: (ROOT / name).read_bytes() for name in LICENSES}
+    return {**own, notices.FILE_NAME: notices.collect()}
+
+
 def _mode(name: str) -> int:
     return 0o755 if name.endswith("/quorate") else 0o644
 
@@ -81,7 +88,7 @@ def build_wheel(path: Path, platform: str, folder: Path, compression: int = 9) -
            for file in sorted(source.glob("quorate_server/*.py"))},
         "quorate_server/py.typed": b"",
         "quorate_server/bin/quorate": program,
-        **{f"{info}/licenses/{name}": (ROOT / name).read_bytes() for name in LICENSES},
+        **{f"{info}/licenses/{name}": text for name, text in _licenses().items()},
         f"{info}/entry_points.txt": (source / "entry_points.txt").read_bytes(),
         f"{info}/METADATA": f"{metadata}\n{_description()}".encode(),
         f"{info}/WHEEL": "\n".join(header).encode(),
@@ -109,7 +116,7 @@ def build_npm_package(programs: Mapping[str, Path], folder: Path, compression: i
     files = {
         "package.json": json.dumps(manifest, indent=2).encode(),
         "README.md": _description().encode(),
-        **{name: (ROOT / name).read_bytes() for name in LICENSES},
+        **_licenses(),
         **{name: (source / name).read_bytes()
            for name in ("index.js", "index.d.ts", "bin/quorate")},
         **{f"bin/{PLATFORMS[name].os}-{PLATFORMS[name].cpu}/quorate": _read_program(path, name)

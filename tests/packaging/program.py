@@ -25,7 +25,7 @@ def check_archive(folder: str) -> None:
     run("tar", "-xzf", archive, "-C", folder, "--strip-components", "1")
     expect("directories for /usr/local", sorted(os.listdir(folder)), ["bin", "share"])
     documentation = os.path.join(folder, "share", "doc", "quorate")
-    for name in DOCUMENTATION:
+    for name in (*DOCUMENTATION, "THIRD-PARTY-NOTICES"):
         expect_true(name, os.path.isfile(os.path.join(documentation, name)))
     program = os.path.join(folder, "bin", "quorate")
     size = os.path.getsize(program)

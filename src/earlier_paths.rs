@@ -1,7 +1,7 @@
 //! The public paths of releases 0.1.0 to 0.4.0. New programs should use the documented interfaces.
 //!
 //! The lists are closed. They name each item, because a glob import or a whole module of another crate would
-//! also publish every later item. `tests/repository/earlier_paths` checks the names and signatures.
+//! also publish every later item. `tests/developer/public_items` checks the names and signatures.
 //!
 //! An alias restores the name of an item, not the earlier names of its fields, variants and methods.
 

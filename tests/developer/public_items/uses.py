@@ -11,7 +11,7 @@ from .syntax import NO_PATH, Syntax
 # Programs cannot name these traits, or hardly depend on them.
 IGNORED_TRAITS = {"Freeze", "RefUnwindSafe", "StructuralPartialEq", "TrivialClone", "Unpin",
                   "UnsafeUnpin", "UnwindSafe", "Drop"}
-WITHOUT_PATH = re.compile(NO_PATH + r"[\w:]+(<[^<>]*>)?")
+WITHOUT_PATH = re.compile(NO_PATH + r"[\w:]+(<([^<>]|<[^<>]*>)*>)?")
 
 
 class Name(NamedTuple):

@@ -228,7 +228,8 @@ const READS: &[&str] = &[
 
 #[test]
 fn hits_and_expired_keys_are_counted_as_in_redis() {
-    let nodes = Nodes::for_clients("hits").started();
+    // A follower does not count a write that changes nothing, because only the leader executes it.
+    let nodes = Nodes::new("hits", 1).started();
     let Some(redis) = Redis::start(&nodes, &[]) else { return };
     let (mut theirs, mut ours) = (redis.client(), nodes.client(1));
     let names = ["keyspace_hits", "keyspace_misses"];

@@ -9,12 +9,12 @@ fn the_address_of_a_new_node_cannot_add_lines_or_fields() {
     let mut client = nodes.client(1);
     for address in ["unix:/a\r\nleader:9", "/a\x1b[2J", "unix:/a\u{2028}b", "unix:/a,voter", "tcp:a,b=$(c):1"]
     {
-        let reply = client.run(&["RAFT.ADD", "2", address, "LEARNER"]);
+        let reply = client.run(&["RAFT.ADD", "9", address, "LEARNER"]);
         assert!(reply.is_error("ERR invalid address"), "{address:?}: {reply:?}");
     }
     // A new leader rejects changes of the members at first.
-    wait_until("it is added", || client.run(&["RAFT.ADD", "2", "unix:größer als", "LEARNER"]) == Reply::ok());
-    assert_eq!(nodes.info(1, "member2"), "address=unix:größer als,learner");
+    wait_until("it is added", || client.run(&["RAFT.ADD", "9", "unix:größer als", "LEARNER"]) == Reply::ok());
+    assert_eq!(nodes.info(1, "member9"), "address=unix:größer als,learner");
 }
 
 #[test]

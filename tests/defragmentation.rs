@@ -2,6 +2,7 @@
 //!
 //! This program has a single test, because others would change the memory of the process.
 
+#![allow(clippy::print_stdout, clippy::unwrap_used, reason = "this is no part of the product")]
 #![cfg(target_os = "linux")]
 
 use quorate_base::prng::Prng;

@@ -5,6 +5,8 @@
 //! of the same run, for example by their ratio to the minimum. Both are measured alternately, so that other
 //! load affects both; each result is a median.
 
+#![allow(clippy::print_stdout, clippy::unwrap_used, reason = "this is no part of the product")]
+
 mod apply;
 mod codec;
 mod core;

@@ -6,8 +6,8 @@
 //! that the receiver is awake, or was woken. A sender adds its message, sets the flag, and wakes the receiver
 //! if the flag was not set. The receiver clears the flag *before* it checks the queue for the last time and
 //! sleeps. So this check finds every message that was sent without a wake-up. Every access to the flag is a
-//! swap, so the thread that clears it sees all messages that were sent before it was set. `tests/simulation/threads`
-//! runs this file with all possible interleavings of the threads.
+//! swap, so the thread that clears it sees all messages that were sent before it was set.
+//! `tests/simulation/threads` runs this file with all possible interleavings of the threads.
 
 use super::parts::{
     Arc, AtomicBool, Instant, Ordering, Receiver, RecvTimeoutError, Sender, TryIter, TrySendError, Waker,

@@ -1,4 +1,5 @@
-//! The mailbox with real channels and a real event loop. `tests/simulation/threads` tests its synchronization.
+//! The mailbox with real channels and a real event loop. `tests/simulation/threads` tests its
+//! synchronization.
 
 #![cfg(test)]
 

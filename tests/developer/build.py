@@ -1,9 +1,12 @@
-"""Builds the programs that `run.py` uses, if a source file has changed."""
+"""Builds the programs that `run.py` uses, if a source file has changed.
+
+`PYTHONPATH=tests python3 -m developer.build PROFILE` builds only `quorate`, with that profile.
+"""
 
 import os
 import subprocess
 import sys
-from typing import Iterator, List, Sequence
+from typing import Dict, Iterator, List, Sequence
 
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 REPOSITORY = os.path.dirname(TESTS)
@@ -19,8 +22,15 @@ LAUNCHER = os.path.join(REPOSITORY, "bin", "3700kvstore")
 CARGO_BUILD = ["cargo", "build", "--locked", "--target-dir", "target"]
 # What shortens the build of a profile, and has no place in Cargo.toml: huge pages for the
 # compiler's memory, and less inlining. Variables that the user has set win.
-FASTER_BUILD = {"cluster": {"MALLOC_CONF": "thp:always,metadata_thp:always",
-                            "CARGO_BUILD_RUSTFLAGS": "-Cllvm-args=-inline-threshold=75"}}
+HUGE_PAGES = {"MALLOC_CONF": "thp:always,metadata_thp:always"}
+FASTER_BUILD = {"cluster": {"CARGO_BUILD_RUSTFLAGS": "-Cllvm-args=-inline-threshold=75"}}
+WITHOUT_SIMULATOR = ["--package", "quorate", "--no-default-features"]
+
+
+def variables_for(profile: str) -> Dict[str, str]:
+    """With other flags for rustc, cargo would compile everything again."""
+    variables = {**HUGE_PAGES, **FASTER_BUILD.get(profile, {})}
+    return {name: os.environ.get(name, value) for name, value in variables.items()}
 
 
 def _sources() -> Iterator[str]:
@@ -55,18 +65,22 @@ def _run_cargo(options: List[str], programs: Sequence[str], **variables: str) ->
     return status
 
 
-def build() -> int:
+def build(programs: Sequence[str] = PROGRAMS) -> int:
     """Builds the release programs, and returns the exit status of cargo."""
     print("building the release programs. The first time, this takes up to ten minutes on two "
           "cores,\nmost of it without output after 'Compiling quorate'.", file=sys.stderr)
-    return _run_cargo(["--release", "--features", "developer"], PROGRAMS)
+    options = ["--release", *WITHOUT_SIMULATOR, "--features", "developer"]
+    if SIMULATOR in programs:
+        options += ["--package", "quorate-sim"]
+    options += [f"--bin={os.path.basename(program)}" for program in programs]
+    return _run_cargo(options, programs)
 
 
-def build_if_needed() -> int:
+def build_if_needed(programs: Sequence[str] = (BINARY, FLOOR)) -> int:
     """Builds the binaries if they are outdated, unless QUORATE_BINARIES selects other binaries."""
     if FOLDER_VARIABLE in os.environ:
         return 0
-    return build() if is_outdated(PROGRAMS) else 0
+    return build(programs) if is_outdated(programs) else 0
 
 
 def binary_of(profile: str) -> str:
@@ -79,5 +93,9 @@ def build_profile_if_needed(profile: str, notice: str) -> int:
     if not is_outdated([binary_of(profile)]):
         return 0
     print(notice, file=sys.stderr)
-    options = ["--profile", profile, "--package", "quorate", "--no-default-features"]
-    return _run_cargo(options, [binary_of(profile)], **FASTER_BUILD.get(profile, {}))
+    options = ["--profile", profile, *WITHOUT_SIMULATOR]
+    return _run_cargo(options, [binary_of(profile)], **variables_for(profile))
+
+
+if __name__ == "__main__":
+    sys.exit(build_profile_if_needed(sys.argv[1], "building quorate"))

@@ -11,8 +11,8 @@ from .build import REPOSITORY
 from .jobs import Job
 
 # See tests/simulation/injected_bugs.rs.
-TEST = "simulation::injected_bugs::every_injected_bug_is_found"
-LISTING = "simulation::injected_bugs::print_the_bugs"
+TEST = "injected_bugs::every_injected_bug_is_found"
+LISTING = "injected_bugs::print_the_bugs"
 SAMPLE_SIZE = 60
 SEED_VARIABLE = "BUG_SAMPLE"
 

@@ -2,18 +2,20 @@
 
 `PYTHONPATH=tests python3 -m developer.last_release` builds the last two releases without
 optimization, for the tests of upgrades. With `--optimized`, it builds them for `./run.py compare`.
-Only the programs are kept, and each is built only once.
+Only the programs are kept, and each is built only once. Those without optimization serve all
+clones, from the folder `quorate` in the user's cache.
 """
 
 import argparse
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
 from typing import Dict
 
-from .build import REPOSITORY
+from .build import REPOSITORY, variables_for
 from .command_options import EXIT_FAILED, EXIT_PASSED
 
 COMMIT = "3a6c1e92d3bf8d83a7bd646a458d82f4da284c76"
@@ -22,6 +24,7 @@ RELEASES = ("67f7793cd292f59428ef2b104fd0e82d097dbced", "3a6c1e92d3bf8d83a7bd646
 # tests/nodes/releases/last_release.rs looks for the program here.
 FOLDER = os.path.join(REPOSITORY, "target", "releases", COMMIT[:8])
 PROGRAM = os.path.join(FOLDER, "quorate")
+CACHE = os.path.join(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "quorate")
 CARGO_BUILD = ["cargo", "build", "--locked", "--quiet", "--target-dir", "../target",
                "--package", "quorate", "--bin", "quorate", "--no-default-features"]
 # Without debug assertions, the program has no hooks for tests, like the released one.
@@ -62,8 +65,14 @@ def _compile(commit: str, profile: str, scratch: str) -> str:
     with open(os.path.join(sources, "profile.toml"), "w", encoding="utf-8") as file:
         file.write(_definition(profile))
     subprocess.run([*CARGO_BUILD, "--config", "profile.toml", "--profile", profile], cwd=sources,
-                   check=True)
+                   env={**os.environ, **variables_for(profile)}, check=True)
     return os.path.join(scratch, "target", "debug" if profile == "dev" else profile, "quorate")
+
+
+def _install(source: str, program: str) -> None:
+    """Leaves no incomplete program if it is interrupted."""
+    os.makedirs(os.path.dirname(program), exist_ok=True)
+    os.replace(shutil.copy(source, "%s.%d" % (program, os.getpid())), program)
 
 
 def build_missing(programs: Dict[str, str], profile: str) -> int:
@@ -74,8 +83,7 @@ def build_missing(programs: Dict[str, str], profile: str) -> int:
             for commit, program in programs.items():
                 if not os.path.exists(program):
                     print("building %s, which takes some minutes" % commit[:8], file=sys.stderr)
-                    os.makedirs(os.path.dirname(program), exist_ok=True)
-                    os.replace(_compile(commit, profile, scratch), program)
+                    _install(_compile(commit, profile, scratch), program)
     except (OSError, subprocess.CalledProcessError) as error:
         print("cannot build an earlier release: %s" % error)
         return EXIT_FAILED
@@ -91,7 +99,13 @@ def main() -> int:
     parser.add_argument("--optimized", action="store_true")
     if parser.parse_args().optimized:
         return build_releases(OPTIMIZED)
-    return build_missing({commit: program_of(commit, "") for commit in RELEASES}, "dev")
+
+    cached = {commit: os.path.join(CACHE, commit) for commit in RELEASES}
+    if build_missing(cached, "dev") != EXIT_PASSED:
+        return EXIT_FAILED
+    for commit, program in cached.items():
+        _install(program, program_of(commit, ""))
+    return EXIT_PASSED
 
 
 if __name__ == "__main__":

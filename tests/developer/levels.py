@@ -4,10 +4,10 @@ import dataclasses
 import os
 import shlex
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Optional
 
-from . import build, injected_bugs, python_tests, rust_tests
+from . import build, first_level, injected_bugs, python_tests, rust_tests
 from .jobs import CORES, Job, Queue
 from .progress import CARGO_PROGRESS
 from .rust_tests import Test
@@ -18,7 +18,7 @@ LINTER = Queue("linter", 1, niceness=5)
 INSTALLER = Queue("installer", 1)
 COMPUTING = Queue("computing", CORES, niceness=5)
 # These tests mostly wait for other processes.
-CLUSTERS = Queue("clusters", min(2 * CORES + 1, 12))
+CLUSTERS = Queue("clusters", min(4 * CORES, 12))
 # These take the first free ports from 6379.
 DEFAULT_PORTS = Queue("default ports", 1)
 WHOLE_MACHINE = Queue("whole machine", 1)
@@ -29,21 +29,21 @@ STEP_SECONDS = 3600
 # 10,000 seeds with shards need more than three hours of CPU time.
 MANY_SEEDS_SECONDS = 4 * 3600
 
-WITH_CLUSTERS = {"bench_command", "command_line", "course", "embedded", "etcd_difference",
-                 "faults", "hosts", "kills", "redis_difference"}
+WITH_CLUSTERS = ("nodes ", "commands redis_difference::")
 WITH_DEFAULT_PORTS = {"bench", "cluster", "compatibility"}
 # Jobs whose names begin like this take long. If they started last, the other cores would be idle.
-LONG = ("pairs ", "run.py sim ", "simulation simulation::commands::", "redis_difference ",
-        "course.simulator.tests.slow_test_hints.")
-QUICK_SUITES = ["paper", "scripts", "tidy", "documentation"]
+LONG = ("simulation pairs::", "run.py ", "simulation commands::", "commands redis_difference::",
+        "course.simulator.tests.slow_test_hints.", "nodes consensus::kills::", "nodes memory::soak")
+QUICK_SUITES = ["paper", "scripts", "repository"]
 # Texts of the attribute `ignore`.
 SLOW = "slow"
 NO_TEST = "is no test"
 
 PYTHON = [sys.executable, "-B"]
-# The profile is described in Cargo.toml.
-CARGO_TEST = ["cargo", "test", "--profile", "checked", "--locked", "--all-features",
-              "--target-dir", "target"]
+# The profiles are described in Cargo.toml.
+CHECKED = "checked"
+CLUSTER = "cluster"
+CARGO_TEST = ["cargo", "test", "--workspace", "--locked", "--all-features", "--target-dir=target"]
 WRAPPER = {"RUSTC_WRAPPER": os.path.join(build.TESTS, "developer", "rustc_wrapper.sh")}
 BUILD = "building the tests"
 LAST_RELEASE = "building the last release"
@@ -70,8 +70,8 @@ ON_REQUEST = [
     "shards resize --program target/checked/quorate",
 ]
 
-EXAMPLES = Job("examples in the documentation", [*CARGO_TEST, "--doc"], COMPILER, TEST_SECONDS,
-               WRAPPER)
+EXAMPLES = Job("examples in the documentation", [*CARGO_TEST, "--profile", CHECKED, "--doc"],
+               COMPILER, TEST_SECONDS, WRAPPER)
 
 Filter = Callable[[Job], bool]
 
@@ -85,7 +85,8 @@ def _step(line: str, queue: Queue, **environment: str) -> Job:
 
 
 def _module(name: str, words: str, queue: Queue) -> Job:
-    return Job(name, [*PYTHON, *shlex.split(words)], queue, STEP_SECONDS, _programs("checked"))
+    environment = _programs(CHECKED) | (build.HUGE_PAGES if queue == LINTER else {})
+    return Job(name, [*PYTHON, *shlex.split(words)], queue, STEP_SECONDS, environment)
 
 
 def _run_py(line: str, queue: Queue, folder: str, *needs: str) -> Job:
@@ -95,8 +96,15 @@ def _run_py(line: str, queue: Queue, folder: str, *needs: str) -> Job:
     return Job("run.py " + line, command, queue, STEP_SECONDS, environment, needs=needs)
 
 
-def _build(cargo: Sequence[str], is_chosen: Filter,
-           then: Callable[[list[Test]], Iterable[Job]]) -> Job:
+def builder(profile: str, *targets: str) -> Job:
+    """Builds the tests, and prints what `rust_tests.find` needs."""
+    command = [*CARGO_TEST, "--profile", profile, *targets, "--no-run",
+               "--message-format", "json-render-diagnostics"]
+    environment = WRAPPER | CARGO_PROGRESS | build.variables_for(profile)
+    return Job(BUILD, command, COMPILER, STEP_SECONDS, environment)
+
+
+def _build(cargo: Job, is_chosen: Filter, then: Callable[[list[Test]], Iterable[Job]]) -> Job:
     def after_build(output: str) -> list[Job]:
         # Unit tests are the shortest, so they fill the gaps at the end.
         tests = sorted(rust_tests.find(output), key=lambda test: test.is_unit_test)
@@ -109,20 +117,19 @@ def _build(cargo: Sequence[str], is_chosen: Filter,
             chosen.insert(0, _module(ARM64, "run.py package --target aarch64", WHOLE_MACHINE))
         return chosen
 
-    command = [*cargo, "--no-run", "--message-format", "json-render-diagnostics"]
-    return Job(BUILD, command, COMPILER, STEP_SECONDS, WRAPPER | CARGO_PROGRESS, then=after_build)
+    return dataclasses.replace(cargo, then=after_build)
 
 
 def _rust(test: Test, *needs: str) -> Job:
-    queue = CLUSTERS if test.suite in WITH_CLUSTERS else COMPUTING
-    if test.suite == "command_line" and test.path.startswith("a_demo_"):
+    queue = CLUSTERS if test.name.startswith(WITH_CLUSTERS) else COMPUTING
+    if "::command_line::a_demo_" in test.path:
         queue = DEFAULT_PORTS
     if needs and "last_release::" in test.path:
         needs += (LAST_RELEASE,)
     if needs and "::arm64::" in test.path:
         needs += (ARM64,)
     # These run hundreds of seeds at a low priority.
-    seconds = 2 * TEST_SECONDS if test.suite in ("pairs", "simulation") else TEST_SECONDS
+    seconds = 2 * TEST_SECONDS if test.suite == "simulation" else TEST_SECONDS
     return Job(test.name, test.command, queue, seconds, folder=test.folder, needs=needs)
 
 
@@ -130,13 +137,32 @@ def _python(pattern: str, *needs: str) -> Iterator[Job]:
     for name in python_tests.find(pattern):
         queue = DEFAULT_PORTS if name.split(".")[0] in WITH_DEFAULT_PORTS else CLUSTERS
         command = [*PYTHON, "-m", "unittest", "--verbose", name]
-        yield Job(name, command, queue, TEST_SECONDS, _programs("checked"), needs=needs)
+        yield Job(name, command, queue, TEST_SECONDS, _programs(CHECKED), needs=needs)
 
 
-def _first_tests(tests: list[Test], *needs: str) -> list[Job]:
-    return [EXAMPLES,
-            *(job for job in _python("**/test_*.py", *needs) if not job.name.startswith("bench.")),
-            *(_rust(test, *needs) for test in tests if test.ignored is None)]
+def _first_tests(tests: list[Test], profile: str) -> Iterator[Job]:
+    first_level.check_names(tests)
+    yield from (_rust(test) for test in tests if first_level.has(test))
+    yield _run_py("sim --seeds 8 --first 1100 --jobs 1", COMPUTING, profile)
+
+    course = _run_py("crash-3 --seed 1 --no-floor --replica tests/course/replica_under_test",
+                     CLUSTERS, profile)
+    yield dataclasses.replace(course, environment={"QUORATE_UNDER_TEST": build.binary_of(profile)})
+
+
+def _tests_without_installation(tests: list[Test], bug_seed: str, *needs: str) -> Iterator[Job]:
+    """Those of the second level that skip themselves if they lack root or a program."""
+    yield EXAMPLES
+    yield _run_py("sim --seeds 100 --first 1000 --jobs 1", COMPUTING, CHECKED)
+    yield _run_py("sim --seeds 50 --first 1000 --jobs 1 -- --shards 2-5", COMPUTING, CHECKED)
+    yield from (job for job in _python("**/test_*.py", *needs) if not job.name.startswith("bench."))
+    yield from _python("**/slow_test_*.py")
+
+    for test in tests:
+        if test.path == injected_bugs.TEST:
+            yield from injected_bugs.split(_rust(test), bug_seed)
+        elif test.ignored in (None, SLOW) and not first_level.has(test):
+            yield _rust(test, *needs)
 
 
 SERVERS = _module("installing the servers", "-m developer.servers", INSTALLER)
@@ -152,25 +178,19 @@ CHECKS = [
     _module("actionlint", "-m developer.workflows", INSTALLER),
     FORMAT,
     _step("cargo clippy --locked --all-targets --all-features -- -Dwarnings", LINTER,
-          CARGO_TARGET_DIR="target", CARGO_INCREMENTAL="0"),
+          CARGO_TARGET_DIR="target", CARGO_INCREMENTAL="0", **build.HUGE_PAGES),
     _module("compiling the fuzz targets and the workspace for macOS", "-m developer.macos", LINTER),
     _module("public items of earlier releases", "-m developer.public_items", LINTER),
 ]
 
 
-def _second_tests(tests: list[Test], bug_seed: str = "") -> Iterator[Job]:
-    for test in tests:
-        if test.path == injected_bugs.TEST:
-            yield from injected_bugs.split(_rust(test), bug_seed)
-        elif test.ignored == SLOW:
-            yield _rust(test, SERVERS.name)
-    yield _run_py("sim --seeds 100 --first 1000 --jobs 1", COMPUTING, "checked")
-    yield _run_py("sim --seeds 50 --first 1000 --jobs 1 -- --shards 2-5", COMPUTING, "checked")
-    yield _run_py(CLIENTS, DEFAULT_PORTS, "checked", CLIENT_LIBRARIES.name)
+def _tests_with_installation() -> Iterator[Job]:
+    yield _module("sockets in a control group of version 2",
+                  "-m developer.cgroup_v2 requests_that_wait_in_sockets", CLUSTERS)
+    yield _run_py(CLIENTS, DEFAULT_PORTS, CHECKED, CLIENT_LIBRARIES.name)
     yield from _python("bench/**/test_*.py", CLIENT_LIBRARIES.name)
     yield from _python("**/client_test_*.py", CLIENT_LIBRARIES.name)
     yield from _python("**/browser_test_*.py", CHROMIUM.name)
-    yield from _python("**/slow_test_*.py")
 
 
 def _third_tests(tests: list[Test]) -> Iterator[Job]:
@@ -184,6 +204,7 @@ def _third_tests(tests: list[Test]) -> Iterator[Job]:
     yield Job("hints in all stages of the scenarios",
               [*PYTHON, "-m", "unittest", "course.simulator.tests.slow_test_hints"], WHOLE_MACHINE,
               STEP_SECONDS, _programs("release") | {"SCENARIO_RUNS": "1"}, needs=(RELEASE.name,))
+    yield _module("control groups of version 2", "-m developer.cgroup_v2", WHOLE_MACHINE)
     yield _module("known vulnerabilities", "-m developer.dependencies --advisories", INSTALLER)
     yield _module("recorded public items", "-m developer.public_items --check-record", LINTER)
     yield _step("cargo doc --locked --no-deps --lib", LINTER, RUSTDOCFLAGS="-Dwarnings")
@@ -200,31 +221,55 @@ def quick(is_chosen: Filter) -> list[Job]:
         yield from _left_to("--all", (_rust(test) for test in tests if test.ignored is not None
                                       and not test.ignored.startswith(NO_TEST)))
 
-    cargo = ["cargo", "test", "--profile", "dev", "--locked", "--lib", "--examples",
-             *(f"--test={suite}" for suite in QUICK_SUITES)]
+    cargo = builder("dev", "--lib", "--examples", *(f"--test={suite}" for suite in QUICK_SUITES))
     return [FORMAT, _build(cargo, is_chosen, after_build)]
 
 
-def first(is_chosen: Filter) -> list[Job]:
-    def after_build(tests: list[Test]) -> Iterator[Job]:
-        yield from _first_tests(tests)
-        yield from _left_to("--peers", [*CHECKS, *_second_tests(tests)])
-        yield from _left_to("--all", _third_tests(tests))
+def _left_to_root(tests: list[Test]) -> Iterator[Job]:
+    yield from _left_to("--peers", [*CHECKS, *_tests_with_installation()])
+    yield from _left_to("--all", _third_tests(tests))
 
-    return [_build(CARGO_TEST, is_chosen, after_build)]
+
+def first_profile() -> str:
+    """That of `run.py cluster` if only that was built, and otherwise that of the other levels."""
+    built = [profile for profile in (CHECKED, CLUSTER) if os.path.exists(build.binary_of(profile))]
+    return built[0] if built else CHECKED
+
+
+def first(is_chosen: Filter, profile: str) -> list[Job]:
+    def after_build(tests: list[Test]) -> Iterator[Job]:
+        yield from _first_tests(tests, profile)
+        yield from _left_to("--no-root", _tests_without_installation(tests, ""))
+        yield from _left_to_root(tests)
+
+    return [_build(builder(profile), is_chosen, after_build)]
+
+
+def without_root(is_chosen: Filter, bug_seed: str) -> list[Job]:
+    def after_build(tests: list[Test]) -> Iterator[Job]:
+        yield from _tests_without_installation(tests, bug_seed)
+        yield from _first_tests(tests, CHECKED)
+        yield from _left_to_root(tests)
+
+    return [_build(builder(CHECKED), is_chosen, after_build)]
+
+
+def lint(is_chosen: Filter, is_left_out: bool = False) -> list[Job]:
+    chosen = filter(is_chosen, CHECKS)
+    return list(_left_to("--lint", chosen) if is_left_out else chosen)
 
 
 def second(is_chosen: Filter, skipped: Optional[Collection[str]], bug_seed: str) -> list[Job]:
     """`skipped`: the jobs that the first level could not run. With `None`, it runs again."""
     def after_build(tests: list[Test]) -> Iterator[Job]:
-        yield from _second_tests(tests, bug_seed)
-        yield from (job for job in _first_tests(tests, SERVERS.name)
+        yield from _tests_with_installation()
+        yield from _tests_without_installation(tests, bug_seed, SERVERS.name)
+        yield from (job for job in _first_tests(tests, CHECKED)
                     if skipped is None or job.name in skipped)
         yield from _left_to("--all", _third_tests(tests))
 
-    return [_build(CARGO_TEST, is_chosen, after_build), SERVERS, CLIENT_LIBRARIES, CHROMIUM,
-            *filter(is_chosen, CHECKS)]
+    return [_build(builder(CHECKED), is_chosen, after_build), SERVERS, CLIENT_LIBRARIES, CHROMIUM]
 
 
 def third(is_chosen: Filter) -> list[Job]:
-    return [RELEASE, _build(CARGO_TEST, is_chosen, _third_tests)]
+    return [RELEASE, _build(builder(CHECKED), is_chosen, _third_tests)]

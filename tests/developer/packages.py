@@ -9,10 +9,12 @@ PACKAGES: Dict[str, str] = {
     "etcd": "etcd-server",
     "faketime": "faketime",
     "ip": "iproute2",
+    "linux.uml": "user-mode-linux",
     "mkfs.ext4": "e2fsprogs",
     "nft": "nftables",
     "redis-server": "redis-server",
     "strace": "strace",
+    "systemd-analyze": "systemd",
     "valgrind": "valgrind",
 }
 # These settings keep packages from starting their servers, with and without systemd.

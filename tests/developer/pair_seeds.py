@@ -67,12 +67,16 @@ def main() -> int:
             return []
         return [read_run(seed, done.stdout)]
 
+    # The stored seeds may still have rare pairs.
+    file = FOLDER / ("shards.txt" if options.shards else "cluster.txt")
+    candidates = sorted({*range(options.seeds), *map(int, file.read_text().split())})
     with ThreadPoolExecutor(os.cpu_count()) as pool:
-        runs = list(itertools.chain.from_iterable(pool.map(simulate, range(options.seeds))))
-    seeds, file = choose(runs), FOLDER / ("shards.txt" if options.shards else "cluster.txt")
+        runs = list(itertools.chain.from_iterable(pool.map(simulate, candidates)))
+
+    seeds = choose(runs)
     file.write_text("".join(f"{seed}\n" for seed in seeds))
-    print(f"{len(runs)} of {options.seeds} seeds pass; {file} has {len(seeds)}")
-    return 0 if len(runs) == options.seeds else 1
+    print(f"{len(runs)} of {len(candidates)} seeds pass; {file} has {len(seeds)}")
+    return 0 if len(runs) == len(candidates) else 1
 
 
 if __name__ == "__main__":

@@ -12,9 +12,9 @@ from .command_options import EXIT_FAILED, EXIT_PASSED, Parser, UsageError
 from .report import Report
 
 DESCRIPTION = """\
-Runs the tests in Rust and those of the Python tools, each once and with a time limit. Installs
-nothing: tests that need root or a missing program count as skipped, like those of later levels.
-The last line counts the tests.
+Runs the first level: the unit tests, the tests of Raft and the log, some simulations, a config of
+the course, and about 30 tests with real nodes. Installs nothing. The last line counts the tests;
+those of later levels count as skipped.
 """
 
 # The first level lists its skipped tests here, and the second one runs them.
@@ -46,11 +46,17 @@ def available_memory() -> int:
 def parser() -> Parser:
     made = Parser(prog="run.py test", description=DESCRIPTION)
     made.add_argument("names", metavar="NAME", nargs="*",
-                      help="run only the tests whose names contain one of these texts")
+                      help="run only the tests whose names contain one of these texts; without a "
+                      "level, among those of --no-root")
     level = made.add_mutually_exclusive_group()
     level.add_argument("--quick", action="store_true",
                        help="after a small change: run only formatting, the unit tests, the tests "
                        "of the consensus code, and the rules for code and documentation")
+    level.add_argument("--no-root", action="store_true",
+                       help="all tests that need no root, no installation and no release build")
+    level.add_argument("--lint", action="store_true",
+                       help="only the checks of the second level that run no test; installs their "
+                       "tools with pip and micromamba")
     level.add_argument("--peers", action="store_true",
                        help="the second level: install Redis, Valkey, etcd, Chromium and client "
                        "libraries (with apt-get as root, and micromamba), and run the skipped and "
@@ -60,6 +66,8 @@ def parser() -> Parser:
     level.add_argument("--all", action="store_true",
                        help="both levels, and then applications, packages and long tests with the "
                        "release build. This takes hours")
+    made.add_argument("--no-lint", action="store_true",
+                      help="with --peers or --all: leave out the checks of --lint")
     return made
 
 
@@ -92,23 +100,31 @@ def main(arguments: List[str]) -> int:
             return False
         return bool(found) or not options.names
 
+    bug_seed = "" if options.all or options.names else injected_bugs.seed()
     began = time.monotonic()
-    report = Report(may_skip=not (options.peers or options.all))
+    report = Report(may_skip=not (options.peers or options.all or options.lint))
     print("run.py test: building. The first time, this takes minutes.", flush=True)
     folder = tempfile.mkdtemp(prefix="quorate-", dir=folder_for_data())
     os.environ["TMPDIR"] = folder
     try:
         if options.quick:
             jobs.run(levels.quick(is_chosen), report.add, report.progress.show)
+        elif options.lint:
+            jobs.run(levels.lint(is_chosen), report.add, report.progress.show)
+        elif report.may_skip and (options.no_root or options.names):
+            jobs.run(levels.without_root(is_chosen, bug_seed), report.add, report.progress.show)
         elif report.may_skip:
-            jobs.run(levels.first(is_chosen), report.add, report.progress.show)
-            if not options.names and not report.failed:
+            profile = levels.first_profile()
+            jobs.run(levels.first(is_chosen, profile), report.add, report.progress.show)
+            # After a build without assertions, the second level repeats these tests.
+            if profile == levels.CHECKED and not report.failed:
                 write(SKIPPED_FILE, report.skipped)
         else:
             packages.install_missing()
             skipped = None if options.all or options.names else skipped_before()
-            bug_seed = "" if options.all or options.names else injected_bugs.seed()
-            jobs.run(levels.second(is_chosen, skipped, bug_seed), report.add, report.progress.show)
+            chosen = levels.second(is_chosen, skipped, bug_seed)
+            chosen += levels.lint(is_chosen, is_left_out=options.no_lint)
+            jobs.run(chosen, report.add, report.progress.show)
             if options.all:
                 jobs.run(levels.third(is_chosen), report.add, report.progress.show)
     finally:

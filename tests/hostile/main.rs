@@ -18,6 +18,8 @@
 //! HOSTILE_INPUT=1234 cargo test --test hostile peer_port -- --include-ignored       one input once more
 //! ```
 
+#![allow(clippy::print_stdout, clippy::unwrap_used, reason = "this is no part of the product")]
+
 use quorate_test_support::replica;
 
 mod answers;

@@ -3,6 +3,8 @@
 //! Each test has its own nodes in its own directory, and ends them by their process ids. A test that needs
 //! root or a missing tool prints `skipped: ` and the reason.
 
+#![allow(clippy::print_stdout, clippy::unwrap_used, reason = "this is no part of the product")]
+
 mod backups;
 mod commands;
 mod connections;

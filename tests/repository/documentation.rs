@@ -58,8 +58,10 @@ fn broken_references(page: &Path, text: &str) -> Vec<String> {
 #[test]
 fn links_and_paths_lead_somewhere() {
     let mut pages = files(Path::new("docs"), "md");
-    pages
-        .extend(["README.md", "CHANGELOG.md", "fuzz/README.md", "tests/golden/README.md"].map(PathBuf::from));
+    pages.extend(
+        ["README.md", "CHANGELOG.md", "fuzz/README.md", "tests/README.md", "tests/golden/README.md"]
+            .map(PathBuf::from),
+    );
     let broken = pages.iter().map(|page| (page, broken_references(page, &read(page))));
     let broken: Vec<_> = broken.filter(|(_, references)| !references.is_empty()).collect();
     assert!(broken.is_empty(), "{broken:#?}");
@@ -132,7 +134,8 @@ fn command_table(group: &str) -> String {
 #[test]
 fn the_list_of_commands_is_that_of_the_command_table() {
     const FILE: &str = "docs/commands.md";
-    const START: &str = "<!-- The rest of this page is generated: UPDATE_DOCS=1 cargo test --test repository documentation -->\n";
+    const START: &str =
+        "<!-- The rest of this page is generated: UPDATE_DOCS=1 cargo test --test repository -->\n";
     let groups: BTreeSet<&str> = quorate_commands::COMMANDS.iter().map(|command| command.group).collect();
     let tables: String = groups.into_iter().map(command_table).collect();
     let page = read(FILE);
@@ -140,10 +143,7 @@ fn the_list_of_commands_is_that_of_the_command_table() {
     if std::env::var_os("UPDATE_DOCS").is_some() {
         fs::write(FILE, format!("{written}{START}{tables}")).expect("the page can be written");
     } else {
-        assert!(
-            generated == tables,
-            "{FILE} is out of date: UPDATE_DOCS=1 cargo test --test repository documentation"
-        );
+        assert!(generated == tables, "{FILE} is out of date: UPDATE_DOCS=1 cargo test --test repository");
     }
 }
 

@@ -164,7 +164,7 @@ def main(arguments: List[str]) -> int:
     options = parser().parse_args(arguments)
     if options.minutes is not None and not options.minutes > 0:
         raise UsageError("--minutes: must be more than 0")
-    if build.build_if_needed() != 0:
+    if build.build_if_needed([build.SIMULATOR]) != 0:
         raise BuildFailed()
     session = Session(options)
     try:

@@ -1,5 +1,7 @@
 //! Clusters, logs, snapshots and threads with simulated time, networks, disks and schedulers.
 
+#![allow(clippy::print_stdout, clippy::unwrap_used, reason = "this is no part of the product")]
+
 mod commands;
 mod crash_points;
 mod injected_bugs;

@@ -49,7 +49,7 @@ pub struct Nodes {
 /// Lets only one of the tests that write very large values run at a time: together, they would keep all
 /// processors busy for so long that the nodes lose their leaders.
 pub fn heavy_test() -> File {
-    let file = File::create(build_folder().join("heavy-test.lock")).expect("a file in the build folder");
+    let file = File::open(build_folder()).expect("the build folder exists");
     file.lock().expect("a lock on a file");
     file
 }

@@ -1,5 +1,5 @@
-//! Lists, hashes, sets and sorted sets. The replies are those of Redis 7.0.15; `tests/commands/redis_difference`
-//! compares random commands.
+//! Lists, hashes, sets and sorted sets. The replies are those of Redis 7.0.15;
+//! `tests/commands/redis_difference` compares random commands.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! Keyspace notifications: the setting, events in transactions, and expired keys. `tests/commands/redis_difference`
-//! compares the events of all commands with those of Redis.
+//! Keyspace notifications: the setting, events in transactions, and expired keys.
+//! `tests/commands/redis_difference` compares the events of all commands with those of Redis.
 
 use quorate_store::EventClasses;
 

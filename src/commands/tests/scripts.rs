@@ -1,4 +1,5 @@
-//! Scripts and functions. Their replies are compared with those of Redis by `tests/commands/redis_difference`.
+//! Scripts and functions. Their replies are compared with those of Redis by
+//! `tests/commands/redis_difference`.
 
 use quorate_store::{BlockedId, BlockingEvent, UserId};
 

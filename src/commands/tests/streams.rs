@@ -1,4 +1,5 @@
-//! Streams and their consumer groups. `tests/commands/redis_difference/streams.rs` compares all commands with Redis.
+//! Streams and their consumer groups. `tests/commands/redis_difference/streams.rs` compares all commands with
+//! Redis.
 
 use super::*;
 

@@ -6,8 +6,8 @@
 //! share more room for large requests and replies. Each gets only a part of the room that is left, so that
 //! connections that do not read cannot keep all of it.
 //!
-//! This file has no I/O. `tests/simulation/threads` runs it with all possible interleavings of the two threads, and with
-//! small windows.
+//! This file has no I/O. `tests/simulation/threads` runs it with all possible interleavings of the two
+//! threads, and with small windows.
 
 use std::collections::VecDeque;
 use std::mem;

@@ -1,8 +1,9 @@
 //! Requests with their results, as lines of text.
 //!
 //! A line has the words of a request, `-->`, and a hash of the reply, the steps of scripts, the size of the
-//! keys and the digest of the store. `RECORD_REQUESTS=FOLDER cargo test --test commands generated` writes such files.
-//! That of a released version never changes. This module also compiles with the crates of that release.
+//! keys and the digest of the store. `RECORD_REQUESTS=FOLDER cargo test --test commands generated` writes
+//! such files. That of a released version never changes. This module also compiles with the crates of that
+//! release.
 
 use quorate_commands::{Batch, Update, apply, find, read};
 use quorate_store::{ClusterTime, ClusterVersion, Store, Value};

@@ -1,8 +1,8 @@
 //! The exact step counts and replies of scripts, for each cluster version.
 //!
 //! Step counts decide whether a script takes effect. So they must be equal on all processors, and in all
-//! builds that support a version. Each file in `tests/commands/step_counts` is the log of one store. A line has a
-//! command, `-->`, the steps, the counted size of all keys, and the reply:
+//! builds that support a version. Each file in `tests/commands/step_counts` is the log of one store. A line
+//! has a command, `-->`, the steps, the counted size of all keys, and the reply:
 //!
 //! | command | what is executed |
 //! |---|---|

@@ -17,6 +17,15 @@ class Programs(unittest.TestCase):
                     if target["kind"] == ["bin"] and not target.get("required-features")]
         self.assertEqual(programs, ["quorate"])
 
+    def test_the_tests_can_reuse_the_dependencies_of_the_program(self):
+        def crates(*options):
+            command = ["cargo", "tree", "--locked", "--prefix=none", "--format={p} {f}", *options]
+            text = subprocess.check_output(command, cwd=build.REPOSITORY, text=True)
+            return set(text.replace(" (*)", "").splitlines()[1:])
+
+        of_program = crates(*build.WITHOUT_SIMULATOR, "--edges=no-dev")
+        self.assertEqual(of_program - crates("--workspace", "--all-features"), set())
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -8,7 +8,7 @@
 //! crashed.
 //!
 //! ```text
-//! cargo test --test simulation crash_points                          every operation, some of the second crashes
+//! cargo test --test simulation crash_points                          every operation, some second crashes
 //! cargo test --release --test simulation crash_points -- --ignored   every operation and every second crash
 //! ```
 

@@ -80,7 +80,7 @@ fn go_on(disk: &SimDisk, context: &str) {
 /// Crashes during a recovery, then recovers again. Returns the number of crashes.
 ///
 /// There is a crash at every fourth operation of the recovery, beginning with the operation `first`.
-/// `EVERY_OPERATION=1 cargo test --release --test simulation wal:: -- --include-ignored` tries every operation.
+/// `EVERY_OPERATION=1 cargo test --release --test simulation wal:: -- --include-ignored` tries them all.
 fn crash_recovery(crashed: &SimDisk, progress: &Progress, ending: Ending, first: u64, context: &str) -> u64 {
     let whole = crashed.fork();
     let before = whole.operations();

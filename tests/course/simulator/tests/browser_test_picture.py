@@ -156,7 +156,7 @@ class Page(unittest.TestCase):
         self.assertEqual(self.text("count"), "1 of 100,000")
 
     def open_seed(self, options, status):
-        self.assertEqual(build.build_if_needed(), 0)
+        self.assertEqual(build.build_if_needed([build.SIMULATOR]), 0)
         done = subprocess.run([build.SIMULATOR, "--html", str(self.path), *options.split()],
                               capture_output=True, text=True, check=False)
         self.assertEqual(done.returncode, status, done.stdout + done.stderr)

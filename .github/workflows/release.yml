@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 150
     # The Debian packages need at least the glibc of this image. The privileges are for podman.
     container:
-      image: rust:1-bookworm
+      image: rust:1.95.0-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5

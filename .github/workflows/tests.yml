@@ -15,41 +15,77 @@ concurrency:
   group: ${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
+# A later Rust brings new lints, so all jobs have the version in Cargo.toml.
 jobs:
-  tests:
+  lint:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    # The second level needs Debian's packages, and root for mounts, namespaces and control groups.
+    timeout-minutes: 45
     container:
-      image: rust:1-bookworm
+      image: rust:1.95.0-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: rustup component add clippy rustfmt && rustup target add aarch64-apple-darwin
+      - run: ./run.py test --lint
+
+  # As in the README, the tests reuse the build of `./run.py cluster`.
+  first-level:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: rust:1.95.0-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: PYTHONPATH=tests python3 -m developer.build cluster
+      - run: ./run.py test
+
+  # It needs root for mounts, namespaces and control groups, and builds earlier releases from the history.
+  second-level:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    container:
+      image: rust:1.95.0-bookworm
       options: --privileged --init --shm-size 4g
     steps:
       - uses: actions/checkout@v5
         with:
-          # The test of upgrades builds the last release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - name: Install the tools
-        run: |
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          rustup component add clippy rustfmt
-          rustup target add aarch64-apple-darwin
-          apt-get update
-          apt-get install --yes --no-install-recommends nodejs npm python3-venv
-      - run: .ci/run
-      - run: ./run.py test --peers every_injected_bug
+      - uses: ./.github/actions/prepare
+      - name: Create loop devices, because those that the kernel adds do not appear in a container
+        run: for n in $(seq 0 63); do test -e "/dev/loop$n" || mknod "/dev/loop$n" b 7 "$n"; done
+      - run: ./run.py test --peers --no-lint
 
-  advisories:
+  injected-bugs:
     runs-on: ubuntu-24.04
-    timeout-minutes: 10
+    timeout-minutes: 90
+    container:
+      image: rust:1.95.0-bookworm
+      options: --init
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: ./.github/actions/prepare
+      - run: ./run.py test every_injected_bug
+
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    container:
+      image: rust:1.95.0-bookworm
+      options: --init
+    steps:
+      - uses: actions/checkout@v5
         with:
-          init-shell: none
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
       - run: PYTHONPATH=tests python3 -m developer.dependencies --advisories

@@ -38,7 +38,7 @@ impl LogConflicts {
         let is_new = self.rejected != rejected;
         self.rejected = rejected;
 
-        (is_new && self.has_other_history(replica)).then(|| {
+        (is_new && self.other_leader(replica).is_some()).then(|| {
             Notice::NotAdded(format!(
                 "node {} leads without entries that this node has committed. This node serves none of \
                  its data. Both sides may have confirmed writes: before you empty the directories \
@@ -48,12 +48,11 @@ impl LogConflicts {
         })
     }
 
-    /// Whether the committed entries of `replica` contradict the leader's log. A false message of another
-    /// member does not stop a node that has a leader.
-    pub(crate) fn has_other_history(&self, replica: &Replica) -> bool {
-        self.rejected.is_some_and(|(sender, applied)| {
-            applied == replica.applied_position()
-                && replica.status().leader.is_none_or(|leader| leader == sender)
-        })
+    /// The leader whose log contradicts the committed entries of `replica`. A false message of another member
+    /// does not stop a node that has a leader.
+    pub(crate) fn other_leader(&self, replica: &Replica) -> Option<NodeId> {
+        let (sender, applied) = self.rejected?;
+        let may_lead = replica.status().leader.is_none_or(|leader| leader == sender);
+        (may_lead && applied == replica.applied_position()).then_some(sender)
     }
 }

@@ -33,7 +33,7 @@ impl Group {
             Obstacle::In(phase) => self.standing.is_in(phase),
             Obstacle::Removed => self.replica.is_removed(),
             Obstacle::Superseded => self.is_superseded(),
-            Obstacle::OtherHistory => self.log_conflicts.has_other_history(&self.replica),
+            Obstacle::OtherHistory => self.log_conflicts.other_leader(&self.replica).is_some(),
             Obstacle::MayHaveToYield => self.may_have_to_yield(peers),
             Obstacle::UnknownDirectory => peers.identities.must_abstain(self.lacks_entries()),
             Obstacle::NoLeader => self.status().leader.is_none(),

@@ -62,7 +62,9 @@ impl Group {
         let roster = peers.identities.roster();
         // Before that version, a removed node leaves no seat.
         let has_seats = self.replica.store().version().has(Rule::Rosters);
-        let foreign: BTreeSet<_> = self.succession.foreign().chain(self.of_other_history(peers)).collect();
+        let mut foreign: BTreeSet<_> = self.succession.foreign().collect();
+        foreign.extend(self.of_other_history(peers));
+        foreign.extend(self.log_conflicts.other_leader(&self.replica));
 
         MemberHealth {
             missing: roster.missing().collect(),

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::members::{id_of, reports};
 use super::query::Problem;
-use super::wanted::is_superseded;
+use super::wanted::{ids, is_superseded};
 use super::{Report, Row, cluster_of, is_removed, leader};
 
 /// A node that was started less than this time ago may know no leader although nothing is wrong.
@@ -91,7 +91,8 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
         // Both nodes often give the same reason.
         found.dedup_by(|one, other| one.is_rejection && one.cause == other.cause);
         let uptime = report.as_ref().ok().and_then(|report| report.number("uptime_in_seconds"));
-        if found.iter().any(|failure| failure.is_rejection) {
+        let has_other_data = report.as_ref().is_ok_and(|report| !ids(report, "foreign_nodes").is_empty());
+        if found.iter().any(|failure| failure.is_rejection || has_other_data) {
             warnings.push(not_accepted(address));
         } else if !found.is_empty() {
             warnings.push(not_connected(address));

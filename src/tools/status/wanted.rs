@@ -6,7 +6,7 @@ use super::members::{newest_report, node_list, reports};
 use super::{Report, Row, best_report};
 use crate::member::describe_missing;
 
-fn ids(report: &Report, field: &str) -> Vec<u16> {
+pub(super) fn ids(report: &Report, field: &str) -> Vec<u16> {
     report.text(field).split(',').filter_map(|id| id.parse().ok()).collect()
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 
 use crate::client::Reply;
 use crate::membership::auto_membership::{await_lists, cluster, lose_disk, replicate};
+use crate::membership::member_health::await_status;
 use crate::nodes::{Nodes, wait_until};
 
 fn term(nodes: &Nodes) -> u64 {
@@ -82,6 +83,7 @@ fn check_that_node_3_yields(mut nodes: Nodes) {
         assert!(reply.as_ref().is_some_and(is_refusal), "{words:?}: {reply:?}");
     }
     nodes.await_log(3, "serves none of its data");
+    await_status(&nodes, "unix:c1,unix:c2,unix:c3", 2, "node 3 found the data of another cluster");
     assert_eq!(nodes.client(1).run(&["GET", "k"]), Reply::bulk("present"));
 
     lose_disk(&mut nodes, 3);

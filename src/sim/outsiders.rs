@@ -90,6 +90,7 @@ impl World {
         let roster = Roster::of_successor(lineage, Vec::new());
         self.write_first_files(at, cluster, last, &mut store, Some(&roster));
         self.trace_line(|| format!("node {at} becomes an outsider: {origin:?}"));
+        self.list_all_peers(at);
         self.start(at)?;
         Ok(origin)
     }

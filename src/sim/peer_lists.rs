@@ -32,6 +32,11 @@ impl World {
         self.restart_with_list(at, list)
     }
 
+    /// From its next start on, a node has all machines in its setting `peers`.
+    pub(crate) fn list_all_peers(&mut self, at: usize) {
+        self.lifecycle.peers.changed.insert(at, (0..self.machines.len()).collect());
+    }
+
     pub(crate) fn restart_with_list(&mut self, at: usize, list: Vec<usize>) -> Checked {
         self.trace_line(|| format!("node {at} lists {list:?}"));
         if list.len() == self.machines.len() {

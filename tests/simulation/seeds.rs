@@ -133,6 +133,8 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(21_418, None);
     // A job delays a write beyond its timeout, in a cluster that was recovered.
     run_clean(20_810, None);
+    // No member calls a restored node before its first election is due.
+    run_clean(848, None);
     let seeds = [
         2_156, // A new shard knows only replaced nodes.
         2_180, // A removed shard calls replaced nodes.

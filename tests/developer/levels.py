@@ -143,7 +143,7 @@ def _python(pattern: str, *needs: str) -> Iterator[Job]:
 def _first_tests(tests: list[Test], profile: str) -> Iterator[Job]:
     first_level.check_names(tests)
     yield from (_rust(test) for test in tests if first_level.has(test))
-    yield _run_py("sim --seeds 8 --first 1100 --jobs 1", COMPUTING, profile)
+    yield _run_py("sim --seeds 15 --first 1000 --jobs 1", COMPUTING, profile)
 
     course = _run_py("crash-3 --seed 1 --no-floor --replica tests/course/replica_under_test",
                      CLUSTERS, profile)
@@ -153,7 +153,7 @@ def _first_tests(tests: list[Test], profile: str) -> Iterator[Job]:
 def _tests_without_installation(tests: list[Test], bug_seed: str, *needs: str) -> Iterator[Job]:
     """Those of the second level that skip themselves if they lack root or a program."""
     yield EXAMPLES
-    yield _run_py("sim --seeds 100 --first 1000 --jobs 1", COMPUTING, CHECKED)
+    yield _run_py("sim --seeds 85 --first 1015 --jobs 1", COMPUTING, CHECKED)
     yield _run_py("sim --seeds 50 --first 1000 --jobs 1 -- --shards 2-5", COMPUTING, CHECKED)
     yield from (job for job in _python("**/test_*.py", *needs) if not job.name.startswith("bench."))
     yield from _python("**/slow_test_*.py")

@@ -175,3 +175,17 @@ fn a_setting_decides_which_entries_are_trimmed_together() {
         shell.run_script(&[("3> xtrim s MAXLEN ~ 10", trimmed)]);
     }
 }
+
+#[test]
+fn a_group_counts_its_read_entries_from_the_first_one() {
+    let mut shell = Shell::new();
+    for line in ["xadd s 1 f v", "xadd s 2 f v", "xadd s 3 f v", "xgroup create s g 0"] {
+        shell.execute(line);
+    }
+
+    for read in 1..=3 {
+        shell.execute("xreadgroup GROUP g c COUNT 1 STREAMS s >");
+        let groups = format_reply(&shell.execute("xinfo groups s")).replace(['"', ','], "");
+        assert!(groups.contains(&format!("entries-read {read} lag {}", 3 - read)), "{groups}");
+    }
+}

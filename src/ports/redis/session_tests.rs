@@ -572,6 +572,31 @@ fn watched_keys_belong_to_the_database_in_which_they_were_named() {
 }
 
 #[test]
+fn an_expected_key_belongs_to_the_database_that_its_transaction_has_selected() {
+    let mut client = TestClient::new(Some(2));
+    client.check(&[("SELECT 1", "+OK"), ("SET lock me", "+OK")]);
+    let expect = format!("EXPECT lock {}", client.ask("REVISION lock").trim_matches([':', ' ']));
+
+    client.check(&[("SELECT 0", "+OK"), ("MULTI", "+OK"), ("SELECT 1", "+QUEUED"), (&expect, "+QUEUED")]);
+    client.check(&[("DEL lock", "+QUEUED"), ("EXEC", "*3 +OK +OK :1")]);
+}
+
+#[test]
+fn each_end_of_a_transaction_forgets_the_watched_keys() {
+    for end in
+        [&["UNWATCH"][..], &["MULTI", "DISCARD"], &["MULTI", "EXEC"], &["MULTI", "GET", "EXEC"], &["RESET"]]
+    {
+        let mut client = TestClient::new(Some(2));
+        client.check(&[("WATCH k", "+OK")]);
+        for line in end {
+            client.ask(line);
+        }
+
+        client.check(&[("SET k 1", "+OK"), ("MULTI", "+OK"), ("INCR k", "+QUEUED"), ("EXEC", "*1 :2")]);
+    }
+}
+
+#[test]
 fn a_transaction_whose_watched_keys_have_changed_returns_nil() {
     let mut client = TestClient::new(Some(2));
     client.check(&[("SET a 1", "+OK"), ("WATCH a", "+OK")]);

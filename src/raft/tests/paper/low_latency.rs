@@ -187,6 +187,27 @@ fn r35_a_read_sees_delegated_entries_unless_the_follower_lacks_them_in_its_round
 }
 
 #[test]
+fn r35_a_read_waits_until_a_delegated_entry_is_applied() {
+    in_each_mode(|| {
+        let mut node = leader(with_rounds());
+        delegate(&mut node);
+        node.read(7);
+        node.turn();
+        node.wait_for_batch();
+        node.reply_to_heartbeat(2);
+
+        node.raft.pause(true);
+        node.reply_to_append(2, AppendOutcome::Matched(Index(2)));
+        node.turn();
+        assert_eq!((node.ready.len(), node.commit()), (0, 2));
+
+        node.raft.pause(false);
+        node.turn();
+        assert_eq!(node.ready, [7]);
+    });
+}
+
+#[test]
 fn r35_only_the_follower_with_the_delegation_gets_a_read_index_at_once() {
     in_each_mode(|| {
         let mut node = leader(with_rounds());

@@ -8,6 +8,11 @@ use quorate_sim::{Fault, RunOptions, has_generated_requests, run_with_coverage};
 /// Many times the number of runs that are usually needed.
 const RUNS_MAX: usize = 500;
 
+/// With shards, some writes succeed in few runs. These seeds have had them all; if they lose one, the search
+/// only takes longer. The test prints after which seeds fewer are missing.
+const SEEDS_FOR_SHARDS: &[u64] =
+    &[1_452, 1_459, 1_466, 1_473, 1_494, 1_501, 1_508, 1_515, 1_592, 1_634, 1_662, 2_271, 2_369, 2_936];
+
 /// Runs seeds with generated requests until all selected writes have succeeded.
 fn check_writes(shards: Option<(u16, u16)>, is_selected: fn(&Command) -> bool) {
     let writes =
@@ -15,9 +20,9 @@ fn check_writes(shards: Option<(u16, u16)>, is_selected: fn(&Command) -> bool) {
     let mut missing: BTreeSet<&str> = writes.map(|command| command.name).collect();
     // The name that GEORADIUS has in the log if it writes.
     missing.insert("_georadiusstore");
-    // In shards, RESTORE-ASKING succeeds in few runs, because its family deletes the keys for its payload.
-    let first = if shards.is_some() { 1_450 } else { 0 };
-    for seed in (first..).filter(|seed| has_generated_requests(*seed)).take(RUNS_MAX) {
+
+    let known = if shards.is_some() { SEEDS_FOR_SHARDS } else { &[] };
+    for seed in known.iter().copied().chain(0..).filter(|seed| has_generated_requests(*seed)).take(RUNS_MAX) {
         println!("seed {seed}; missing: {missing:?}");
         let (faults, mut succeeded) = (Some(vec![Fault::Crash, Fault::Refuse]), BTreeSet::new());
         let options =

@@ -374,4 +374,30 @@ mod tests {
         ask(&mut clients, 1, "RESET");
         assert!(clients.tracking.borrow().is_empty());
     }
+
+    #[test]
+    fn each_receiver_of_one_invalidation_gets_the_form_of_its_protocol() {
+        let mut clients = clients(3);
+        ask(&mut clients, 1, "HELLO 3");
+        ask(&mut clients, 1, "CLIENT TRACKING ON BCAST");
+        ask(&mut clients, 2, "SUBSCRIBE __redis__:invalidate");
+        ask(&mut clients, 3, "CLIENT TRACKING ON BCAST REDIRECT 2");
+
+        for (key, push, message) in [(Some("a"), "*1 $1 a", "*1 $1 a"), (None, "_", "$-1")] {
+            change(&mut clients, key);
+            assert_eq!(sent(&mut clients, 1), format!(">2 $10 invalidate {push} "));
+            assert_eq!(sent(&mut clients, 2), format!("*3 $7 message $20 __redis__:invalidate {message} "));
+        }
+    }
+
+    #[test]
+    fn resp2_has_no_invalidations_without_both_a_redirect_and_a_subscription() {
+        let mut clients = clients(3);
+        assert_eq!(ask(&mut clients, 1, "CLIENT TRACKING ON BCAST REDIRECT 2"), "+OK ");
+        assert_eq!(ask(&mut clients, 3, "CLIENT TRACKING ON BCAST"), "+OK ");
+        ask(&mut clients, 3, "SUBSCRIBE __redis__:invalidate");
+
+        change(&mut clients, Some("a"));
+        assert_eq!([1, 2, 3].map(|number| sent(&mut clients, number)), ["", "", ""]);
+    }
 }

@@ -321,4 +321,24 @@ mod tests {
         users.put(quorate_store::DEFAULT_USER, user).expect("there is room");
         assert_eq!(clients.forbidden_subscribers(&users), [ConnectionId(0)]);
     }
+
+    #[test]
+    fn subscribers_of_one_channel_get_a_message_for_each_subscription_in_their_protocol() {
+        let mut clients = clients(&["SUBSCRIBE a a", "HELLO 3\r\nSUBSCRIBE a\r\nPSUBSCRIBE *"]);
+        publish(&mut clients, "a", "1");
+
+        assert_eq!(read(&mut clients, 0), "*3 $7 message $1 a $1 1 ");
+        assert_eq!(read(&mut clients, 1), ">3 $7 message $1 a $1 1 >4 $8 pmessage $1 * $1 a $1 1 ");
+    }
+
+    #[test]
+    fn a_message_for_a_shard_channel_reaches_no_other_subscribers() {
+        let mut clients = clients(&["SUBSCRIBE a\r\nPSUBSCRIBE *", "SSUBSCRIBE a"]);
+        let message = Message { is_sharded: true, channel: b"a"[..].into(), payload: b"1"[..].into() };
+        clients.deliver(&message, |_| true);
+        handle(&mut clients);
+
+        assert_eq!(read(&mut clients, 0), "");
+        assert_eq!(read(&mut clients, 1), "*3 $8 smessage $1 a $1 1 ");
+    }
 }

@@ -1,5 +1,10 @@
 //! Tests of the client connections without a node.
 
+mod connections;
+mod modes;
+mod pipelines;
+mod server;
+
 use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_OPERATIONS_PER_TURN};
 use quorate_base::pool::{Account, Pool, Unaccounted};
 use quorate_base::time::WallClock;

@@ -407,6 +407,8 @@ fn memory(client: &BlockedClient) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use quorate_base::prng::Prng;
+
     use super::*;
 
     fn client(node: u16, request: u64, keys: &[&str]) -> BlockedClient {
@@ -461,5 +463,76 @@ mod tests {
         let full = (0..10_000).find(|number| blocked.add(client(1, *number, &[&long])).is_err());
         assert!(full.is_some_and(|count| count > 50) && blocked.bytes <= BLOCKED_BYTES_MAX);
         assert!(BlockedClients::decode(&blocked.encode()).is_ok_and(|restored| restored == blocked));
+    }
+
+    /// The commands of these tests are the names of their groups.
+    fn group_of(command: &[u8]) -> GroupName {
+        (!command.is_empty()).then(|| command.into())
+    }
+
+    /// Compares the clients that wait for a key with those in a model of the queue.
+    fn check_key(blocked: &BlockedClients, model: &[(Place, BlockedClient)], number: u8, key: &Key) {
+        let database = Database::new(number).expect("it exists");
+        let mut groups: BTreeMap<GroupName, Vec<Place>> = BTreeMap::new();
+        for (place, client) in model.iter().filter(|(_, it)| it.database == number && it.keys.contains(key)) {
+            groups.entry(group_of(&client.command)).or_default().push(*place);
+        }
+
+        for (group, places) in &groups {
+            let next = |after| blocked.next_in(group, database, key, after);
+            assert_eq!(&Vec::from_iter(std::iter::successors(next(None), |it| next(Some(*it)))), places);
+        }
+
+        let named = groups.iter().filter(|(group, _)| group.is_some());
+        assert!(blocked.first_of_groups(database, key).eq(named.map(|(group, all)| (all[0], group.clone()))));
+
+        let awaited = blocked.awaited_by_groups().filter(|it| (it.0, it.1) == (database, key));
+        assert!(awaited.map(|it| it.2).eq(groups.keys().map(Option::as_deref)));
+        assert_eq!(blocked.is_awaited(database, key), !groups.is_empty());
+    }
+
+    #[test]
+    fn clients_with_and_without_groups_wait_like_those_in_a_vector() {
+        let mut prng = Prng::new(1);
+        let mut blocked = BlockedClients::default();
+        let mut model: Vec<(Place, BlockedClient)> = Vec::new();
+
+        for step in 0..600 {
+            let keys = [(); 2].map(|()| ["a", "b"][prng.place(2)]);
+            let mut new = client([1, 4][prng.place(2)], prng.below(3), &keys);
+            new.database = u8::from(prng.chance(300));
+            new.command = Bytes::from(["", "", "g", "h"][prng.place(4)].as_bytes());
+
+            let event = match model.iter().position(|(_, it)| it.id == new.id) {
+                Some(at) if prng.chance(400) => {
+                    blocked.serve(model.remove(at).0, Value::Integer(step));
+                    BlockingEvent::Served(Value::Integer(step))
+                }
+                Some(at) if prng.chance(700) => {
+                    assert!(blocked.remove(new.id));
+                    BlockingEvent::Removed(model.remove(at).1.command)
+                }
+                known => {
+                    let place = model.last().map_or(0, |(last, _)| last + 1);
+                    model.extend(known.is_none().then(|| (place, new.clone())));
+                    blocked.add(new.clone()).expect("there is room");
+                    BlockingEvent::Blocked
+                }
+            };
+            assert_eq!(blocked.take_events(), [(new.id, event)]);
+
+            if step % 50 == 0 && !model.is_empty() {
+                blocked = BlockedClients::decode(&blocked.encode()).expect("it was just encoded");
+                assert!(blocked.may_have_groups());
+            }
+            if prng.chance(700) {
+                blocked.find_groups(group_of);
+                assert_eq!(blocked.may_have_groups(), model.iter().any(|(_, it)| !it.command.is_empty()));
+                new.keys.iter().for_each(|key| check_key(&blocked, &model, new.database, key));
+            }
+
+            assert!(blocked.waiting().eq(model.iter().map(|(place, it)| (*place, &it.keys[..]))));
+            assert_eq!(blocked.bytes(), model.iter().map(|(_, it)| memory(it)).sum::<usize>());
+        }
     }
 }

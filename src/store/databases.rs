@@ -615,3 +615,94 @@ impl PartialEq for Databases {
 }
 
 impl Eq for Databases {}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use quorate_base::prng::Prng;
+
+    use super::*;
+    use crate::{Expiry, SupportedVersions};
+
+    /// For each database: the value and the expiry time of each key.
+    type Model = [BTreeMap<Key, (String, ClusterTime)>; 4];
+
+    const KEYS: [&str; 3] = ["a", "b", "c"];
+
+    fn change(databases: &mut Databases, model: &mut Model, prng: &mut Prng) {
+        let [one, other] = [(); 2].map(|()| Database::all().nth(prng.place(model.len())).expect("it exists"));
+        let key = Key::from(KEYS[prng.place(KEYS.len())]);
+
+        match prng.below(10) {
+            0..3 => {
+                databases.swap(one, other);
+                model.swap(index_of(one), index_of(other));
+            }
+            3 => {
+                databases.change(one, Keyspace::clear);
+                model[index_of(one)].clear();
+            }
+            4 => {
+                let taken = databases.change(one, |space| space.take(&key));
+                assert_eq!(taken.is_some(), model[index_of(one)].remove(&key).is_some());
+            }
+            _ => {
+                let value = prng.below(1_000).to_string();
+                let time = ClusterTime(1 + prng.below(99));
+                databases.change(one, |space| space.put(key.clone(), value[..].into(), Expiry::At(time)));
+                model[index_of(one)].insert(key, (value, time));
+            }
+        }
+    }
+
+    fn check(databases: &Databases, model: &Model) {
+        for (database, keys) in Database::all().zip(model) {
+            let space = databases.get(database);
+            assert_eq!(space.stored(), (keys.len(), keys.len()));
+
+            for (key, (value, time)) in keys {
+                assert_eq!(space.string(key), Ok(Some(value.as_bytes())));
+                assert_eq!(space.get(key).and_then(crate::entry::EntryRef::expires_at), Some(*time));
+            }
+        }
+
+        assert_eq!(databases.next_expiry(), model.iter().flatten().map(|(_, (_, time))| *time).min());
+    }
+
+    #[test]
+    fn any_mix_of_writes_swaps_and_flushes_is_kept_or_undone() {
+        for seed in 0..20 {
+            let mut prng = Prng::new(seed);
+            let mut model = Model::default();
+            let mut databases = Databases::default();
+            databases.set_version(SupportedVersions::default().latest);
+
+            for _ in 0..6 {
+                let mut changed = model.clone();
+                databases.record_old_entries();
+                (0..10).for_each(|_| change(&mut databases, &mut changed, &mut prng));
+
+                if prng.chance(500) {
+                    assert!(databases.undo());
+                } else {
+                    databases.forget_old_entries();
+                    model = changed;
+                }
+                check(&databases, &model);
+            }
+        }
+    }
+
+    #[test]
+    fn all_databases_share_the_limit_for_deleting_expired_keys() {
+        let mut databases = Databases::default();
+        for (database, key) in Database::all().take(3).flat_map(|it| KEYS.map(|key| (it, key))) {
+            databases.change(database, |space| space.put(key.into(), "v".into(), Expiry::At(ClusterTime(5))));
+        }
+        databases.advance(ClusterTime(5));
+
+        assert_eq!([4; 4].map(|count_max| databases.remove_expired(count_max)), [4, 4, 1, 0]);
+        assert_eq!((databases.entries(), databases.expired()), (0, 9));
+    }
+}

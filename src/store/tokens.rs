@@ -352,4 +352,30 @@ mod tests {
             assert_eq!(other.get(id(number)).map(|it| it.reply()), (number % 2 == 0).then(|| reply(number)));
         }
     }
+
+    #[test]
+    fn a_chunk_is_kept_for_the_whole_time_after_its_last_token() {
+        let mut tokens = Tokens::default();
+        tokens.add(ClusterTime(10), (id(0), Fingerprint([1; 4])), None, &Value::Okay);
+        tokens.add(ClusterTime(500), (id(1), Fingerprint([2; 4])), None, &Value::Okay);
+
+        assert!(!tokens.make_room(ClusterTime(500 + KEPT_MILLISECONDS), tokens.bytes()));
+        assert_eq!(tokens.get(id(1)).map(|it| it.fingerprint), Some(Fingerprint([2; 4])));
+
+        assert!(tokens.make_room(ClusterTime(501 + KEPT_MILLISECONDS), tokens.bytes()));
+        assert_eq!(tokens.bytes(), 0);
+    }
+
+    #[test]
+    fn a_token_without_a_slot_always_moves_and_is_added_once() {
+        let mut tokens = Tokens::default();
+        tokens.add(ClusterTime(1), (id(0), Fingerprint([1; 4])), None, &Value::Okay);
+        let (records, _) = tokens.moving(|_| false, &mut 0, 500);
+
+        let mut other = Tokens::default();
+        for time in [1, 2] {
+            other.add_encoded(ClusterTime(time), &records).expect("they were just encoded");
+            assert_eq!(other, tokens);
+        }
+    }
 }

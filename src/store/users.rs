@@ -567,4 +567,29 @@ mod tests {
         users.put("b", User::default()).expect("small");
         assert_eq!((address(&users), users.digest.get()), (before, None));
     }
+
+    #[test]
+    fn each_password_of_a_user_is_accepted_and_no_similar_one() {
+        let user = User { passwords: vec![PasswordHash([1; 32]), PasswordHash([2; 32])], ..User::default() };
+        assert!(user.passwords.iter().all(|hash| user.accepts(hash)));
+
+        for at in 0..32 {
+            let mut similar = user.passwords[0];
+            similar.0[at] = 2;
+            assert!(!user.accepts(&similar), "byte {at}");
+        }
+    }
+
+    #[test]
+    fn a_user_of_another_shard_keeps_its_identity_and_later_ones_get_new_ones() {
+        let mut users = Users::default();
+        users.put("a", User::default()).expect("small");
+
+        let copied = User { created: 9, ..User::default() };
+        users.replace(vec![("b", Some(copied)), ("a", None)]).expect("small");
+        users.put("c", User::default()).expect("small");
+
+        let created: Vec<_> = users.iter().map(|(name, user)| (name, user.created)).collect();
+        assert_eq!(created, [("b", 9), ("c", 10), (DEFAULT_USER, 0)]);
+    }
 }

@@ -152,3 +152,71 @@ fn to_time(score: Score) -> ClusterTime {
     #[expect(clippy::cast_possible_truncation, reason = "it was converted by to_score")]
     ClusterTime(score.get() as u64)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use quorate_base::prng::Prng;
+
+    use super::*;
+
+    type Model = BTreeMap<Vec<u8>, Option<ClusterTime>>;
+
+    /// Compares a hash with its model. Returns the fields that have expired, the earliest first.
+    fn check(hash: &ExpiringHash, model: &Model, clock: ClusterTime) -> Vec<Vec<u8>> {
+        let mut times: Vec<_> = model.iter().filter_map(|(field, time)| Some(((*time)?, field))).collect();
+        times.sort_unstable();
+        assert_eq!(hash.fields().len(), model.len());
+        assert_eq!(hash.next_expiry(), times.first().map(|it| it.0));
+        assert_eq!(hash.last_expiry(), times.last().map(|it| it.0).filter(|_| times.len() == model.len()));
+
+        let expired: Vec<Vec<u8>> = times.iter().filter(|it| it.0 <= clock).map(|it| it.1.clone()).collect();
+        assert!(hash.expired(clock).eq(&expired));
+        assert_eq!(hash.count_expired(clock), expired.len());
+        expired
+    }
+
+    #[test]
+    fn expiry_times_equal_those_in_a_btree_map() {
+        let mut prng = Prng::new(1);
+        for (names, steps_per_check) in [(4, 2), (2_000, 50)] {
+            let mut hash = ExpiringHash::default();
+            let mut model = Model::new();
+
+            for step in 0..800 {
+                let field = prng.below(names).to_string().into_bytes();
+                let time = ClusterTime(prng.below(20));
+                let old = model.remove(&field);
+                assert_eq!(hash.expires_at(&field), old.flatten());
+                assert_eq!(hash.has_expired(&field, time), old.flatten().is_some_and(|it| it <= time));
+
+                match prng.below(8) {
+                    0 => assert_eq!(hash.remove(&field), old.is_some()),
+                    1 => {
+                        let edit = Edit::Element(field[..].into(), Some(field[..].into()));
+                        hash.apply(&edit, |it| it).expect("it is for a hash");
+                        model.insert(field, None);
+                    }
+                    2 if old.is_some() => {
+                        hash.expire(&field, time);
+                        model.insert(field, Some(time));
+                    }
+                    _ => {
+                        let edit = Edit::ExpiringField(field[..].into(), field[..].into(), time);
+                        hash.apply(&edit, |it| ClusterTime(it.0 + 3)).expect("it is for a hash");
+                        model.insert(field, Some(ClusterTime(time.0 + 3)));
+                    }
+                }
+
+                if step % steps_per_check == 0 {
+                    let count_max = prng.place(3);
+                    let mut expired = check(&hash, &model, time);
+                    expired.truncate(count_max);
+                    assert_eq!(hash.remove_expired(time, count_max), expired.len());
+                    model.retain(|field, _| !expired.contains(field));
+                }
+            }
+        }
+    }
+}

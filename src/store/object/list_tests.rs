@@ -87,3 +87,26 @@ fn many_short_lists_can_be_borrowed_at_once() {
     let lists: Vec<&List> = keys.iter().map(|key| space.collection::<List>(key).unwrap().unwrap()).collect();
     assert!(keys.iter().zip(lists).all(|(key, list)| list.get(0) == Some(key.as_bytes())));
 }
+
+#[test]
+fn any_number_of_values_is_removed_from_a_list_of_any_length() {
+    let mut prng = Prng::new(5);
+    for length in [70, 520, 2_000] {
+        let mut model: Vec<Vec<u8>> = (0..length).map(|_| random_value(&mut prng)).collect();
+        let mut list = List::default();
+        model.iter().for_each(|value| list.insert(list.len(), value));
+
+        for count in [0, 1, 2, 3, 7, 8, 40] {
+            let mut positions: Vec<usize> = (0..count).map(|_| prng.place(model.len())).collect();
+            positions.sort_unstable();
+            positions.dedup();
+
+            list.remove_all(&positions);
+            positions.iter().rev().for_each(|at| drop(model.remove(*at)));
+
+            assert!(list.range(0..list.len()).eq(&model), "{count} of {length}");
+            assert_eq!(list.digest(), digest(model.iter()));
+            assert_eq!(list.view().sums.text_bytes, saved(&list).len() - model.len());
+        }
+    }
+}

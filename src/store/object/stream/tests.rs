@@ -171,3 +171,113 @@ fn a_damaged_snapshot_is_refused() {
         assert!(!found.is_some_and(is_equal), "leaf {leaf}, byte {at}");
     }
 }
+
+#[test]
+fn pending_entries_are_ordered_by_time_and_then_by_delivery() {
+    let mut prng = Prng::new(4);
+    let mut stream = Stream::default();
+    // The time, id and number of deliveries of each entry. A released one has the time 0.
+    let mut model: Vec<(u64, StreamId, u64)> = Vec::new();
+    stream.create_group(b"g", StreamId::MIN, None);
+    stream.change_group(b"g", |group| {
+        group.add_consumer(b"c", WallClock(1));
+        group.order_by_time();
+    });
+
+    for step in 0..400 {
+        let id = id(prng.below(20), 1);
+        let time = 1 + prng.below(3);
+        stream.change_group(b"g", |group| {
+            group.keep_order(crate::ClusterVersion::V7);
+            let choice = prng.below(30);
+            model.retain(|it| if choice == 0 { it.0 == 0 } else { it.1 != id });
+            match choice {
+                0 => {
+                    group.delete_consumer(b"c");
+                    group.add_consumer(b"c", WallClock(1));
+                }
+                1..6 => _ = group.acknowledge(id),
+                6..12 => {
+                    group.release(id, step);
+                    model.push((0, id, step));
+                }
+                _ => {
+                    let consumer = group.see_consumer(b"c", WallClock(time)).expect("it exists");
+                    group.deliver(id, &consumer, WallClock(time), step);
+                    model.push((time, id, step));
+                }
+            }
+        });
+        model.sort_by_key(|it| it.0);
+
+        let groups = stream.groups();
+        let group = groups.get(b"g").expect("it exists");
+        let found = groups.pending_by_time(&group).map(|(id, it)| (it.delivered_at.0, id, it.deliveries));
+        assert_eq!(found.collect::<Vec<_>>(), model);
+        assert_eq!(groups.released_count(&group), model.iter().filter(|it| it.0 == 0).count());
+    }
+
+    assert_eq!(restored(&stream).as_ref(), Some(&stream));
+    assert!(stream.destroy_group(b"g").is_some());
+    assert_eq!(stream, Stream::default(), "no record is left");
+}
+
+#[test]
+fn the_latest_messages_of_each_producer_are_remembered_until_they_expire() {
+    let mut prng = Prng::new(5);
+    let mut stream = Stream::default();
+    let mut model: Vec<(&[u8], &[u8], StreamId)> = Vec::new();
+    let names: [&[u8]; 4] = [b"", b"a", b"aa", b"b"];
+    drop(stream.set_deduplication(1, 2));
+
+    for step in 1..400 {
+        let now = WallClock(100 * step);
+        let producer = names[prng.place(4)];
+        let message = names[prng.place(4)];
+        model.retain(|it| now.0 - it.2.milliseconds <= 1_000);
+        let known = model.iter().position(|it| (it.0, it.1) == (producer, message));
+        assert_eq!(stream.find_message(producer, message, now), known.map(|at| model.remove(at).2));
+
+        if model.iter().filter(|it| it.0 == producer).count() == 2 {
+            model.remove(model.iter().position(|it| it.0 == producer).expect("there are two"));
+        }
+        model.push((producer, message, id(now.0, 0)));
+        model.sort_by_key(|it| (it.0.len(), it.0));
+        stream.remember_message(producer, message, id(now.0, 0), now);
+
+        let producers: BTreeSet<&[u8]> = model.iter().map(|it| it.0).collect();
+        assert_eq!(stream.remembered_messages().collect::<Vec<_>>(), model);
+        assert_eq!(stream.remembered_counts(), (producers.len(), model.len()));
+    }
+
+    for (messages_max, left) in [(2, model.len()), (3, 0)] {
+        drop(stream.set_deduplication(1, messages_max));
+        assert_eq!((stream.remembered_counts().1, stream.deduplication().added), (left, 399));
+        assert_eq!(restored(&stream).as_ref(), Some(&stream));
+    }
+}
+
+#[test]
+fn trimming_applies_its_policy_to_the_entries_of_all_blocks() {
+    let mut original = Stream::default();
+    (1..=350).for_each(|number| original.add(id(number, 0), &[b"name", b"value"]));
+    original.create_group(b"ahead", id(350, 0), None);
+    original.create_group(b"g", id(201, 0), None);
+    original.change_group(b"g", |group| (1..=6).for_each(|it| group.release(id(30 * it, 0), 1)));
+
+    for policy in [References::Keep, References::Delete, References::Respect] {
+        for first in [1, 60, 100, 101, 102, 250, 351] {
+            let mut stream = original.clone();
+            let (count, _) = stream.trim_each(Excess::Below(id(first, 0)), usize::MAX, policy);
+
+            let is_needed = |it: u64| policy == References::Respect && (it > 201 || it.is_multiple_of(30));
+            let kept = (1..=350).filter(|it| *it >= first || is_needed(*it));
+            assert!(stream.range(StreamId::MIN, StreamId::MAX).map(|it| it.id.milliseconds).eq(kept));
+            assert_eq!(count, 350 - stream.len());
+
+            let group = stream.groups().get(b"g").expect("it exists");
+            let pending = (1..=6).filter(|it| policy != References::Delete || 30 * it >= first);
+            assert_eq!(stream.groups().pending_count(&group), pending.count());
+        }
+    }
+}

@@ -103,6 +103,23 @@ fn replaced_entries_are_not_read() {
     }
 }
 
+/// Figure 8 of the paper: a later leader brings entries of an earlier term.
+#[test]
+fn entries_can_be_replaced_by_those_of_a_lower_term() {
+    for first in 2..=4 {
+        let mut pair = Pair::new(TINY);
+        pair.append(1, &[10; 3]);
+        pair.append(3, &[10; 2]);
+
+        let write = pair.progress.model().entries_at(Index(first), 2, &[20; 2]);
+        pair.batch(vec![voted(4, 1), write]);
+        pair.check("replaced");
+
+        pair.reopen(TINY);
+        pair.check("reopened");
+    }
+}
+
 #[test]
 fn writes_in_one_batch_can_replace_each_other() {
     let mut pair = Pair::new(LogSizes { batch_bytes: 10_000, index_interval_bytes: 10_000, ..TINY });
@@ -625,7 +642,6 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(250) })]
 
     #[test]
-    #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
     fn every_read_equals_the_model(
         options in tiny_options(),
         moves in proptest::collection::vec(moves(), 1..40),

@@ -368,7 +368,10 @@ impl Group {
         }
         for StorageRead { to, wanted } in self.output.storage_reads.drain(..) {
             match wanted {
-                StoredData::Entries(first) => storage.reads.push_back((to, first)),
+                StoredData::Entries(first) => {
+                    self.resources.log_reads.record_request(to);
+                    storage.reads.push_back((to, first));
+                }
                 StoredData::SnapshotChunk(id, offset) => {
                     storage.snapshots.push(SnapshotRequest::Read { to, id, offset });
                 }
@@ -399,7 +402,10 @@ impl Group {
         }
         storage.jobs.extend(self.output.jobs.drain(..).map(Job::from));
         storage.snapshots.append(&mut self.backups.requests);
-        storage.reads.extend(self.archives.requests.drain(..).map(|first| (self.id, first)));
+        for first in self.archives.requests.drain(..) {
+            self.resources.log_reads.record_request(self.id);
+            storage.reads.push_back((self.id, first));
+        }
         self.request_entries(now.monotonic);
         self.check_files(now.monotonic, storage);
         let mut next = self.snapshots.next(&mut self.replica);
@@ -414,8 +420,8 @@ impl Group {
 
     /// Handles a report of the log worker.
     pub fn log_report(&mut self, now: Now, report: LogReport) {
-        if let LogReport::Read(to, _, Some(range)) = &report {
-            self.resources.log_reads.record_read(now.monotonic, *to, range);
+        if let LogReport::Read(to, _, range) = &report {
+            self.resources.log_reads.record_read(now.monotonic, *to, range.as_ref());
         }
         match report {
             LogReport::Written { ack, envelopes, written_bytes, .. } => {
@@ -433,7 +439,10 @@ impl Group {
             LogReport::LargeRecord(to, bytes) => self.resources.log_reads.claim(now.monotonic, to, bytes),
             LogReport::Fragment(to, fragment) => self.fragment_read(now.monotonic, to, fragment),
             LogReport::Checked(progress) => self.log_checked(now.monotonic, progress),
-            LogReport::Damaged(damage) => self.file_checks.note_log_damage(damage),
+            LogReport::Damaged(damage) => {
+                self.resources.log_reads.forget_requests();
+                self.file_checks.note_log_damage(damage);
+            }
             LogReport::DiskFull => self.is_log_blocked = true,
             LogReport::SpaceAvailable => self.is_log_blocked = false,
         }

@@ -15,7 +15,7 @@ use crate::workers::unreserved_record_bytes;
 /// The longest wait. The entries that hold the memory may need this follower for their commit.
 const WAIT_MAX: Span = Span::milliseconds(2_000);
 
-/// A reservation ends after this time without a large entry.
+/// A reservation ends after this time without a large entry, unless a read is in progress.
 const UNUSED_MAX: Span = Span::milliseconds(2_000);
 
 /// The reservation for all reads. The default has none.
@@ -24,6 +24,8 @@ pub(crate) struct LogReads {
     /// The size of the largest record that it covers, in bytes.
     record_bytes: usize,
     readers: BTreeSet<NodeId>,
+    /// The readers whose request the worker has not answered. On a slow disk, that can outlast the deadline.
+    requested: BTreeSet<NodeId>,
     is_waiting: bool,
     /// When the wait ends, or else the reservation.
     deadline: Option<Instant>,
@@ -40,8 +42,21 @@ impl LogReads {
         }
     }
 
+    /// Called when the worker is asked for entries.
+    pub(crate) fn record_request(&mut self, reader: NodeId) {
+        self.requested.insert(reader);
+    }
+
+    /// Called when the worker has met damage. A read then waits for the repair, and needs no memory.
+    pub(crate) fn forget_requests(&mut self) {
+        self.requested.clear();
+    }
+
     /// Called with the result of each read.
-    pub(crate) fn record_read(&mut self, now: Instant, reader: NodeId, range: &EntryRange) {
+    pub(crate) fn record_read(&mut self, now: Instant, reader: NodeId, range: Option<&EntryRange>) {
+        self.requested.remove(&reader);
+        let Some(range) = range else { return };
+
         // A record can also contain other entries.
         let is_large = range.entries.iter().any(|entry| entry.size() > unreserved_record_bytes() / 2);
         if is_large && !self.is_waiting && self.deadline.is_some() {
@@ -61,10 +76,14 @@ impl LogReads {
     ) -> Option<usize> {
         let is_due = now >= self.deadline?;
         if is_due && !self.is_waiting {
-            *self = LogReads::default();
-            pool.hold(Account::LogReads, 0);
-            return Some(unreserved_record_bytes());
+            if self.requested.is_empty() {
+                *self = LogReads::default();
+                pool.hold(Account::LogReads, 0);
+                return Some(unreserved_record_bytes());
+            }
+            self.deadline = Some(now + UNUSED_MAX);
         }
+
         // The worker has one record at a time, and each reader an entry. More than this cannot become free.
         let bytes = ((1 + self.readers.len()) * self.record_bytes).min(pool.spare() / 3 * 2);
         pool.hold(Account::LogReads, bytes.saturating_sub(unsent));
@@ -113,6 +132,21 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_read_keeps_its_reservation() {
+        let (pool, mut reads) = full_node();
+        reads.record_request(NodeId(2));
+        assert_eq!(reads.update(Instant(1), &pool, 0, || None), Some(9 * MIB));
+
+        let later = Instant(1) + UNUSED_MAX.times(5);
+        assert_eq!(reads.update(later, &pool, 0, || None), None);
+        assert_eq!(pool.held(Account::LogReads), 18 * MIB);
+
+        reads.record_read(later, NodeId(2), None);
+        assert_eq!(reads.update(later + UNUSED_MAX, &pool, 0, || None), Some(2 * MIB));
+        assert_eq!(pool.held(Account::LogReads), 0);
+    }
+
+    #[test]
     fn a_follower_waits_once_if_no_memory_becomes_free() {
         let (pool, mut reads) = full_node();
         let entry = Entry { term: Term(1), payload: Payload::Command(vec![0; 8 * MIB].into()) };
@@ -122,7 +156,7 @@ mod tests {
             let now = Instant(second * 1_000_000);
             limits.extend(reads.update(now, &pool, 0, || Some(48 * MIB)).map(|bytes| (second, bytes / MIB)));
             if (2..10).contains(&second) {
-                reads.record_read(now, NodeId(2), &range);
+                reads.record_read(now, NodeId(2), Some(&range));
             }
         }
         assert_eq!(limits, [(2, 9), (11, 2)]);

@@ -59,67 +59,176 @@ pub enum Received {
     End,
 }
 
-/// Input and output of a connection.
-#[derive(Debug, Default)]
-pub struct Buffers {
-    input: Vec<u8>,
-    /// How much of `input` has been parsed.
-    consumed: usize,
-    output: Vec<u8>,
-    /// How much of `output` has been sent.
-    sent: usize,
-}
-
 /// Largest capacity that an empty buffer keeps, in bytes.
 const KEPT_BYTES: usize = 64 << 10;
 
-impl Buffers {
+/// The bytes that a connection has received.
+#[derive(Debug, Default)]
+pub struct InputBuffer {
+    bytes: Vec<u8>,
+    /// How many of them have been parsed.
+    consumed: usize,
+}
+
+impl InputBuffer {
     /// Appends bytes that were received.
     pub fn receive(&mut self, bytes: &[u8]) {
-        if self.consumed == self.input.len() {
-            clear(&mut self.input);
+        if self.consumed == self.bytes.len() {
+            clear(&mut self.bytes);
         } else {
-            self.input.drain(..self.consumed);
+            self.bytes.drain(..self.consumed);
         }
+
         self.consumed = 0;
-        self.input.extend_from_slice(bytes);
+        self.bytes.extend_from_slice(bytes);
     }
 
-    /// Makes room for this many more bytes of input, and for a few short arguments after them.
-    pub fn reserve_input(&mut self, bytes: usize) {
-        self.input.reserve(bytes + KEPT_BYTES.min((self.input().len() + bytes) / 2));
+    /// Makes room for this many more bytes, and for a few short arguments after them.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes + KEPT_BYTES.min((self.unparsed().len() + bytes) / 2));
     }
 
-    /// Input that is not parsed yet.
-    pub fn input(&self) -> &[u8] {
-        &self.input[self.consumed..]
+    /// The bytes that are not parsed yet.
+    #[inline]
+    pub fn unparsed(&self) -> &[u8] {
+        &self.bytes[self.consumed..]
     }
 
-    /// The present position of the parser in the input. [`Buffers::parsed_since`] later returns the bytes
-    /// from there on.
+    /// The present position of the parser, for [`InputBuffer::parsed_since`].
     pub fn position(&self) -> usize {
         self.consumed
     }
 
-    /// The bytes that were parsed since `position`. Only valid if nothing was received in the meantime.
+    /// The bytes that were parsed since `position`. Only valid if nothing was received or freed meanwhile.
     pub fn parsed_since(&self, position: usize) -> &[u8] {
-        self.input.get(position..self.consumed).unwrap_or_default()
+        self.bytes.get(position..self.consumed).unwrap_or_default()
+    }
+
+    /// The first `count` unparsed bytes have been parsed.
+    #[inline]
+    pub fn consume(&mut self, count: usize) {
+        self.consumed += count;
+        assert!(self.consumed <= self.bytes.len(), "only what was received can be parsed");
+    }
+
+    /// Frees the memory of a large request that was parsed.
+    #[inline]
+    pub fn free_parsed(&mut self) {
+        // The unparsed rest has to be copied, so this is done only if it is a small part of the buffer.
+        if self.capacity() > KEPT_BYTES.max(4 * self.unparsed().len()) {
+            self.keep_only_unparsed();
+        }
+    }
+
+    /// Frees its memory if that is mostly unused, even if it is little.
+    pub fn shrink(&mut self) {
+        if self.capacity() > 2 * self.unparsed().len() {
+            self.keep_only_unparsed();
+        }
+    }
+
+    fn keep_only_unparsed(&mut self) {
+        *self = InputBuffer { bytes: self.unparsed().to_vec(), consumed: 0 };
+    }
+
+    /// Its memory, in bytes.
+    pub fn capacity(&self) -> usize {
+        self.bytes.capacity()
+    }
+}
+
+/// The bytes that a connection sends.
+#[derive(Debug, Default)]
+pub struct OutputBuffer {
+    bytes: Vec<u8>,
+    /// How many of them have been sent.
+    sent: usize,
+}
+
+impl OutputBuffer {
+    /// The vector to which output is appended.
+    pub fn writer(&mut self) -> &mut Vec<u8> {
+        &mut self.bytes
+    }
+
+    /// The bytes that were not sent yet.
+    #[inline]
+    pub fn unsent(&self) -> &[u8] {
+        &self.bytes[self.sent..]
+    }
+
+    /// The first `count` unsent bytes have been sent.
+    ///
+    /// The memory of sent bytes is reused when there are more sent than unsent bytes. Waiting until the
+    /// buffer is empty is not enough: replies can be added as fast as the other side reads them.
+    pub fn mark_sent(&mut self, count: usize) {
+        self.sent += count;
+        let unsent = self.bytes.len() - self.sent;
+
+        if unsent == 0 {
+            clear(&mut self.bytes);
+            self.sent = 0;
+        } else if self.sent > unsent {
+            self.bytes.drain(..self.sent);
+            self.sent = 0;
+            self.bytes.shrink_to(KEPT_BYTES.max(2 * unsent));
+        }
+    }
+
+    /// Frees its memory if that is mostly unused, even if it is little.
+    pub fn shrink(&mut self) {
+        if self.capacity() > 2 * self.unsent().len() {
+            *self = OutputBuffer { bytes: self.unsent().to_vec(), sent: 0 };
+        }
+    }
+
+    /// Its memory, in bytes.
+    pub fn capacity(&self) -> usize {
+        self.bytes.capacity()
+    }
+}
+
+/// Input and output of a connection.
+#[derive(Debug, Default)]
+pub struct Buffers {
+    input: InputBuffer,
+    output: OutputBuffer,
+}
+
+impl Buffers {
+    /// See [`InputBuffer::receive`].
+    pub fn receive(&mut self, bytes: &[u8]) {
+        self.input.receive(bytes);
+    }
+
+    /// See [`InputBuffer::reserve`].
+    pub fn reserve_input(&mut self, bytes: usize) {
+        self.input.reserve(bytes);
+    }
+
+    /// Input that is not parsed yet.
+    pub fn input(&self) -> &[u8] {
+        self.input.unparsed()
+    }
+
+    /// See [`InputBuffer::position`].
+    pub fn position(&self) -> usize {
+        self.input.position()
+    }
+
+    /// See [`InputBuffer::parsed_since`].
+    pub fn parsed_since(&self, position: usize) -> &[u8] {
+        self.input.parsed_since(position)
     }
 
     /// The first `count` bytes of the input have been parsed.
     pub fn consume(&mut self, count: usize) {
-        self.consumed += count;
-        assert!(self.consumed <= self.input.len(), "only what was received can be parsed");
+        self.input.consume(count);
     }
 
-    /// Frees the memory of a large request that was parsed. Afterwards, [`Buffers::parsed_since`] does not
-    /// return it any more.
+    /// See [`InputBuffer::free_parsed`].
     pub fn free_parsed(&mut self) {
-        let rest = self.input.len() - self.consumed;
-        // The unparsed rest has to be copied, so this is done only if it is a small part of the buffer.
-        if self.input.capacity() > KEPT_BYTES.max(4 * rest) {
-            (self.input, self.consumed) = (self.input[self.consumed..].to_vec(), 0);
-        }
+        self.input.free_parsed();
     }
 
     /// The memory of both buffers, in bytes.
@@ -127,15 +236,10 @@ impl Buffers {
         self.input.capacity() + self.output.capacity()
     }
 
-    /// Frees the memory of a buffer that is mostly unused, even if it is small. Afterwards,
-    /// [`Buffers::parsed_since`] returns nothing.
+    /// Frees the memory of a buffer that is mostly unused, even if it is small.
     pub fn shrink(&mut self) {
-        if self.input.capacity() > 2 * self.input().len() {
-            (self.input, self.consumed) = (self.input().to_vec(), 0);
-        }
-        if self.output.capacity() > 2 * self.unsent().len() {
-            (self.output, self.sent) = (self.unsent().to_vec(), 0);
-        }
+        self.input.shrink();
+        self.output.shrink();
     }
 
     /// Frees all memory if there is neither input nor output.
@@ -147,34 +251,22 @@ impl Buffers {
 
     /// The buffer to which output is appended.
     pub fn output(&mut self) -> &mut Vec<u8> {
-        &mut self.output
+        self.output.writer()
     }
 
     /// Input and output at once, to encode replies while a request is parsed.
     pub fn both(&mut self) -> (&[u8], &mut Vec<u8>) {
-        (&self.input[self.consumed..], &mut self.output)
+        (self.input.unparsed(), self.output.writer())
     }
 
     /// Output that was not sent yet.
     pub fn unsent(&self) -> &[u8] {
-        &self.output[self.sent..]
+        self.output.unsent()
     }
 
-    /// The first `count` bytes of the unsent output have been sent.
-    ///
-    /// The memory of sent bytes is reused when there are more sent than unsent bytes. Waiting until the
-    /// buffer is empty is not enough: replies can be added as fast as the other side reads them.
+    /// See [`OutputBuffer::mark_sent`].
     pub fn mark_sent(&mut self, count: usize) {
-        self.sent += count;
-        let unsent = self.output.len() - self.sent;
-        if unsent == 0 {
-            clear(&mut self.output);
-            self.sent = 0;
-        } else if self.sent > unsent {
-            self.output.drain(..self.sent);
-            self.sent = 0;
-            self.output.shrink_to(KEPT_BYTES.max(2 * unsent));
-        }
+        self.output.mark_sent(count);
     }
 }
 
@@ -219,6 +311,6 @@ mod tests {
         buffers.mark_sent(100);
         assert_eq!(buffers.unsent().first(), Some(&150));
         buffers.mark_sent(51);
-        assert!(buffers.unsent().is_empty() && buffers.output.is_empty());
+        assert!(buffers.unsent().is_empty() && buffers.output.bytes.is_empty());
     }
 }

@@ -53,7 +53,9 @@ pub mod workers;
 
 pub use backup::{BackupRequest, CompletedBackup};
 pub use barrier::{Barrier, Freshness};
-pub use buffers::{Buffers, ConnectionId, ConnectionIds, ConnectionKind, Received};
+pub use buffers::{
+    Buffers, ConnectionId, ConnectionIds, ConnectionKind, InputBuffer, OutputBuffer, Received,
+};
 pub use client_budget::ConnectionAccount;
 pub use clock_check::ClockCheck;
 pub use disk_plan::{DiskRecord, DiskRecordFile, DiskSpace, MeasureDisk};

@@ -201,8 +201,8 @@ impl Filter {
             Condition::LibraryName(name) => **name == *state.library.0,
             Condition::LibraryVersion(version) => **version == *state.library.1,
             Condition::Database(number) => *number == u64::from(state.database.number()),
-            Condition::Age(age) => client.connected_at + *age <= now,
-            Condition::Idle(time) => client.last_active() + *time <= now,
+            Condition::Age(age) => client.timing.connected_at + *age <= now,
+            Condition::Idle(time) => client.timing.last_active + *time <= now,
         };
         self.conditions.iter().all(|(condition, is_wanted)| is_true(condition) == *is_wanted)
             && !(self.skips_caller && is_caller)

@@ -1,5 +1,6 @@
 //! All client connections: which of them are read from, the requests that they send, and the replies.
 
+mod batches;
 mod budget;
 mod output_limits;
 mod requests;
@@ -13,14 +14,13 @@ use std::rc::Rc;
 
 use quorate_base::id_map::IdMap;
 use quorate_base::limits::UNREAD_BYTES_MAX;
-use quorate_base::time::{Instant, Now, Span};
+use quorate_base::time::{Instant, Span};
 use quorate_commands::{
-    AuthenticatedUser, Flags, Modes, NodeInfo, Rejection, SharedModes, SharedStatistics, SharedSubscriptions,
-    SharedTracking, Tracking,
+    AuthenticatedUser, Modes, Rejection, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking,
+    Tracking,
 };
 use quorate_group::{
-    Action, ClientBatch, ConnectionAccount, ConnectionId, DISCARD_TIMEOUT, End, Notice, Outcome, Read,
-    Received, RequestNumber,
+    Action, ConnectionAccount, ConnectionId, DISCARD_TIMEOUT, End, Notice, Read, Received, RequestNumber,
 };
 use quorate_store::Users;
 use quorate_wire::resp::Bounds;
@@ -32,14 +32,7 @@ use super::client_memory::{ClientMemory, Usage};
 use super::other_nodes::{Need, Redirected};
 use super::push_queue::{Frame, WaitingBytes};
 use super::reservations::{Reservation, Reservations};
-use super::session::Session;
 use super::shared_replies::SharedReplies;
-
-/// How often a SAVE checks whether its file is written.
-const SAVE_PAUSE: Span = Span::milliseconds(5);
-
-/// How often HTTP requests to the Redis port are reported at most.
-const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);
 
 /// How often idle clients are searched, if they have a timeout.
 const IDLE_SEARCH_INTERVAL: Span = Span::milliseconds(1_000);
@@ -211,7 +204,7 @@ impl Clients {
     /// must not get an element.
     pub(super) fn closed(&mut self, connection: ConnectionId) {
         if let Some(client) = self.connections.get_mut(&connection) {
-            client.closed();
+            client.input.mark_closed();
             enqueue(&mut self.busy, connection, client);
         }
     }
@@ -240,12 +233,12 @@ impl Clients {
         self.delayed.retain(|delayed| *delayed != connection);
         self.restricted.retain(|restricted| *restricted != connection);
         self.memory.account(&mut client.accounted, Usage::default());
-        self.reservations.set((client.reserved_at, connection), Reservation::default());
+        self.reservations.set((client.room.reserved_at, connection), Reservation::default());
         self.stalls.forget(connection, &client);
         if client.is_queued {
             self.busy.retain(|busy| *busy != connection);
         }
-        client.in_progress
+        client.request()
     }
 
     /// Grants reservations, and decides how much to read from each connection.
@@ -261,8 +254,11 @@ impl Clients {
         let reserve = self.stall_reserve().saturating_sub(lacking);
         for connection in self.busy.iter().take(self.memory.connections_per_turn()) {
             let Some(client) = self.connections.get_mut(connection) else { continue };
-            client.share =
-                if client.has_closed() { self.memory.share_after_close(self.busy.len()) } else { share };
+            client.room.share = if client.input.has_closed() {
+                self.memory.share_after_close(self.busy.len())
+            } else {
+                share
+            };
             let budget = client.prepare_read(&mut room, reserve);
             if budget > 0 {
                 reads.push(Read { connection: *connection, budget });
@@ -276,89 +272,9 @@ impl Clients {
         self.busy.iter().copied().filter(can_read)
     }
 
-    /// Moves the connections that this turn serves to the end of `busy`. Returns the position of the first.
-    fn rotate_busy(&mut self) -> usize {
-        let count = self.memory.connections_per_turn().min(self.busy.len());
-        self.busy.rotate_left(count);
-        self.busy.len() - count
-    }
-
-    /// Handles the requests that were received, and passes those that need the store to `submit`, which
-    /// returns their numbers.
-    pub(super) fn handle_requests(
-        &mut self,
-        now: Now,
-        node: &NodeInfo,
-        submit: &mut impl FnMut(ConnectionId, ClientBatch) -> RequestNumber,
-    ) {
-        self.modes.memory_bytes_max.set(node.keyspace.memory_limit.bytes);
-        let (mut clients_requests, mut tls_node) = (Vec::new(), None);
-        let first = self.rotate_busy();
-        for connection in self.busy.range(first..) {
-            let Some(client) = self.connections.get_mut(connection) else { continue };
-            let node =
-                if client.state().is_tls { tls_node.get_or_insert_with(|| node.for_tls()) } else { node };
-            if client.has_left() {
-                self.killed.push(*connection);
-                continue;
-            }
-            let had_protocol_error = client.discards_input();
-            let mut batch = client.collect(node, &self.bounds);
-            if client.has_sent_http {
-                self.killed.push(*connection);
-                self.statistics.borrow_mut().reject(Rejection::Protocol);
-                if self.next_http_notice <= now.monotonic {
-                    self.next_http_notice = now.monotonic + HTTP_NOTICE_INTERVAL;
-                    self.notices.push(Notice::HttpClient { address: client.state().address.clone() });
-                }
-                continue;
-            }
-            if client.discards_input() && !had_protocol_error {
-                self.paused.insert((now.monotonic + DISCARD_TIMEOUT, *connection));
-            }
-            if client.must_postpone(&batch) {
-                client.postpone(batch);
-                continue;
-            }
-            if client.is_too_late(&batch, node.status.last.index) {
-                self.killed.push(*connection);
-                continue;
-            }
-            if !batch.is_empty() {
-                client.note_log_end(&batch, node.status.last.index);
-            }
-            if batch.catch_up.is_some() {
-                client.may_block = false;
-                client.in_progress = Some(submit(*connection, std::mem::take(&mut batch)));
-            }
-            if !batch.is_empty() && self.cut_off_since.is_some_and(|since| client.must_leave(since)) {
-                self.killed.push(*connection);
-                continue;
-            }
-            if !batch.is_empty() {
-                quorate_commands::record_cross_slot(node, &client.session.counts, &batch.request.batch);
-                client.begin(now.monotonic, &mut batch);
-                client.in_progress = Some(submit(*connection, batch));
-            } else if client.session.counts.total() > 0 {
-                client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
-            }
-            if client.is_paused() {
-                let waiting = (&mut self.paused, &mut self.delayed);
-                block_deferred(now.monotonic, (*connection, client), &self.modes, waiting);
-            }
-            let Session { clients_request, questions, .. } = &mut client.session;
-            if clients_request.is_some() || !questions.is_empty() {
-                clients_requests.push(((*connection, clients_request.take()), std::mem::take(questions)));
-            }
-        }
-        for (request, questions) in clients_requests {
-            self.begin_request(now, request, questions, node);
-        }
-    }
-
     /// The clients that wait for nothing.
     pub(super) fn idle(&self) -> Vec<ConnectionId> {
-        let is_idle = |client: &Client| client.may_be_idle() && client.unsent_bytes() == 0;
+        let is_idle = |client: &Client| client.may_be_idle() && client.output.unsent_bytes() == 0;
         self.connections.iter().filter(|(_, client)| is_idle(client)).map(|(id, _)| *id).collect()
     }
 
@@ -367,7 +283,8 @@ impl Clients {
         let timeout = self.modes.timeout.get();
         if timeout > Span(0) && self.next_idle_search <= now {
             self.next_idle_search = now + IDLE_SEARCH_INTERVAL;
-            let is_idle = |client: &Client| now - client.last_active() >= timeout && client.may_be_idle();
+            let is_idle =
+                |client: &Client| now - client.timing.last_active >= timeout && client.may_be_idle();
             self.killed.extend(self.connections.iter().filter(|(_, it)| is_idle(it)).map(|(id, _)| *id));
         }
     }
@@ -392,8 +309,8 @@ impl Clients {
             self.paused.pop_first();
             if let Some(client) = self.connections.get_mut(&connection) {
                 if client.has_ended_output() {
-                    client.stop_discarding();
-                } else if client.discards_input() {
+                    client.input.stop_discarding();
+                } else if client.input.is_discarded() {
                     // The client is still reading earlier replies.
                     self.paused.insert((now + DISCARD_TIMEOUT, connection));
                 }
@@ -403,84 +320,13 @@ impl Clients {
         }
     }
 
-    /// The request in progress of a client has ended, or its command is blocked. Writes the replies, if there
-    /// are any.
-    pub(super) fn reply(&mut self, now: Now, connection: ConnectionId, mut outcome: Outcome) {
-        let Some(client) = self.connections.get_mut(&connection) else { return };
-        if client.session.barrier.is_waiting() {
-            client.session.barrier.end(&outcome);
-            client.in_progress = None;
-            return enqueue(&mut self.busy, connection, client);
-        }
-        if let Some(migration) = &mut client.session.migration {
-            let next = migration.handle_outcome(outcome);
-            return self.continue_migration(now, connection, next);
-        }
-        if let Some(transfer) = client.session.transfer.take() {
-            let pause = client.continue_transfer(transfer, &outcome);
-            self.paused.extend(pause.map(|pause| (now.monotonic + pause, connection)));
-            return enqueue(&mut self.busy, connection, client);
-        }
-        // If this is the leader's answer for a WAIT, too few nodes may have the writes yet. Then the client
-        // gets no reply, and the leader is asked again after a pause.
-        if let Some(wait) = client.replica_wait.take() {
-            match wait.handle_answer(now.monotonic, outcome) {
-                Ok(reply) => outcome = reply,
-                Err(wait) => {
-                    self.paused.insert(((now.monotonic + wait.pause).min(wait.until), connection));
-                    client.pause(wait);
-                    // During the pause, read from the connection to notice if the client disconnects.
-                    return enqueue(&mut self.busy, connection, client);
-                }
-            }
-        }
-        let outcome = client.outcome_of_batch(outcome);
-        if let Outcome::Done(values) = &outcome
-            && client.session.needed_no_password(values)
-        {
-            self.no_password_at = self.no_password_at.max(client.began_at());
-            // If this client has set the password, its next commands must not wait until this node knows it.
-            if client.session.last_command().is_some_and(|command| command.flags.has(Flags::SETS_USER)) {
-                client.session.keep_default_user(&Users::default());
-            }
-        }
-        let is_complete = !matches!(outcome, Outcome::Partial(..) | Outcome::Blocked);
-        client.put_pushes_first();
-        let (began, output_before) = (client.began_at(), client.unsent_bytes());
-        if is_complete {
-            let mut statistics = self.statistics.borrow_mut();
-            client.record(now, &self.bounds, &mut statistics);
-            if let Outcome::Failed(error) = &outcome {
-                statistics.reject(Rejection::of(error));
-            }
-        }
-        if client.state().is_tracking {
-            // A key may have changed before this reply with its old value is sent. The client then gets
-            // another invalidation message after the reply.
-            self.tracking.borrow_mut().reply_written(client.state().id, is_complete);
-        }
-        match outcome {
-            Outcome::Done(values) => client.reply(values),
-            Outcome::Partial(values, remaining) => client.reply_in_part(values, remaining),
-            Outcome::Failed(error) => client.fail(&error),
-            Outcome::Blocked => client.block(),
-        }
-        client.share_large_replies(&self.shared_replies);
-        if is_complete && client.session.has_samples() {
-            let latency = began.map_or(Span(0), |began| now.monotonic - began);
-            let reply_bytes = client.unsent_bytes().saturating_sub(output_before);
-            client.session.count_samples(&self.modes, latency, reply_bytes);
-        }
-        enqueue(&mut self.busy, connection, client);
-    }
-
     /// The users have changed. If the user `default` needs a password now, the open connections keep its
     /// permissions, as in Redis.
     pub(super) fn keep_default_user(&mut self, users: &Users) {
         if !users.needs_no_password()
             && let Some(time) = self.no_password_at.take()
         {
-            let open = self.connections.values_mut().filter(|client| client.connected_at <= time);
+            let open = self.connections.values_mut().filter(|client| client.timing.connected_at <= time);
             open.for_each(|client| client.session.keep_default_user(users));
         }
     }
@@ -500,7 +346,7 @@ impl Clients {
         deleted.sort_unstable_by_key(|(connection, _)| **connection);
         for (connection, client) in deleted {
             client.session.close();
-            self.killed.extend(client.is_blocked.then_some(*connection));
+            self.killed.extend(client.is_blocked().then_some(*connection));
             enqueue(&mut self.busy, *connection, client);
         }
     }
@@ -548,7 +394,7 @@ impl Clients {
         if client.has_ended_output() {
             actions.push(Action::EndOutput(connection));
         }
-        let has_unsent = client.has_output();
+        let has_unsent = client.output.is_ready();
         if client.is_finished() {
             self.remove(connection);
             actions.push(Action::Close(connection, Vec::new()));
@@ -561,7 +407,10 @@ impl Clients {
         let Some(client) = self.connections.get_mut(&connection) else {
             return self.mark_target_sent(connection, count);
         };
-        client.mark_sent(count);
+        client.output.mark_sent(count);
+        if count > 0 {
+            client.stall.since = None;
+        }
         self.statistics.borrow_mut().output_bytes += count as u64;
         self.check_soft_limit(connection);
         self.update(connection, actions);
@@ -591,25 +440,7 @@ impl Clients {
 
     /// Whether every reply was sent.
     pub(super) fn is_flushed(&self) -> bool {
-        self.connections.values().all(|client| {
-            client.unsent_bytes() == 0 && client.session.migration.is_none() && client.holds == 0
-        })
-    }
-}
-
-/// Blocks a client whose next command waits for the RDB file, or for the end of CLIENT PAUSE.
-fn block_deferred(
-    now: Instant,
-    (connection, client): (ConnectionId, &mut Client),
-    modes: &SharedModes,
-    (paused, delayed): (&mut BTreeSet<(Instant, ConnectionId)>, &mut Vec<ConnectionId>),
-) {
-    if client.session.awaited_save.is_some() {
-        paused.extend((!client.is_blocked).then_some((now + SAVE_PAUSE, connection)));
-        client.block();
-    } else if modes.pause.get().is_some() {
-        delayed.push(connection);
-        client.block();
+        self.connections.values().all(|client| client.is_flushed())
     }
 }
 

@@ -66,7 +66,7 @@ impl RedisPort {
         let slow = if tracking.borrow().is_empty() { Vec::new() } else { self.clients.slow_subscribers() };
         let waiting_bytes = self.clients.waiting.get();
         let is_writer =
-            |(id, _): &mut (ConnectionId, _)| self.clients.get(*id).is_some_and(Client::is_writing);
+            |(id, _): &mut (ConnectionId, _)| self.clients.get(*id).is_some_and(|it| it.timing.is_writing());
         let writers = self.postponed.extract_if(.., is_writer);
         let mut writers: BTreeMap<_, _> = writers
             .map(|(id, outcome)| (tracking.borrow().origin_of(id.0 as u64).0, (id, outcome)))
@@ -228,7 +228,7 @@ mod tests {
         clients.receive(ConnectionId(number), format!("{line}\r\n").as_bytes(), Received::All);
         let (subscriptions, tracking) = (Rc::clone(&clients.subscriptions), Rc::clone(&clients.tracking));
         let node = NodeInfo { subscriptions, tracking, ..NodeInfo::default() };
-        clients.handle_requests(NOW, &node, &mut |_, _| quorate_group::RequestNumber(1));
+        clients.handle_requests(NOW, &node, &mut |_, _, _| quorate_group::RequestNumber(1));
     }
 
     /// Tells the clients that a key has changed; `None` stands for all keys.
@@ -242,7 +242,8 @@ mod tests {
     fn sent(clients: &mut Clients, number: usize) -> String {
         clients.end_turn(&mut Vec::new(), &mut Vec::new());
         let mut text = Vec::new();
-        while let Some(output) = clients.get_mut(ConnectionId(number)).map(|client| client.output().to_vec())
+        while let Some(output) =
+            clients.get_mut(ConnectionId(number)).map(|client| client.output.next().to_vec())
             && !output.is_empty()
         {
             text.extend_from_slice(&output);

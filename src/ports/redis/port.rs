@@ -1,6 +1,5 @@
 //! The state of the port, and what the node calls.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -58,9 +57,7 @@ pub struct RedisPort {
     pub up_to_date: UpToDateCheck,
     /// The outcomes of this turn for clients that may have to get invalidations or messages first.
     pub(crate) postponed: Vec<(ConnectionId, Outcome)>,
-    /// Reads with EVAL_RO that wait for the log entry which stores their scripts.
-    reads_after_scripts: BTreeMap<ConnectionId, ClientBatch>,
-    /// Their clients whose log entry has an outcome.
+    /// The clients whose reads with EVAL_RO can follow the log entry that has stored their scripts.
     ready_readers: Vec<ConnectionId>,
     /// The latest denied requests.
     denials: Arc<DenialLog>,
@@ -81,7 +78,6 @@ impl RedisPort {
             long_replies: LongReplies::default(),
             up_to_date: UpToDateCheck::default(),
             postponed: Vec::new(),
-            reads_after_scripts: BTreeMap::new(),
             ready_readers: Vec::new(),
             denials: Arc::default(),
             known_shard: KnownShard::default(),
@@ -196,11 +192,11 @@ impl RedisPort {
             return;
         }
         for client in self.ready_readers.drain(..) {
-            if let Some(reads) = self.reads_after_scripts.remove(&client)
-                && let Some(reader) = self.clients.get_mut(client)
-            {
+            if let Some(reader) = self.clients.get_mut(client) {
                 let reads_own_node = reader.state().is_tracking;
-                reader.in_progress = Some(cluster.submit_for_session(now, client, reads, reads_own_node));
+                reader.submit_after_scripts(|reads| {
+                    cluster.submit_for_session(now, client, reads, reads_own_node)
+                });
             }
         }
     }
@@ -211,11 +207,11 @@ impl RedisPort {
         cluster.count_clients(self.counts());
         self.clients.cut_off_since = cluster.cut_off_since();
         let info = cluster.info(now);
-        self.clients.handle_requests(now, &info, &mut |client, batch| {
+        self.clients.handle_requests(now, &info, &mut |client, batch, pipeline| {
             if let Some(write) = quorate_commands::keeping_scripts(cluster.store(), &batch.request.batch)
                 && cluster.reaches_leader()
             {
-                self.reads_after_scripts.insert(client, batch);
+                pipeline.put_after_scripts(batch);
                 return cluster.submit_for_session(now, client, ClientBatch::new(write), true);
             }
             // MONITOR shows the commands of a script when this node executes it, and later ones must follow.
@@ -267,7 +263,6 @@ impl Port for RedisPort {
     }
 
     fn remove(&mut self, id: ConnectionId, cluster: &mut ClusterView<'_>) {
-        self.reads_after_scripts.remove(&id);
         if let Some(number) = self.clients.remove(id) {
             cluster.forget(number);
         }
@@ -306,7 +301,7 @@ impl Port for RedisPort {
         if self.clients.target(id).is_some() {
             return self.clients.target_output(id);
         }
-        self.clients.get_mut(id).map(Client::output)
+        self.clients.get_mut(id).map(|client| client.output.next())
     }
 
     fn mark_sent(&mut self, id: ConnectionId, count: usize, actions: &mut Vec<Action>) {
@@ -361,26 +356,24 @@ impl ClientPort for RedisPort {
         mut outcome: Outcome,
         cluster: &mut ClusterView<'_>,
     ) {
-        if self.reads_after_scripts.contains_key(&client) {
+        let Some(connection) = self.clients.get(client) else { return };
+        if connection.pipeline.awaits_scripts() {
             // The outcome is ignored, so that EVAL_RO also works while writes are refused.
             self.ready_readers.push(client);
             return self.submit_reads_after_scripts(now, cluster);
         }
-        if let Some(shard) = cluster.store().shard()
-            && self.clients.get(client).is_some_and(|client| client.state().is_tls)
-        {
+
+        if let Some(shard) = cluster.store().shard().filter(|_| connection.state().is_tls) {
             outcome.values_mut().into_iter().flatten().for_each(|reply| redirect_to_tls(shard, reply));
         }
         // Before the first change of the users, the store denies nothing.
         if cluster.store().users().revision() > 0
             && let Outcome::Done(replies) | Outcome::Partial(replies, _) = &outcome
-            && let Some(client) = self.clients.get_mut(client)
         {
-            client.note_denials(replies, &self.denials, cluster.wall_clocks(now).time());
+            connection.session.note_denials(replies, &self.denials, cluster.wall_clocks(now).time());
         }
-        if self.clients.get(client).is_some_and(Client::gets_pushes_first)
-            && !matches!(outcome, Outcome::Blocked)
-        {
+
+        if connection.gets_pushes_first() && !matches!(outcome, Outcome::Blocked) {
             self.postponed.push((client, outcome));
         } else {
             self.reply_to_client(now, client, outcome, cluster);
@@ -420,9 +413,7 @@ impl ClientPort for RedisPort {
         // A blocked client must leave the queue before the next turn handles a command that adds an element.
         if self.clients.get(id).is_some_and(Client::has_left) {
             self.close(id, &[], cluster);
-        } else if let Some(number) =
-            self.clients.get(id).filter(|it| it.may_block).and_then(|it| it.in_progress)
-        {
+        } else if let Some(number) = self.clients.get(id).and_then(Client::blocking_request) {
             // If the command need not wait, a client that has closed only its side still gets the reply.
             cluster.unblock(number, End::Shutdown);
         }

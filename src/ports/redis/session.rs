@@ -60,14 +60,8 @@ pub(super) struct Session {
     pub(super) clients_request: Option<Box<ClientsRequest>>,
     /// What the other nodes have to answer before the replies of this turn are sent.
     pub(super) questions: Vec<ClientsQuestion>,
-    /// The state of a WAIT whose next question to the leader is not submitted yet.
-    pub(super) next_wait: Option<Box<ReplicaWait>>,
-    /// The SYNC in progress.
-    pub(super) transfer: Option<Box<RdbTransfer>>,
-    /// The number of the request for the RDB file for which a SAVE waits.
-    pub(super) awaited_save: Option<u64>,
-    /// The MIGRATE in progress.
-    pub(super) migration: Option<Box<Migration>>,
+    /// The command in progress, if it needs several steps. No other command is handled until it has ended.
+    pub(super) operation: Option<Operation>,
     /// For HOTKEYS: the keys of the commands that have no reply yet, each with its part of the request's
     /// size.
     samples: Vec<(Key, usize)>,
@@ -83,6 +77,16 @@ pub(super) struct Session {
     watched: Vec<WatchedKey>,
     /// The size of the watched keys, including those whose revision is not known yet.
     watched_bytes: usize,
+}
+
+/// A command that needs several steps.
+#[derive(Debug)]
+pub(super) enum Operation {
+    Wait(Box<ReplicaWait>),
+    Sync(Box<RdbTransfer>),
+    Migrate(Box<Migration>),
+    /// With the number of the request for the RDB file.
+    Save(u64),
 }
 
 /// The result of handling a command.
@@ -118,10 +122,7 @@ impl Session {
             barrier: Barrier::default(),
             clients_request: None,
             questions: Vec::new(),
-            next_wait: None,
-            transfer: None,
-            awaited_save: None,
-            migration: None,
+            operation: None,
             samples: Vec::new(),
             queue: Vec::new(),
             queued_bytes: 0,
@@ -188,6 +189,15 @@ impl Session {
         self.is_closing
     }
 
+    /// The MIGRATE in progress.
+    pub(super) fn migration(&self) -> Option<&Migration> {
+        if let Some(Operation::Migrate(migration)) = &self.operation { Some(migration) } else { None }
+    }
+
+    pub(super) fn migration_mut(&mut self) -> Option<&mut Migration> {
+        if let Some(Operation::Migrate(migration)) = &mut self.operation { Some(migration) } else { None }
+    }
+
     /// The size of encoded replies that wait for others, in bytes.
     pub(super) fn queued_bytes(&self) -> usize {
         self.queued_bytes
@@ -197,7 +207,7 @@ impl Session {
     /// MULTI, and watched keys.
     pub(super) fn held_bytes(&self) -> usize {
         let transaction = self.transaction.as_ref().map_or(0, |transaction| transaction.bytes);
-        let migration = self.migration.as_ref().map_or(0, |migration| migration.bytes());
+        let migration = self.migration().map_or(0, Migration::bytes);
         self.queued_bytes + transaction + self.watched_bytes + migration
     }
 
@@ -682,7 +692,10 @@ impl Session {
     /// `SYNC`
     fn begin_transfer(&mut self, node: &NodeInfo, batch: &mut ClientBatch, output: &mut Vec<u8>) {
         match RdbTransfer::new(self.state.sync_options, node) {
-            Ok(transfer) => *batch = self.transfer.insert(Box::new(transfer)).batch(),
+            Ok(transfer) => {
+                *batch = transfer.batch();
+                self.operation = Some(Operation::Sync(Box::new(transfer)));
+            }
             Err(error) => self.reject(&error, output),
         }
     }
@@ -694,7 +707,8 @@ impl Session {
             Err(error) => return self.reject(&error, output),
         };
         if let Next::Submit(first) = migration.read() {
-            (*batch, self.migration) = (first, Some(Box::new(migration)));
+            *batch = first;
+            self.operation = Some(Operation::Migrate(Box::new(migration)));
             self.await_value();
         } else {
             self.reply(output, |writer| writer.simple("NOKEY"));
@@ -779,8 +793,9 @@ impl Session {
             return Handled::Done;
         }
         let deadline = wait.timeout.map_or(Instant(u64::MAX), |timeout| node.now + timeout);
-        let wait = self.next_wait.insert(Box::new(ReplicaWait::new(wait, deadline)));
+        let wait = ReplicaWait::new(wait, deadline);
         *batch = ClientBatch { is_complete: true, ..wait.batch() };
+        self.operation = Some(Operation::Wait(Box::new(wait)));
         self.await_value();
         Handled::Done
     }

@@ -64,7 +64,7 @@ impl RedisPort {
             let is_foreign =
                 !client.session.has_certificate_user() && has_foreign_login(client.state(), users);
             foreign.extend(is_foreign.then_some(*id));
-            !client.is_blocked && client.in_progress.is_some() && client.began_at() <= logins.replaced_at
+            !client.is_blocked() && client.request().is_some() && client.timing.began() <= logins.replaced_at
         });
         foreign.into_iter().for_each(|id| self.close(id, &[], cluster));
     }

@@ -86,7 +86,7 @@ impl RedisPort {
         for connection in connections {
             // If a client has changed the permissions of its own user, it still gets the reply to that
             // command.
-            let reply = self.clients.get_mut(*connection).map(|client| client.output().to_vec());
+            let reply = self.clients.get_mut(*connection).map(|client| client.output.next().to_vec());
             let last_output = reply.filter(|_| cause == SubscriberLoss::Permission).unwrap_or_default();
             self.remove(*connection, cluster);
             cluster.close(*connection, last_output);
@@ -135,7 +135,7 @@ impl Clients {
         let mut excess = self.waiting.get().saturating_sub(total_limit);
         let mut waiting: Vec<(usize, ConnectionId)> = Vec::new();
         for (connection, client) in self.iter() {
-            let bytes = client.pushes.bytes();
+            let bytes = client.output.pushes.bytes();
             if bytes > limit || excess > 0 && bytes > 0 {
                 waiting.push((bytes, connection));
             }
@@ -218,14 +218,15 @@ mod tests {
     /// Handles the requests that were received.
     fn handle(clients: &mut Clients) {
         let node = NodeInfo { subscriptions: Rc::clone(&clients.subscriptions), ..NodeInfo::default() };
-        clients.handle_requests(NOW, &node, &mut |_, batch| panic!("{batch:?} needs the store"));
+        clients.handle_requests(NOW, &node, &mut |_, batch, _| panic!("{batch:?} needs the store"));
         clients.end_turn(&mut Vec::new(), &mut Vec::new());
     }
 
     /// What a client reads until there is nothing more.
     fn read(clients: &mut Clients, number: usize) -> String {
         let mut text = Vec::new();
-        while let Some(output) = clients.get_mut(ConnectionId(number)).map(|client| client.output().to_vec())
+        while let Some(output) =
+            clients.get_mut(ConnectionId(number)).map(|client| client.output.next().to_vec())
             && !output.is_empty()
         {
             // The socket takes only a part.

@@ -65,8 +65,7 @@ impl Clients {
         let holders =
             self.reservations.holders().take(EXAMINED_HOLDERS_MAX).filter_map(|(_, id)| self.get(id));
         let receiving = holders.filter(|client| !client.waits_for_node());
-        let missing =
-            receiving.map(|client| client.reservation.request_bytes.saturating_sub(client.held_bytes()));
+        let missing = receiving.map(|client| client.room.request_bytes.saturating_sub(client.held_bytes()));
         pool.set_unfilled(claimed + missing.sum::<usize>());
     }
 
@@ -118,8 +117,7 @@ impl Clients {
         }
         for ((_, connection), reservation) in self.reservations.grant(&supply) {
             let client = self.connections.get_mut(&connection).expect("a closed connection has no claim");
-            client.waited = client.waited + (now - client.claimed_at);
-            client.reservation = reservation;
+            client.grant(now, reservation);
             enqueue(&mut self.busy, connection, client);
         }
     }
@@ -135,7 +133,7 @@ impl Clients {
         let old = self.reservations.holders().take_while(|(since, _)| now - *since >= time);
         old.map(|(_, connection)| connection).find(|connection| {
             let client = &self.connections[connection];
-            !client.waits_for_node() && client.reserved_at + client.waited + time <= now
+            !client.waits_for_node() && client.room.has_lasted(time, now)
         })
     }
 
@@ -159,7 +157,8 @@ impl Clients {
         if excess == 0 {
             return;
         }
-        let sizes = self.iter().map(|(id, client)| (!client.has_unsent_result(), client.own_bytes(), id));
+        let sizes =
+            self.iter().map(|(id, client)| (!client.output.has_unsent_result(), client.own_bytes(), id));
         let mut sizes: Vec<_> = sizes.filter(|(_, bytes, _)| *bytes >= CLOSED_BYTES_MIN).collect();
         sizes.sort_unstable();
         while excess > 0

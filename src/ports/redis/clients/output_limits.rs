@@ -9,6 +9,7 @@ use quorate_commands::OutputLimit;
 use quorate_group::{ConnectionId, Notice};
 
 use super::Clients;
+use crate::session::Operation;
 
 /// Output up to this size never counts, as in Redis. So no limit prevents the command that raises it.
 const UNCOUNTED_BYTES_MAX: u64 = 16 << 10;
@@ -41,12 +42,13 @@ impl Clients {
         checked.dedup();
         for id in checked {
             let deadline = self.soft_deadlines.remove(&id);
-            let Some(client) = self.connections.get(&id).filter(|it| it.session.transfer.is_none()) else {
+            let Some(client) = self.connections.get(&id) else { continue };
+            if let Some(Operation::Sync(_)) = client.session.operation {
                 continue;
-            };
+            }
             let limit = if client.state().is_subscriber() { for_subscribers } else { limits.normal };
             let deadline = deadline.unwrap_or(now + Span::milliseconds((limit.soft_seconds + 1) * 1_000));
-            let reaches = |limit| reaches(client.unsent_bytes() + client.pushes.bytes(), limit);
+            let reaches = |limit| reaches(client.output.bytes(), limit);
             if reaches(limit.hard) || reaches(limit.soft) && deadline <= now {
                 self.notices.push(Notice::OutputLimit { address: client.state().address.clone() });
                 exceeding.push(id);
@@ -64,7 +66,7 @@ impl Clients {
         {
             let limits = self.modes.output_limits.get();
             let limit = if client.state().is_subscriber() { limits.subscribers } else { Some(limits.normal) };
-            if !reaches(client.unsent_bytes() + client.pushes.bytes(), limit.unwrap_or_default().soft) {
+            if !reaches(client.output.bytes(), limit.unwrap_or_default().soft) {
                 self.soft_deadlines.remove(&id);
             }
         }
@@ -112,7 +114,7 @@ mod tests {
     fn the_soft_limit_applies_if_it_is_exceeded_all_the_time() {
         let mut clients = limited("normal 0 50k 5");
         assert!(!turn(&mut clients, 0, 60_000) && !turn(&mut clients, 5, 0));
-        let sent = clients.get_mut(CLIENT).expect("it is connected").output().len();
+        let sent = clients.get_mut(CLIENT).expect("it is connected").output.next().len();
         clients.mark_sent(CLIENT, sent, &mut Vec::new());
         assert!(!turn(&mut clients, 6, 60_000) && !turn(&mut clients, 11, 1));
         assert_eq!(clients.deadline(Instant(11_000_000)), Some(Instant(12_000_000)));

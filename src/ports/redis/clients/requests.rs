@@ -10,7 +10,6 @@ use quorate_raft::NodeId;
 use quorate_wire::resp::OwnedRequest;
 
 use super::{Clients, enqueue};
-use crate::client::Client;
 use crate::client_commands::{ClientsRequest, Filter};
 use crate::other_nodes::{Need, Purpose};
 
@@ -24,16 +23,14 @@ fn locate(id: u64, ids_of: Option<NodeId>) -> Option<(Option<NodeId>, u64)> {
 }
 
 impl Clients {
-    /// Executes the command of a client, and replies, unless other nodes have to be asked first. `questions`
-    /// are those that its commands of this turn have caused.
-    pub(super) fn begin_request(
-        &mut self,
-        now: Now,
-        (caller, request): (ConnectionId, Option<Box<ClientsRequest>>),
-        mut questions: Vec<ClientsQuestion>,
-        node: &NodeInfo,
-    ) {
-        let Some(state) = self.get(caller).map(Client::state) else { return };
+    /// Executes the command of a client, and replies, unless other nodes have to be asked first. Also asks
+    /// the questions that its commands of this turn have caused.
+    pub(super) fn begin_request(&mut self, now: Now, caller: ConnectionId, node: &NodeInfo) {
+        let Some(client) = self.get_mut(caller) else { return };
+        let request = client.session.clients_request.take();
+        let mut questions = std::mem::take(&mut client.session.questions);
+
+        let state = client.state();
         let (ids_of, covers_cluster) = (state.node_in_ids, state.role.on(node) == ListenerRole::Single);
         let mut purpose = Purpose::Confirmation;
         if let Some(request) = request {
@@ -69,14 +66,14 @@ impl Clients {
     /// Lets the output and the next commands of a client wait for a call of [`Clients::release`].
     pub(crate) fn hold(&mut self, connection: ConnectionId) {
         if let Some(client) = self.connections.get_mut(&connection) {
-            client.holds += 1;
+            client.output.hold();
         }
     }
 
     /// Ends one [`Clients::hold`].
     pub(crate) fn release(&mut self, connection: ConnectionId) {
         if let Some(client) = self.connections.get_mut(&connection) {
-            client.holds -= 1;
+            client.output.release();
             enqueue(&mut self.busy, connection, client);
         }
     }
@@ -134,7 +131,7 @@ impl Clients {
                 // The caller still gets the reply.
                 client.session.close();
             } else {
-                self.ending.extend(client.in_progress.filter(|_| client.may_block));
+                self.ending.extend(client.blocking_request());
                 self.killed.push(*connection);
             }
         }
@@ -185,20 +182,21 @@ impl Clients {
     /// Ends the wait of a client, and returns whether it was blocked. It gets its reply once it has been
     /// removed from the queue.
     fn unblock(&mut self, now: Now, connection: ConnectionId, end: End) -> bool {
-        let blocked =
-            self.connections.get_mut(&connection).filter(|client| client.may_block).and_then(|client| {
-                self.ending.extend(client.in_progress);
-                // The command has ended now, although its reply needs a log entry.
-                client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
-                client.in_progress
-            });
-        self.unblocked.extend(blocked.map(|number| (number, end)));
+        let Some(client) = self.connections.get_mut(&connection) else { return false };
+        let blocked = client.blocking_request();
+        if let Some(number) = blocked {
+            self.ending.push(number);
+            self.unblocked.push((number, end));
+            // The command has ended now, although its reply needs a log entry.
+            client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
+        }
+
         let paused = self.paused.iter().find(|(_, paused)| *paused == connection).copied();
         // A WAIT that pauses sends its next request to the leader at once, and ends with the answer.
         let is_paused = paused.is_some_and(|(until, connection)| {
             self.paused.remove(&(until, connection));
             self.paused.insert((Instant(0), connection));
-            self.connections.get_mut(&connection).is_some_and(|client| client.end_wait())
+            client.end_wait()
         });
         is_paused || blocked.is_some()
     }

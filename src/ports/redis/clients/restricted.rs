@@ -38,11 +38,11 @@ impl Clients {
         }
         self.statistics.borrow_mut().reject(Rejection::ClientLimit);
         let others = self.restricted[..RESTRICTED_MAX].iter().map(|id| (*id, &self.connections[id]));
-        let idle = others.filter(|(_, client)| client.may_be_idle() && !client.has_output());
+        let idle = others.filter(|(_, client)| client.may_be_idle() && !client.output.is_ready());
         let replaced = idle.min_by_key(|(_, client)| {
             // Applications send PING and AUTH, too.
             let is_rare = |command: &Command| command.categories().has(Categories::DANGEROUS);
-            (client.session.last_command().is_some_and(is_rare), client.last_active())
+            (client.session.last_command().is_some_and(is_rare), client.timing.last_active)
         });
         Some(replaced.map_or(connection, |(id, _)| id))
     }

@@ -41,9 +41,9 @@ impl Stalls {
     /// Called after a change of a connection.
     pub(super) fn update(&mut self, connection: ConnectionId, client: &mut Client) {
         let is_listed = client.needs_stall_checks() && client.is_stalled();
-        client.stall.is_parked |= client.large_replies.is_some();
+        client.stall.is_parked |= client.output.large_replies.is_some();
         client.stall.is_parked &= is_listed;
-        if let Some(queue) = &mut client.large_replies {
+        if let Some(queue) = &mut client.output.large_replies {
             queue.set_parked(client.stall.is_parked);
         }
         if is_listed != std::mem::replace(&mut client.stall.is_listed, is_listed) {
@@ -121,14 +121,14 @@ impl Clients {
             let Some(client) = self.connections.get_mut(connection) else { continue };
             let stalled_for = now - *client.stall.since.get_or_insert(now);
             let listed_for = now - *client.stall.listed_at.get_or_insert(now);
-            if stalled_for >= CHECK_INTERVAL && client.has_more_input() {
+            if stalled_for >= CHECK_INTERVAL && client.input.has_more_requests() {
                 is_room_needed |= !has_room;
                 if has_room {
-                    client.begin_backlog();
+                    client.input.begin_backlog();
                     enqueue(&mut self.busy, *connection, client);
                 }
             }
-            let loses_result = client.has_unsent_result() && !client.has_more_input();
+            let loses_result = client.output.has_unsent_result() && !client.input.has_more_requests();
             if stalled_for >= STALL_TIMEOUT && !loses_result || is_starving && listed_for >= TRANSFER_TIMEOUT
             {
                 largest = largest.max(Some((!loses_result, client.own_bytes(), *connection)));
@@ -144,7 +144,7 @@ impl Clients {
         let (bytes, setting) = self.unread_limit();
         let Some(client) = self.connections.get_mut(&connection) else { return };
         self.notices.push(Notice::SlowClient { address: client.state().address.clone() });
-        if !client.has_more_input() {
+        if !client.input.has_more_requests() {
             return self.killed.push(connection);
         }
         client.refuse_rest(&format!(

@@ -34,9 +34,8 @@ impl Clients {
                 self.exchanging.push(connection);
             }
             Next::Reply(value) => {
-                client.session.migration = None;
                 client.record(now, &self.bounds, &mut self.statistics.borrow_mut());
-                client.reply(vec![value]);
+                client.end_migration(value);
             }
         }
         enqueue(&mut self.busy, connection, client);
@@ -74,15 +73,12 @@ impl Clients {
     }
 
     fn migration_of(&mut self, client: ConnectionId) -> Option<&mut Migration> {
-        self.connections.get_mut(&client)?.session.migration.as_deref_mut()
+        self.connections.get_mut(&client)?.session.migration_mut()
     }
 
     /// When [`Clients::serve_targets`] has work.
     pub(super) fn target_deadline(&self, now: Instant) -> Option<Instant> {
-        let deadline = |target: &Target| match self
-            .get(target.client)
-            .and_then(|it| it.session.migration.as_ref())
-        {
+        let deadline = |target: &Target| match self.get(target.client).and_then(|it| it.session.migration()) {
             Some(migration) if !migration.is_exchanging() => None,
             Some(migration) if !target.is_readable && target.failure.is_none() => Some(migration.deadline),
             _ => Some(now),
@@ -93,8 +89,8 @@ impl Clients {
     /// Appends the connections to other servers from which a migration expects a reply.
     pub(super) fn target_reads(&self, reads: &mut Vec<Read>) {
         for (id, target) in self.targets.iter().filter(|(_, target)| target.is_readable) {
-            let migration = self.get(target.client).and_then(|client| client.session.migration.as_ref());
-            if migration.is_some_and(|migration| migration.is_exchanging()) {
+            let migration = self.get(target.client).and_then(|client| client.session.migration());
+            if migration.is_some_and(Migration::is_exchanging) {
                 reads.push(Read { connection: *id, budget: READ_BYTES_PER_TURN });
             }
         }

@@ -7,8 +7,9 @@ mod server;
 
 use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_OPERATIONS_PER_TURN};
 use quorate_base::pool::{Account, Pool, Unaccounted};
-use quorate_base::time::WallClock;
-use quorate_group::Received;
+use quorate_base::time::{Now, WallClock};
+use quorate_commands::NodeInfo;
+use quorate_group::{ClientBatch, Outcome, Received};
 use quorate_store::{ClusterVersion, DEFAULT_USER, User, Value};
 
 use super::*;
@@ -29,7 +30,7 @@ fn client(input: &[u8], received: Received) -> Clients {
 /// Handles the requests that were received, and returns the batches for the store.
 fn batches(clients: &mut Clients) -> Vec<ClientBatch> {
     let mut batches = Vec::new();
-    clients.handle_requests(NOW, &NodeInfo::default(), &mut |_, batch| {
+    clients.handle_requests(NOW, &NodeInfo::default(), &mut |_, batch, _| {
         batches.push(batch);
         RequestNumber(1)
     });
@@ -40,7 +41,8 @@ fn batches(clients: &mut Clients) -> Vec<ClientBatch> {
 fn end_turn(clients: &mut Clients) -> (String, bool) {
     let mut actions = Vec::new();
     clients.end_turn(&mut actions, &mut Vec::new());
-    let output = clients.get_mut(CLIENT).map(|client| client.buffers.unsent().to_vec()).unwrap_or_default();
+    let output =
+        clients.get_mut(CLIENT).map(|client| client.output.buffer.unsent().to_vec()).unwrap_or_default();
     if !output.is_empty() {
         clients.mark_sent(CLIENT, output.len(), &mut actions);
     }
@@ -141,7 +143,7 @@ fn http_requests_are_reported_once_a_minute() {
         clients.mark_readable(ConnectionId(number));
         clients.receive(ConnectionId(number), b"POST /\r\n", Received::All);
         let now = Now { monotonic: Instant(0) + Span::milliseconds(seconds * 1_000), ..NOW };
-        clients.handle_requests(now, &NodeInfo::default(), &mut |_, _| panic!("nothing is executed"));
+        clients.handle_requests(now, &NodeInfo::default(), &mut |_, _, _| panic!("nothing is executed"));
         clients.remove(ConnectionId(number));
         std::mem::take(&mut clients.notices).len()
     };
@@ -185,7 +187,7 @@ fn a_client_that_disconnects_during_the_pauses_of_wait_is_removed() {
     let mut clients = client(b"WAIT 5 0\r\n", Received::All);
     let node = NodeInfo { version: ClusterVersion::V4, ..NodeInfo::default() };
     let mut count = 0;
-    clients.handle_requests(NOW, &node, &mut |_, _| {
+    clients.handle_requests(NOW, &node, &mut |_, _, _| {
         count += 1;
         RequestNumber(1)
     });
@@ -312,7 +314,7 @@ fn the_slow_log_shows_the_start_of_a_large_command_whose_input_was_freed() {
     let input = format!("*43\r\n$5\r\nRPUSH\r\n$1\r\nl\r\n${}\r\n{value}\r\n{others}", value.len());
     clients.receive(CLIENT, input.as_bytes(), Received::All);
     assert_eq!(batches(&mut clients).len(), 1);
-    assert!(clients.get_mut(CLIENT).expect("it is connected").buffers.parsed_since(0).is_empty());
+    assert!(clients.get_mut(CLIENT).expect("it is connected").input.buffer.parsed_since(0).is_empty());
     let later = Now { monotonic: Instant(0) + Span::milliseconds(100), ..NOW };
     clients.reply(later, CLIENT, Outcome::Done(vec![Value::Integer(41)]));
     let statistics = clients.statistics.borrow();
@@ -336,7 +338,7 @@ fn a_long_argument_is_not_copied_while_it_arrives() {
         clients.receive(CLIENT, &piece, Received::All);
         assert!(batches(&mut clients).is_empty());
         end_turn(&mut clients);
-        addresses.push(clients.get_mut(CLIENT).expect("it is connected").buffers.input().as_ptr());
+        addresses.push(clients.get_mut(CLIENT).expect("it is connected").input.buffer.unparsed().as_ptr());
     }
     addresses.dedup();
     assert_eq!(addresses.len(), 2, "the buffer moves once, when the length is known");
@@ -440,7 +442,7 @@ fn turn(
         let bytes: Vec<u8> = unsent.drain(..budget.min(unsent.len())).collect();
         clients.receive(connection, &bytes, if unsent.is_empty() { Received::All } else { Received::More });
     }
-    clients.handle_requests(NOW, &NodeInfo::default(), &mut |connection, batch| {
+    clients.handle_requests(NOW, &NodeInfo::default(), &mut |connection, batch, _| {
         batches.push((connection, batch));
         RequestNumber(1)
     });
@@ -457,9 +459,9 @@ fn turn(
     }
     clients.end_turn(&mut Vec::new(), &mut Vec::new());
     while let Some(reader) = reader
-        && let Some(client) = clients.get_mut(ConnectionId(reader)).filter(|client| client.has_output())
+        && let Some(client) = clients.get_mut(ConnectionId(reader)).filter(|client| client.output.is_ready())
     {
-        let output = client.output().to_vec();
+        let output = client.output.next().to_vec();
         clients.mark_sent(ConnectionId(reader), output.len(), &mut Vec::new());
         senders[reader].replies.extend(output);
     }
@@ -764,7 +766,7 @@ fn connections_take_turns_if_the_memory_is_too_small_for_all_their_replies() {
     for _ in 0..5 {
         batches(&mut clients);
         clients.end_turn(&mut Vec::new(), &mut Vec::new());
-        served.push(clients.iter().filter(|(_, client)| client.has_output()).count());
+        served.push(clients.iter().filter(|(_, client)| client.output.is_ready()).count());
     }
     assert!(served[0] * CLIENT_SHARE_BYTES_MIN < pool.free() / 2 && served[4] == 2_000, "{served:?}");
 }

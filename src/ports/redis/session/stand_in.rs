@@ -4,7 +4,7 @@ use quorate_commands::{CommandError, NodeInfo, StandIn};
 use quorate_group::ClientBatch;
 use quorate_wire::resp::{OwnedRequest, Request};
 
-use super::{Handled, Session};
+use super::{Handled, Operation, Session};
 
 impl Session {
     /// Handles a request, in which a command has the name that `rename-command` has given it.
@@ -29,13 +29,15 @@ impl Session {
                 Handled::Done
             }
         };
-        self.awaited_save.take_if(|_| handled != Handled::Deferred);
+        self.operation.take_if(|it| matches!(it, Operation::Save(_)) && handled != Handled::Deferred);
         handled
     }
 
     /// `SAVE`, which is deferred until the file is written.
     pub(super) fn save(&mut self, stand_in: &StandIn, output: &mut Vec<u8>) -> Handled {
-        let awaited = *self.awaited_save.get_or_insert_with(|| stand_in.request_save());
+        let operation = self.operation.get_or_insert_with(|| Operation::Save(stand_in.request_save()));
+        let Operation::Save(awaited) = *operation else { unreachable!("the command before it has ended") };
+
         if stand_in.finished.get() < awaited {
             return Handled::Deferred;
         }

@@ -53,7 +53,8 @@ impl Server {
 
         for _ in 0..100 {
             self.turn();
-            let output = self.clients.get_mut(connection).map(|it| it.output().to_vec()).unwrap_or_default();
+            let output =
+                self.clients.get_mut(connection).map(|it| it.output.next().to_vec()).unwrap_or_default();
             if !output.is_empty() {
                 self.clients.mark_sent(connection, output.len(), &mut Vec::new());
                 text.extend(output);
@@ -80,7 +81,7 @@ impl Server {
         let mut batches = Vec::new();
         self.clients.resume(now.monotonic);
         self.clients.reads(now.monotonic, &mut Vec::new());
-        self.clients.handle_requests(now, &self.node, &mut |connection, batch| {
+        self.clients.handle_requests(now, &self.node, &mut |connection, batch, _| {
             batches.push((connection, batch));
             RequestNumber(connection.0 as u64)
         });

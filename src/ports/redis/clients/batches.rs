@@ -1,0 +1,221 @@
+//! Turns the input of the busy connections into batches, and their outcomes into replies.
+
+use std::collections::BTreeSet;
+
+use quorate_base::time::{Instant, Now, Span};
+use quorate_commands::{Flags, NodeInfo, Rejection};
+use quorate_group::{ClientBatch, ConnectionId, DISCARD_TIMEOUT, Notice, Outcome, RequestNumber};
+use quorate_store::Users;
+
+use super::{Clients, enqueue};
+use crate::client::{Client, Collected, NextStep, Pipeline};
+use crate::session::Operation;
+
+/// How often a SAVE checks whether its file is written.
+const SAVE_PAUSE: Span = Span::milliseconds(5);
+
+/// How often HTTP requests to the Redis port are reported at most.
+const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);
+
+/// Requests.
+impl Clients {
+    /// Handles the requests that were received, and passes those that need the store to `submit`, which
+    /// returns their numbers.
+    pub(crate) fn handle_requests(
+        &mut self,
+        now: Now,
+        node: &NodeInfo,
+        submit: &mut impl FnMut(ConnectionId, ClientBatch, &mut Pipeline) -> RequestNumber,
+    ) {
+        self.modes.memory_bytes_max.set(node.keyspace.memory_limit.bytes);
+        let mut node_for_tls = None;
+        let mut asking = Vec::new();
+
+        // The connections that this turn serves move to the end of the queue.
+        let count = self.memory.connections_per_turn().min(self.busy.len());
+        self.busy.rotate_left(count);
+
+        for position in self.busy.len() - count..self.busy.len() {
+            let connection = self.busy[position];
+            if self.serve(now, connection, node, &mut node_for_tls, submit) {
+                asking.push(connection);
+            }
+        }
+
+        // These commands show or change other connections, so they follow the requests of all.
+        for connection in asking {
+            self.begin_request(now, connection, node);
+        }
+    }
+
+    /// Handles the requests of one connection. Returns whether they need other connections or other nodes.
+    #[inline]
+    fn serve(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        node: &NodeInfo,
+        node_for_tls: &mut Option<NodeInfo>,
+        submit: &mut impl FnMut(ConnectionId, ClientBatch, &mut Pipeline) -> RequestNumber,
+    ) -> bool {
+        let Some(client) = self.connections.get_mut(&connection) else { return false };
+        let node =
+            if client.state().is_tls { node_for_tls.get_or_insert_with(|| node.for_tls()) } else { node };
+        if client.has_left() {
+            self.killed.push(connection);
+            return false;
+        }
+
+        let had_protocol_error = client.input.is_discarded();
+        let mut batch = ClientBatch::default();
+        let Collected::Commands(room) = client.collect(node, &self.bounds, &mut batch) else {
+            self.refuse_http(now.monotonic, connection);
+            return false;
+        };
+        if client.input.is_discarded() && !had_protocol_error {
+            self.paused.insert((now.monotonic + DISCARD_TIMEOUT, connection));
+        }
+
+        let log_end = node.status.last.index;
+        let must_leave = |since| batch.catch_up.is_none() && client.must_leave(since);
+        if batch.is_empty() {
+            client.record_local_commands(now, &self.bounds, &self.statistics);
+        } else if client.must_postpone(&batch) {
+            client.postpone(batch, room);
+            return false;
+        } else if client.is_too_late(&batch, log_end) || self.cut_off_since.is_some_and(must_leave) {
+            self.killed.push(connection);
+            return false;
+        } else {
+            if batch.catch_up.is_some() {
+                client.record_local_commands(now, &self.bounds, &self.statistics);
+            } else {
+                quorate_commands::record_cross_slot(node, &client.session.counts, &batch.request.batch);
+            }
+            client.submit(now.monotonic, log_end, batch, room, |batch, rest| submit(connection, batch, rest));
+        }
+
+        if client.may_pause() {
+            if let Some(Operation::Save(_)) = client.session.operation {
+                await_save(now.monotonic, connection, client, &mut self.paused);
+            } else if self.modes.pause.get().is_some() {
+                self.delayed.push(connection);
+                client.pause();
+            }
+        }
+        client.session.clients_request.is_some() || !client.session.questions.is_empty()
+    }
+
+    /// Closes a connection that has sent an HTTP request.
+    fn refuse_http(&mut self, now: Instant, connection: ConnectionId) {
+        self.killed.push(connection);
+        self.statistics.borrow_mut().reject(Rejection::Protocol);
+
+        if self.next_http_notice <= now {
+            self.next_http_notice = now + HTTP_NOTICE_INTERVAL;
+            let address = self.connections[&connection].state().address.clone();
+            self.notices.push(Notice::HttpClient { address });
+        }
+    }
+}
+
+/// Outcomes.
+impl Clients {
+    /// The request in progress of a client has ended, or its command is blocked. Writes the replies, if there
+    /// are any.
+    pub(crate) fn reply(&mut self, now: Now, connection: ConnectionId, outcome: Outcome) {
+        let Some(client) = self.connections.get_mut(&connection) else { return };
+        enqueue(&mut self.busy, connection, client);
+
+        // Only a member that sends false entries can cause a second outcome (R27).
+        if client.request().is_none() || client.end_catch_up(&outcome) {
+            return;
+        }
+        if client.session.operation.is_none() {
+            return self.write_outcome(now, connection, outcome);
+        }
+        self.continue_operation(now, connection, outcome);
+    }
+
+    /// Handles the outcome of a step of WAIT, SYNC or MIGRATE, or that of the batch before a SAVE.
+    fn continue_operation(&mut self, now: Now, connection: ConnectionId, outcome: Outcome) {
+        let client = self.connections.get_mut(&connection).expect("it is open");
+        if let Some(migration) = client.session.migration_mut() {
+            let next = migration.handle_outcome(outcome);
+            return self.continue_migration(now, connection, next);
+        }
+
+        match client.session.operation.take() {
+            Some(Operation::Sync(transfer)) => {
+                let pause = client.continue_transfer(transfer, &outcome);
+                self.paused.extend(pause.map(|pause| (now.monotonic + pause, connection)));
+            }
+            Some(Operation::Wait(wait)) => match wait.handle_answer(now.monotonic, outcome) {
+                Ok(reply) => self.write_outcome(now, connection, reply),
+                // Too few nodes have the writes yet.
+                Err(wait) => {
+                    self.paused.insert(((now.monotonic + wait.pause).min(wait.until), connection));
+                    client.pause_wait(wait);
+                }
+            },
+            save => {
+                client.session.operation = save;
+                self.write_outcome(now, connection, outcome);
+            }
+        }
+    }
+
+    /// Takes the step that follows the outcome of a batch, and updates the statistics.
+    fn write_outcome(&mut self, now: Now, connection: ConnectionId, outcome: Outcome) {
+        let client = self.connections.get_mut(&connection).expect("it is open");
+        let began = client.timing.began();
+        let step = client.end_attempt(outcome);
+
+        if let NextStep::Reply(values) = &step
+            && client.session.needed_no_password(values)
+        {
+            self.no_password_at = self.no_password_at.max(began);
+            // If this client has set the password, its next commands must not wait until this node knows it.
+            if client.session.last_command().is_some_and(|command| command.flags.has(Flags::SETS_USER)) {
+                client.session.keep_default_user(&Users::default());
+            }
+        }
+
+        let is_complete = matches!(step, NextStep::Reply(_) | NextStep::Refuse(_));
+        if is_complete {
+            let mut statistics = self.statistics.borrow_mut();
+            client.record(now, &self.bounds, &mut statistics);
+            if let NextStep::Refuse(error) = &step {
+                statistics.reject(Rejection::of(error));
+            }
+        }
+        if client.state().is_tracking {
+            // A key may have changed before this reply with its old value is sent. The client then gets
+            // another invalidation message after the reply.
+            self.tracking.borrow_mut().reply_written(client.state().id, is_complete);
+        }
+
+        client.output.put_pushes_first();
+        let output_before = client.output.unsent_bytes();
+        client.take_step(step, &self.shared_replies);
+
+        if is_complete && client.session.has_samples() {
+            let latency = began.map_or(Span(0), |began| now.monotonic - began);
+            let reply_bytes = client.output.unsent_bytes().saturating_sub(output_before);
+            client.session.count_samples(&self.modes, latency, reply_bytes);
+        }
+    }
+}
+
+/// Blocks a client until its SAVE checks again whether the RDB file is written.
+fn await_save(
+    now: Instant,
+    connection: ConnectionId,
+    client: &mut Client,
+    paused: &mut BTreeSet<(Instant, ConnectionId)>,
+) {
+    if !client.is_blocked() {
+        paused.insert((now + SAVE_PAUSE, connection));
+    }
+    client.pause();
+}

@@ -94,6 +94,8 @@ pub struct Pool {
     total: usize,
     /// Only one thread uses them, but the released types that contain a pool are `Sync`.
     held: [AtomicUsize; Account::COUNT],
+    /// The sum of `held`.
+    accounted: AtomicUsize,
     /// The part of `held` that is only reserved, so that no measurement finds it yet.
     unfilled: AtomicUsize,
     unaccounted: Unaccounted,
@@ -112,6 +114,7 @@ impl Pool {
         Pool {
             total: total.min(UNLIMITED),
             held: Default::default(),
+            accounted: AtomicUsize::new(0),
             unfilled: AtomicUsize::new(0),
             unaccounted: Unaccounted::default(),
         }
@@ -126,7 +129,9 @@ impl Pool {
     /// [`Pool::limit`].
     #[inline]
     pub fn hold(&self, account: Account, bytes: usize) {
-        self.held[account as usize].store(bytes.min(UNLIMITED), Ordering::Relaxed);
+        let bytes = bytes.min(UNLIMITED);
+        self.accounted.store(self.accounted() - self.held(account) + bytes, Ordering::Relaxed);
+        self.held[account as usize].store(bytes, Ordering::Relaxed);
     }
 
     /// Records how much of what the accounts hold is only reserved.
@@ -208,7 +213,7 @@ impl Pool {
     /// What all accounts hold.
     #[inline]
     pub fn accounted(&self) -> usize {
-        self.held.iter().map(|held| held.load(Ordering::Relaxed)).sum()
+        self.accounted.load(Ordering::Relaxed)
     }
 
     /// What the node uses.

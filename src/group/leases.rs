@@ -30,18 +30,19 @@ impl Group {
         self.replica.enable_follower_lease(process);
     }
 
-    /// Executes a request with this follower's lease, or else returns it.
+    /// Executes the commands of a batch with this follower's lease, if it can. Returns whether it does.
     pub(crate) fn read_with_lease(
         &mut self,
         now: Instant,
-        (number, batch): (RequestNumber, ClientBatch),
+        number: RequestNumber,
+        batch: &mut ClientBatch,
         peers: &mut Peers,
-    ) -> Option<ClientBatch> {
-        let Some(leases) = self.replica.leases().filter(|_| batch.only_reads()) else { return Some(batch) };
+    ) -> bool {
+        let Some(leases) = self.replica.leases().filter(|_| batch.only_reads()) else { return false };
         if self.leads() {
             self.lease_use.reads += 1;
             self.lease_use.remote_reads += u64::from(!leases.has_lease(now));
-            return Some(batch);
+            return false;
         }
 
         let pending = self.pending.requests().get(&number);
@@ -58,13 +59,13 @@ impl Group {
             && let Some(permit) = self.replica.admit_local_read(now, &batch.request.batch)
         {
             self.pending.record_local(now, number);
-            self.replica.read_locally(permit, now + PATIENCE, number, batch.request);
-            return None;
+            self.replica.read_locally(permit, now + PATIENCE, number, std::mem::take(&mut batch.request));
+            return true;
         }
         self.lease_use.remote_reads += 1;
         // The request may be OBJECT IDLETIME for a key that its client has just read.
         self.report_accesses(peers);
-        Some(batch)
+        false
     }
 
     /// Sends the messages about leases that this turn has caused, and updates the statistics.

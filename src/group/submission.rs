@@ -85,11 +85,10 @@ impl Group {
         if let Some(values) = self.answer_without_leader(now.monotonic, &batch) {
             return self.pending.respond(now.monotonic, number, Response::Done(values));
         }
-        let batch = match quorate_commands::must_wait(self.replica.store(), batch.request.batch.commands()) {
-            true => self.hold_for_seal(now.monotonic, number, batch),
-            false => Some(batch),
-        };
-        let Some(batch) = batch else { return };
+        if quorate_commands::must_wait(self.replica.store(), batch.request.batch.commands()) {
+            let Some(rest) = self.hold_for_seal(now.monotonic, number, batch) else { return };
+            batch = rest;
+        }
         // A new leader knows whether it has data when it has executed its log.
         let awaits_log = self.lacks_keys_for(&batch.request.batch) && self.leads();
         if awaits_log || self.shard_holds.holds_own(self.replica.store(), &batch.request.batch) {
@@ -108,7 +107,9 @@ impl Group {
             // This includes a script that only reads, if its mark asks for a log entry.
             return self.forward(now.monotonic, number, batch, leader, peers);
         }
-        let Some(batch) = self.read_with_lease(now.monotonic, (number, batch), peers) else { return };
+        if self.read_with_lease(now.monotonic, number, &mut batch, peers) {
+            return;
+        }
         if leader != self.id() {
             return match self.read_on_follower(now.monotonic, (number, batch), leader, peers) {
                 // One large write can fill the output.

@@ -151,7 +151,9 @@ impl Raft {
             }
             _ => None,
         };
-        leader.followers.iter().enumerate().filter_map(due).min()
+        let may_get_something =
+            |(_, follower): &(usize, &Progress)| leader.reads.is_confirming() || needs_batch(follower);
+        leader.followers.iter().enumerate().filter(may_get_something).filter_map(due).min()
     }
 
     /// Called when a follower has stored entries. If this follower receives batches and is much faster than

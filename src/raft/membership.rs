@@ -177,7 +177,7 @@ impl Membership {
 
     /// The member with this id.
     pub fn get(&self, id: NodeId) -> Option<&Member> {
-        self.members.binary_search_by_key(&id, |member| member.id).ok().map(|place| &self.members[place])
+        self.members.iter().find(|member| member.id == id)
     }
 
     /// Whether a change of the voters is in progress.

@@ -3,15 +3,13 @@
 //! The history always equals what a scan of the snapshot and the log would find (S18). When log entries are
 //! truncated, their memberships are removed too. A snapshot contains the membership at its position.
 
-use std::collections::VecDeque;
-
 use super::membership::Membership;
 use super::quorum::Voters;
 use super::types::{Entry, Index, NodeId, Payload};
 
 /// The memberships in the log, oldest first. Never empty. Each applies until the next one.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct MembershipHistory(VecDeque<Record>);
+pub(super) struct MembershipHistory(Vec<Record>);
 
 /// A membership and the index of its entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,11 +29,11 @@ impl Record {
 impl MembershipHistory {
     /// A history with one membership, which applies from `index` on.
     pub(super) fn new(index: Index, membership: Membership) -> MembershipHistory {
-        MembershipHistory(VecDeque::from([Record::new(index, membership)]))
+        MembershipHistory(vec![Record::new(index, membership)])
     }
 
     fn last(&self) -> &Record {
-        self.0.back().expect("the history is never empty")
+        self.0.last().expect("the history is never empty")
     }
 
     /// The latest membership, committed or not.
@@ -77,7 +75,7 @@ impl MembershipHistory {
     /// Replaces the memberships from `first` on by those in `entries`, which now follow in the log.
     pub(super) fn update<'a>(&mut self, first: Index, entries: impl Iterator<Item = &'a Entry>) {
         while self.0.len() > 1 && self.index() >= first {
-            self.0.pop_back();
+            self.0.pop();
         }
         for (index, entry) in (first.0..).map(Index).zip(entries) {
             if let Payload::Membership(membership) = &entry.payload {
@@ -88,13 +86,13 @@ impl MembershipHistory {
 
     pub(super) fn push(&mut self, index: Index, membership: Membership) {
         assert!(index > self.index(), "membership entries have increasing indexes (S18)");
-        self.0.push_back(Record::new(index, membership));
+        self.0.push(Record::new(index, membership));
     }
 
     /// Removes memberships that are not needed for `index` and later entries.
     pub(super) fn compact(&mut self, index: Index) {
         while self.0.get(1).is_some_and(|next| next.index <= index) {
-            self.0.pop_front();
+            self.0.remove(0);
         }
     }
 
@@ -102,7 +100,7 @@ impl MembershipHistory {
     /// only if their log entries remain (`keeps_tail`).
     pub(super) fn restore_snapshot(&mut self, index: Index, membership: Membership, keeps_tail: bool) {
         self.0.retain(|record| keeps_tail && record.index > index);
-        self.0.push_front(Record::new(index, membership));
+        self.0.insert(0, Record::new(index, membership));
     }
 }
 

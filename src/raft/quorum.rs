@@ -1,8 +1,6 @@
 //! Majorities of voters. They are found by sorting, which is simple on purpose: an optimized vote counter in
 //! openraft committed entries without a quorum (openraft issue 1802).
 
-use std::cmp::Reverse;
-
 use smallvec::SmallVec;
 
 use super::membership::VOTERS_MAX;
@@ -76,15 +74,20 @@ impl Voters {
 
     /// The highest value that a majority of each set has reached.
     pub(super) fn quorum_value<T: Ord + Copy>(&self, value: impl Fn(NodeId) -> T) -> T {
-        let reached_by_majority = |set: &[NodeId]| {
-            assert!(!set.is_empty(), "there are no voters");
-            let mut values: SmallVec<[T; VOTERS_MAX]> = set.iter().map(|id| value(*id)).collect();
-            // The highest value first. With three voters, two have reached the second value.
-            values.sort_by_key(|value| Reverse(*value));
-            values[majority(set.len()) - 1]
-        };
-        self.sets().map(reached_by_majority).min().expect("there is at least one set")
+        self.sets().map(|set| reached_by_majority(set, &value)).min().expect("there is at least one set")
     }
+}
+
+fn reached_by_majority<T: Ord + Copy>(set: &[NodeId], value: &impl Fn(NodeId) -> T) -> T {
+    assert!(!set.is_empty(), "there are no voters");
+    let mut values = SmallVec::<[T; VOTERS_MAX]>::new();
+    for id in set {
+        values.push(value(*id));
+    }
+
+    // With three voters, two have reached the second value.
+    values.sort_unstable();
+    values[set.len() - majority(set.len())]
 }
 
 fn majority(count: usize) -> usize {

@@ -68,6 +68,11 @@ impl Reads {
         !self.waiting.is_empty()
     }
 
+    /// Whether a round is in progress.
+    pub(super) fn is_confirming(&self) -> bool {
+        !self.confirming.is_empty()
+    }
+
     /// The number of the latest round, which is part of every message to followers.
     pub(super) fn round(&self) -> Round {
         self.last_round

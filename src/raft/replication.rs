@@ -26,6 +26,10 @@ impl Raft {
     pub(super) fn advance_commit(&mut self, now: Instant) {
         let durable = self.log.durable();
         let Role::Leader(leader) = &mut self.role else { return };
+        if self.commit == self.log.last().index && leader.grants.holders().next().is_none() {
+            return;
+        }
+
         let own = (self.config.id, durable);
         let replicated = leader.quorum_value(self.memberships.voters(), own, |follower| follower.matched);
         let replicated = leader.grants.limit_commit(replicated, now + self.config.heartbeat);
@@ -61,7 +65,7 @@ impl Raft {
     /// Confirms pending reads, with a valid lease or with the replies of a majority, and returns those that
     /// the caller can execute now.
     fn confirm_reads(&mut self, now: Instant, effects: &mut Effects) {
-        let (is_changing_members, has_lease) = (self.is_changing_members(), self.has_lease(now));
+        let has_lease = self.has_lease(now);
         let Role::Leader(leader) = &mut self.role else { return };
         if self.commit < leader.term_start {
             // Earlier leaders may have committed entries that this leader does not know to be committed.
@@ -70,21 +74,37 @@ impl Raft {
         if has_lease {
             leader.reads.confirm_all(self.commit);
         }
-        for _ in 0..2 {
-            // If this node is the only voter, the second pass confirms the round that the first one has
-            // started.
-            let own = (self.config.id, Some(leader.reads.round()));
-            let last_acked = |follower: &Progress| follower.last_acked.map(|stamp| stamp.round);
-            if let Some(round) = leader.quorum_value(self.memberships.voters(), own, last_acked) {
-                leader.reads.confirm(round, self.commit, |round| {
-                    let bounds = leader.followers.iter().map(|it| it.delegation.committed_before(round));
-                    // During a change, a follower with delegated entries may have left the list.
-                    bounds.max().filter(|_| !is_changing_members).unwrap_or(leader.delegated)
-                });
-            }
-            leader.reads.start_round(now, self.commit, leader.delegated);
+
+        self.confirm_rounds();
+        let Role::Leader(leader) = &mut self.role else { return };
+        let round = leader.reads.round();
+        leader.reads.start_round(now, self.commit, leader.delegated);
+        if leader.reads.round() > round {
+            // If this node is the only voter, the new round needs no reply.
+            self.confirm_rounds();
         }
+
+        let Role::Leader(leader) = &mut self.role else { return };
         leader.reads.take_ready(self.applied, &mut effects.reads_ready);
+    }
+
+    /// Confirms the rounds of reads to which a majority has replied.
+    fn confirm_rounds(&mut self) {
+        if !self.as_leader().is_some_and(|leader| leader.reads.is_confirming()) {
+            return;
+        }
+        let is_changing_members = self.is_changing_members();
+        let Role::Leader(leader) = &mut self.role else { return };
+
+        let own = (self.config.id, Some(leader.reads.round()));
+        let last_acked = |follower: &Progress| follower.last_acked.map(|stamp| stamp.round);
+        let Some(round) = leader.quorum_value(self.memberships.voters(), own, last_acked) else { return };
+
+        leader.reads.confirm(round, self.commit, |round| {
+            let bounds = leader.followers.iter().map(|it| it.delegation.committed_before(round));
+            // During a change, a follower with delegated entries may have left the list.
+            bounds.max().filter(|_| !is_changing_members).unwrap_or(leader.delegated)
+        });
     }
 
     /// Sends an append, a heartbeat or nothing to the follower with this election priority. `is_batch_due`:

@@ -25,6 +25,10 @@ impl Replica {
 
     /// See [`Raft::take_progress`](quorate_raft::Raft::take_progress).
     pub fn take_progress(&mut self, now: Instant, mut send: impl FnMut(NodeId, LeaderProgress) -> bool) {
+        if self.health.skips.after(Index(0)).next().is_none() {
+            return self.raft.take_progress(now, send);
+        }
+
         // The progress commits all that a follower has received, which may end before a `_skip`.
         let lacks_skip = |matched| self.health.skips.after(matched).next().is_some();
         let members = self.membership().members().iter().map(|member| member.id);

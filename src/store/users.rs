@@ -228,6 +228,10 @@ impl Users {
 
     /// Whether clients can use the user `default` without a password.
     pub fn needs_no_password(&self) -> bool {
+        if self.is_open {
+            return true;
+        }
+
         let user = self.default_user();
         user.is_enabled && user.needs_no_password
     }

@@ -1,5 +1,6 @@
 //! All requests in progress, and the indexes that find them by their state.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_base::limits::{QUEUED_BYTES_MAX, QUEUED_REQUESTS_MAX};
@@ -226,11 +227,15 @@ impl PendingRequests {
             unshared_change: None,
             reply_bytes_max: batch.request.reply_bytes_max,
         };
-        // Only a member that sends false entries can have used the number (R27).
-        if let Some(other) = self.requests.insert(number, pending) {
-            self.indexes.change(Listing::Remove, number, &other);
+
+        match self.requests.entry(number) {
+            Entry::Vacant(entry) => self.indexes.change(Listing::Add, number, entry.insert(pending)),
+            // Only a member that sends false entries can have used the number (R27).
+            Entry::Occupied(mut entry) => {
+                self.indexes.change(Listing::Remove, number, &entry.insert(pending));
+                self.indexes.change(Listing::Add, number, entry.get());
+            }
         }
-        self.indexes.change(Listing::Add, number, &self.requests[&number]);
     }
 
     /// Changes a request, unless it has ended. An attempt ends when its request leaves it.

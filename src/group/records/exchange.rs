@@ -6,7 +6,7 @@ use quorate_replica::Event;
 use quorate_store::{ClusterVersion, Rule};
 
 use super::Report;
-use super::facts::Fact;
+use super::facts::{Fact, Facts, Unresponsive};
 use crate::group::Group;
 use crate::peers::{PeerMessage, Peers};
 
@@ -78,10 +78,10 @@ impl Group {
         let mut unresponsive = None;
         if self.leads() {
             // The report of the previous leader must not count if that node is elected again.
-            self.records.record(own, Report::Unresponsive(Vec::new()));
+            self.records.forget_unresponsive();
             let members = self.membership().members().iter().map(|member| member.id);
             let nodes = members.filter(|id| self.replica.has_stopped_replying(now, *id)).collect();
-            unresponsive = Some(Fact::Unresponsive(self.status().term, nodes));
+            unresponsive = Some(Unresponsive { term: self.status().term, nodes });
         }
         self.announce_to(|_| true, unresponsive, peers);
     }
@@ -94,32 +94,41 @@ impl Group {
     fn announce_to(
         &mut self,
         is_receiver: impl Fn(NodeId) -> bool,
-        of_leader: Option<Fact>,
+        unresponsive: Option<Unresponsive>,
         peers: &mut Peers,
     ) {
         let (active, measured) = (self.version(), self.resources.own());
         let own = self.records.entry(self.id());
-        let facts = [
-            Some(Fact::DiskFull(self.is_disk_full)),
-            Some(Fact::HasCaches(own.process.has_caches)),
-            Some(Fact::UncountedSubscribers(own.uncounted.is_some())),
-            measured.disk.map(Fact::DiskCapacity),
-            measured.memory.map(Fact::Memory),
-            of_leader,
-        ];
+        let facts = Facts {
+            is_disk_full: Some(self.is_disk_full),
+            has_caches: Some(own.process.has_caches),
+            has_uncounted: Some(own.uncounted.is_some()),
+            disk: measured.disk,
+            memory: measured.memory,
+            unresponsive,
+        };
+
         for (node, record) in self.records.records.iter_mut().filter(|(node, _)| is_receiver(*node)) {
             let Some(supported) = peers.version(node) else { continue };
-            for fact in facts.iter().flatten() {
-                let send = || message(fact, supported, active).is_some_and(|it| peers.send(node, &it));
-                record.sent.update(fact, send);
-            }
+            record.sent.update(&facts, |fact| send(fact, node, supported, active, peers));
         }
     }
 }
 
+#[cold]
+fn send(
+    fact: Fact<'_>,
+    to: NodeId,
+    supported: ClusterVersion,
+    active: ClusterVersion,
+    peers: &mut Peers,
+) -> bool {
+    message(fact, supported, active).is_some_and(|message| peers.send(to, &message))
+}
+
 /// The message with a fact, unless a node that supports only this version must not get it.
-fn message(fact: &Fact, supported: ClusterVersion, active: ClusterVersion) -> Option<PeerMessage> {
-    let (rule, message) = match *fact {
+fn message(fact: Fact<'_>, supported: ClusterVersion, active: ClusterVersion) -> Option<PeerMessage> {
+    let (rule, message) = match fact {
         Fact::DiskFull(is_full) => return Some(PeerMessage::DiskFull(is_full)),
         Fact::HasCaches(has_any) => (Rule::CacheAnnouncements, PeerMessage::HasCaches(has_any)),
         Fact::UncountedSubscribers(it) => (Rule::SubscriberCounts, PeerMessage::UncountedSubscribers(it)),
@@ -130,7 +139,7 @@ fn message(fact: &Fact, supported: ClusterVersion, active: ClusterVersion) -> Op
         }
         Fact::DiskCapacity(bytes) => (Rule::DiskCapacities, PeerMessage::DiskCapacity(bytes)),
         Fact::Memory(report) => (Rule::MemoryPool, PeerMessage::Memory(report)),
-        Fact::Unresponsive(_, ref it) => (Rule::UnresponsiveReports, PeerMessage::Unresponsive(it.to_vec())),
+        Fact::Unresponsive(it) => (Rule::UnresponsiveReports, PeerMessage::Unresponsive(it.to_vec())),
     };
     supported.has(rule).then_some(message)
 }

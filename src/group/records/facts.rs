@@ -3,58 +3,61 @@
 
 use quorate_raft::{NodeId, Term};
 use quorate_replica::MemoryReport;
-use smallvec::SmallVec;
 
 /// The capacity of a disk is sent again when it has changed by more than this fraction.
 const DISK_TOLERANCE_DIVISOR: u64 = 64;
 
-/// The number of variants of [`Fact`].
-const KINDS: usize = 6;
-
 /// The content of the message with the same name.
-#[derive(Clone, PartialEq, Debug)]
-pub(super) enum Fact {
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) enum Fact<'a> {
     DiskFull(bool),
     HasCaches(bool),
     UncountedSubscribers(bool),
     DiskCapacity(u64),
     Memory(MemoryReport),
-    /// The term is not sent. It makes the fact new after each election.
-    Unresponsive(Term, SmallVec<[NodeId; 8]>),
+    Unresponsive(&'a [NodeId]),
 }
 
-impl Fact {
-    fn kind(&self) -> usize {
-        match self {
-            Fact::DiskFull(_) => 0,
-            Fact::HasCaches(_) => 1,
-            Fact::UncountedSubscribers(_) => 2,
-            Fact::DiskCapacity(_) => 3,
-            Fact::Memory(_) => 4,
-            Fact::Unresponsive(..) => 5,
-        }
-    }
-
-    fn differs_from(&self, known: &Fact) -> bool {
-        match (self, known) {
-            (Fact::DiskCapacity(new), Fact::DiskCapacity(old)) => {
-                new.abs_diff(*old) > new / DISK_TOLERANCE_DIVISOR
-            }
-            _ => self != known,
-        }
-    }
-}
-
-/// The last fact of each kind that a node has got.
+/// The facts about a node, or the last of each kind that another node has got. `None` stands for none.
 #[derive(Debug, Default)]
-pub(super) struct Facts([Option<Fact>; KINDS]);
+pub(super) struct Facts {
+    pub(super) is_disk_full: Option<bool>,
+    pub(super) has_caches: Option<bool>,
+    pub(super) has_uncounted: Option<bool>,
+    pub(super) disk: Option<u64>,
+    pub(super) memory: Option<MemoryReport>,
+    pub(super) unresponsive: Option<Unresponsive>,
+}
+
+/// The followers from which a leader gets no replies.
+#[derive(Clone, PartialEq, Debug)]
+pub(super) struct Unresponsive {
+    /// It is not sent, but makes the fact new after each election.
+    pub(super) term: Term,
+    pub(super) nodes: Vec<NodeId>,
+}
 
 impl Facts {
-    /// Calls `send` if the node lacks this fact. `send` returns whether it has succeeded.
-    pub(super) fn update(&mut self, fact: &Fact, send: impl FnOnce() -> bool) {
-        let known = &mut self.0[fact.kind()];
-        if known.as_ref().is_none_or(|known| fact.differs_from(known)) && send() {
-            *known = Some(fact.clone());
+    /// Calls `send` for each of the `present` facts that the receiver lacks. `send` returns whether it has
+    /// succeeded.
+    pub(super) fn update(&mut self, present: &Facts, mut send: impl FnMut(Fact<'_>) -> bool) {
+        update(&mut self.is_disk_full, &present.is_disk_full, |it| send(Fact::DiskFull(*it)));
+        update(&mut self.has_caches, &present.has_caches, |it| send(Fact::HasCaches(*it)));
+        update(&mut self.has_uncounted, &present.has_uncounted, |it| send(Fact::UncountedSubscribers(*it)));
+
+        let is_close = |(old, new): (u64, u64)| new.abs_diff(old) <= new / DISK_TOLERANCE_DIVISOR;
+        if !self.disk.zip(present.disk).is_some_and(is_close) {
+            update(&mut self.disk, &present.disk, |it| send(Fact::DiskCapacity(*it)));
         }
+
+        update(&mut self.memory, &present.memory, |it| send(Fact::Memory(*it)));
+        update(&mut self.unresponsive, &present.unresponsive, |it| send(Fact::Unresponsive(&it.nodes)));
+    }
+}
+
+#[inline]
+fn update<T: Clone + PartialEq>(known: &mut Option<T>, present: &Option<T>, send: impl FnOnce(&T) -> bool) {
+    if known != present && present.as_ref().is_some_and(send) {
+        known.clone_from(present);
     }
 }

@@ -108,7 +108,7 @@ impl PeerRecords {
 
     pub(crate) fn record(&mut self, node: NodeId, report: Report) {
         if let Report::Unresponsive(_) = report {
-            self.records.values_mut().for_each(|record| record.unresponsive.clear());
+            self.forget_unresponsive();
         }
         let record = self.entry(node);
         match report {
@@ -123,6 +123,10 @@ impl PeerRecords {
             Report::State(at, value) => record.process.state = Some(Dated { at, value }),
             Report::Acknowledged(index) => record.acknowledged = record.acknowledged.max(Some(index)),
         }
+    }
+
+    fn forget_unresponsive(&mut self) {
+        self.records.values_mut().for_each(|record| record.unresponsive.clear());
     }
 
     /// A connection with a node is new, in either direction. So that node may have missed or forgotten facts.

@@ -1,42 +1,45 @@
 //! When facts are sent, and when reports are forgotten.
 
-use super::facts::Fact;
+use quorate_raft::Term;
+
+use super::facts::Unresponsive;
 use super::*;
 
 const NODE: NodeId = NodeId(2);
 
-/// Whether there is an attempt to send the fact.
-fn offer(records: &mut PeerRecords, fact: &Fact, has_room: bool) -> bool {
-    let mut is_tried = false;
-    records.entry(NODE).sent.update(fact, || {
-        is_tried = true;
+/// The number of attempts to send one of the facts.
+fn offer(records: &mut PeerRecords, facts: &Facts, has_room: bool) -> usize {
+    let mut attempts = 0;
+    records.entry(NODE).sent.update(facts, |_| {
+        attempts += 1;
         has_room
     });
-    is_tried
+    attempts
 }
 
 #[test]
 fn a_fact_is_sent_until_the_connection_has_carried_it() {
-    let unresponsive = |term| Fact::Unresponsive(quorate_raft::Term(term), [NODE].into_iter().collect());
-    let facts = [
-        Fact::DiskFull(true),
-        Fact::HasCaches(true),
-        Fact::UncountedSubscribers(true),
-        Fact::DiskCapacity(6_400),
-        Fact::Memory(MemoryReport::nominal(1 << 30)),
-        unresponsive(1),
-    ];
+    let unresponsive = |term| Some(Unresponsive { term: Term(term), nodes: vec![NODE] });
+    let facts = Facts {
+        is_disk_full: Some(true),
+        has_caches: Some(true),
+        has_uncounted: Some(true),
+        disk: Some(6_400),
+        memory: Some(MemoryReport::nominal(1 << 30)),
+        unresponsive: unresponsive(1),
+    };
     let mut records = PeerRecords::default();
     for _ in 0..2 {
         records.connected(NODE);
-        for (has_room, is_tried) in [(false, true), (true, true), (true, false)] {
-            assert!(facts.iter().all(|fact| offer(&mut records, fact, has_room) == is_tried));
+        for (has_room, attempts) in [(false, 6), (true, 6), (true, 0)] {
+            assert_eq!(offer(&mut records, &facts, has_room), attempts);
         }
     }
-    assert!(!offer(&mut records, &Fact::DiskCapacity(6_500), true));
-    for changed in [Fact::DiskCapacity(6_600), Fact::DiskFull(false), unresponsive(2)] {
-        assert!(offer(&mut records, &changed, true), "{changed:?}");
-    }
+
+    assert_eq!(offer(&mut records, &Facts { disk: Some(6_500), ..Facts::default() }, true), 0);
+    let changed =
+        Facts { disk: Some(6_600), is_disk_full: Some(false), unresponsive: unresponsive(2), ..facts };
+    assert_eq!(offer(&mut records, &changed, true), 3);
 }
 
 #[test]

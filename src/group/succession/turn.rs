@@ -1,7 +1,5 @@
 //! Connects [`Succession`] with the members, the connections and the disk of its node.
 
-use std::collections::BTreeSet;
-
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::MemberHealth;
 use quorate_net::{Address, Url};
@@ -62,14 +60,16 @@ impl Group {
         let roster = peers.identities.roster();
         // Before that version, a removed node leaves no seat.
         let has_seats = self.replica.store().version().has(Rule::Rosters);
-        let mut foreign: BTreeSet<_> = self.succession.foreign().collect();
+        let mut foreign: Vec<_> = self.succession.foreign().collect();
         foreign.extend(self.of_other_history(peers));
         foreign.extend(self.log_conflicts.other_leader(&self.replica));
+        foreign.sort_unstable();
+        foreign.dedup();
 
         MemberHealth {
             missing: roster.missing().collect(),
             unseen: peers.listed().filter(|id| has_seats && roster.has_never_had(*id)).collect(),
-            foreign: Vec::from_iter(foreign),
+            foreign,
             ahead: self.voters_ahead().collect(),
             is_superseded: self.is_superseded(),
             is_older_copy: self.succession.is_yielded_restore(),

@@ -248,6 +248,10 @@ impl Clients {
         self.enforce_ceiling();
         self.target_reads(reads);
         self.grant_claims(now);
+        if self.busy.is_empty() {
+            return;
+        }
+
         let (share, mut room) = (self.memory.share(self.busy.len()), self.unread_room());
         let lacking = (self.used_bytes() + room).saturating_sub(self.memory.room).min(room);
         room -= lacking;
@@ -378,9 +382,12 @@ impl Clients {
     /// it to `busy` if it has work. Returns whether it has unsent output.
     fn update(&mut self, connection: ConnectionId, actions: &mut Vec<Action>) -> bool {
         let Some(client) = self.connections.get_mut(&connection) else { return false };
-        for (command, error) in std::mem::take(&mut client.session.errors.replies) {
-            self.statistics.borrow_mut().record_error(command, &error);
+        if !client.session.errors.replies.is_empty() {
+            for (command, error) in std::mem::take(&mut client.session.errors.replies) {
+                self.statistics.borrow_mut().record_error(command, &error);
+            }
         }
+
         client.update_reservation(self.turn_began, connection, &mut self.reservations);
         // A claim may wait for the memory of the output that was sent.
         self.reservations.has_changed |= client.stall.is_parked && !client.is_stalled();

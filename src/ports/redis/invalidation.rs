@@ -62,6 +62,10 @@ impl RedisPort {
         if changes.has_gap || changes.has_stale_caches {
             tracking.borrow_mut().invalidate_all();
         }
+        if changes.outdated.is_empty() && self.postponed.is_empty() && tracking.borrow().is_empty() {
+            return;
+        }
+
         // Clients that have not read the messages of earlier turns must not use more and more memory.
         let slow = if tracking.borrow().is_empty() { Vec::new() } else { self.clients.slow_subscribers() };
         let waiting_bytes = self.clients.waiting.get();

@@ -41,6 +41,8 @@ pub(crate) struct SubscriberReports {
     later: NewSubscribers,
     /// Whether a report could be sent in the last turn.
     is_possible: bool,
+    /// Whether this process or an earlier one has had subscribers. Until then, there is nothing to report.
+    is_in_use: bool,
 }
 
 #[derive(Debug, Default)]
@@ -75,6 +77,12 @@ impl RedisPort {
     /// Holds the replies to new subscriptions, and sends the next report.
     pub(crate) fn report_subscribers(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let added = self.clients.subscriptions.borrow_mut().take_new_subscribers();
+        self.reports.is_in_use |=
+            !added.is_empty() || cluster.store().subscribers().of_node(cluster.id().0).is_some();
+        if !self.reports.is_in_use {
+            return;
+        }
+
         for id in added.into_iter().map(connection) {
             self.clients.hold(id);
             self.reports.later.held.push(id);

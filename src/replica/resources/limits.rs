@@ -42,7 +42,7 @@ pub enum Resource {
 }
 
 /// The settings and the size of the data.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Usage {
     pub(crate) version: ClusterVersion,
     pub(crate) maxmemory: Option<usize>,

@@ -92,6 +92,8 @@ pub(crate) struct Resources {
     /// See [`Usage::full_at`].
     full_at: Option<usize>,
     limits: Limits,
+    /// The input from which `limits` were computed.
+    limits_input: Option<(Bounds, Usage)>,
     /// Whether the history of etcd must make room for other data.
     drops_history: bool,
     pub(crate) window: WriteWindow,
@@ -110,6 +112,7 @@ impl Resources {
             awaits_disk: false,
             full_at: None,
             limits: Limits::default(),
+            limits_input: None,
             drops_history: false,
             window: WriteWindow::default(),
             queue: WriteQueue::new(election_timeout),
@@ -245,7 +248,7 @@ impl Replica {
         admission::refuse_oversized(batch, &self.resources.limits, self.version());
     }
 
-    /// Computes the limits again, and the room for reads and jobs.
+    /// Adapts the limits to the present data, and the room for reads and jobs.
     pub(crate) fn update_limits(&mut self) {
         let (setting, databases) = (self.memory_limit(), self.store.databases());
         let (maxmemory, keys) = ((setting.bytes > 0).then(|| to_usize(setting.bytes)), databases.memory());
@@ -261,12 +264,17 @@ impl Replica {
             own_spare: self.resources.own.map(|own| own.spare),
             own_disk: self.resources.own_disk,
         };
-        let limits = Limits::of(&self.resources.bounds, usage);
-        self.resources.full_at = limits.fullness.map(|_| usage.full_at.unwrap_or(keys));
-        self.resources
-            .window
-            .set_limit(limits.keys.filter(|_| limits.is_near && self.raft.is_leader()), keys);
-        self.resources.limits = limits;
+
+        let resources = &mut self.resources;
+        let input = Some((resources.bounds, usage));
+        if resources.limits_input != input {
+            resources.limits = Limits::of(&resources.bounds, usage);
+            resources.limits_input = input;
+        }
+
+        let limits = &resources.limits;
+        resources.full_at = limits.fullness.map(|_| usage.full_at.unwrap_or(keys));
+        resources.window.set_limit(limits.keys.filter(|_| limits.is_near && self.raft.is_leader()), keys);
         self.store.replace_room(self.room(0, 0));
         self.resources.drops_history = usage.history > self.store.room().history_bytes_max();
     }

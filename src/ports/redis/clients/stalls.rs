@@ -40,7 +40,12 @@ pub(super) struct Stalls {
 impl Stalls {
     /// Called after a change of a connection.
     pub(super) fn update(&mut self, connection: ConnectionId, client: &mut Client) {
-        let is_listed = client.needs_stall_checks() && client.is_stalled();
+        let needs_checks = client.needs_stall_checks();
+        if !needs_checks && !client.stall.is_listed && client.stall.accounted == 0 {
+            return;
+        }
+
+        let is_listed = needs_checks && client.is_stalled();
         client.stall.is_parked |= client.output.large_replies.is_some();
         client.stall.is_parked &= is_listed;
         if let Some(queue) = &mut client.output.large_replies {

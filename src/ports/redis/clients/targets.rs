@@ -44,6 +44,10 @@ impl Clients {
     /// Opens the connections that migrations need, passes them what has arrived, and closes those that are
     /// not needed any more.
     pub(crate) fn serve_targets(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        if self.exchanging.is_empty() && self.targets.is_empty() {
+            return;
+        }
+
         for client in std::mem::take(&mut self.exchanging) {
             let has_target = self.targets.values().any(|target| target.client == client);
             let Some(migration) = self.migration_of(client).filter(|_| !has_target) else { continue };

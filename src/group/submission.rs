@@ -3,7 +3,7 @@
 use quorate_base::time::{Instant, Now};
 use quorate_commands::{Access, AuthenticatedUser};
 use quorate_raft::NodeId;
-use quorate_replica::{AdminRequest, Reply, ReplyTo, RequestNumber, Response};
+use quorate_replica::{AdminRequest, Event, Reply, ReplyTo, Request, RequestNumber, Response};
 use quorate_store::{BlockedId, Value};
 use quorate_wire::resp::errors::EMPTY_SHARD;
 
@@ -132,6 +132,18 @@ impl Group {
             Some(admin) => self.administrate(now, reply_to, admin.request, admin.user.as_ref()),
             None => self.pass_to_replica(now, reply_to, batch.request, self.pending.is_idle_wait(number)),
         }
+    }
+
+    /// Passes a request of a client of any node to the replica. `is_idle`: whether it is an idle wait.
+    pub(crate) fn pass_to_replica(&mut self, now: Now, reply_to: ReplyTo, request: Request, is_idle: bool) {
+        if is_idle {
+            return self.pass_idle_wait(now, reply_to, request);
+        }
+
+        if self.pending.has_deferred() {
+            self.append_deferred_before(now, &request.batch);
+        }
+        self.replica.on(now, Event::Request(reply_to, request));
     }
 
     /// The error for a request that this node does not serve.

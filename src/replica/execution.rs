@@ -6,15 +6,15 @@ use quorate_base::contain::contain;
 use quorate_base::limits::{CATCH_UP_BYTES_PER_TURN, SCRIPT_STEPS_PER_ENTRY, STEPS_PER_TURN};
 use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Span};
-use quorate_commands::{Attempt, Batch, Update};
+use quorate_commands::{self as commands, Attempt, Batch, Commands, Update};
 use quorate_raft::{Committed, Index, Payload, Position, Term};
-use quorate_store::{BlockingEvent, Value};
+use quorate_store::{BlockingEvent, Store, Value};
 
 use crate::attempts::OwnEntry;
 use crate::events::{ReplyTo, Request, RequestNumber, Response};
-use crate::health::{Decision, execute_entry};
+use crate::health::Decision;
 use crate::pending_writes::PendingWrite;
-use crate::{Pressure, Replica};
+use crate::{Pressure, Replica, test_faults};
 
 /// Size of the log entries whose keys are prefetched together. Short commands have about 50 bytes, and each
 /// key needs about 200 bytes of cache. So the keys are still in the L1 cache when the commands are executed.
@@ -37,6 +37,22 @@ impl EntryTime {
     pub(super) fn add(&mut self, time: Span) {
         self.total = self.total + time;
     }
+}
+
+/// Executes a log entry, like [`commands::apply_some`].
+///
+/// # Errors
+///
+/// The message of a panic. The store must not be used any more.
+pub fn execute_entry<'a>(
+    store: &mut Store,
+    update: &Update<'a>,
+) -> Result<(Vec<Value>, Commands<'a>), String> {
+    contain(|| {
+        let executed = commands::apply_some(store, update);
+        test_faults::after_entry(store, update);
+        executed
+    })
 }
 
 impl Replica {
@@ -107,7 +123,7 @@ impl Replica {
         let updates = entries.iter().map(|(index, term, bytes)| (*index, *term, &**bytes, decode(bytes)));
         let updates: Vec<(Index, Term, &[u8], Update<'_>)> = updates.collect();
         let may_be_large =
-            quorate_commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
+            commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
         for (index, term, bytes, update) in updates {
             if !self.apply_entry(Position { term, index }, bytes, &update, may_be_large) {
                 return false;
@@ -197,7 +213,7 @@ impl Replica {
         let (mut values, rest) = execute_entry(&mut self.store, update)?;
         self.checkpoints.record(index, clock_before, &self.store);
         let (reply_to, whole) = self.recipient(at, update);
-        let is_sealed = values.is_empty() && quorate_commands::must_wait(&self.store, update.commands);
+        let is_sealed = values.is_empty() && commands::must_wait(&self.store, update.commands);
         if let Some(before) = memory_before {
             self.resources.window.record_applied(index, before, self.store.databases().memory());
         }

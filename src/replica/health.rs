@@ -11,17 +11,16 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorate_base::contain::contain;
 use quorate_base::time::Now;
 use quorate_commands::{self as commands, Attempt, Batch, Commands, Condition, Update};
 use quorate_raft::{Entry, Index, NodeId, Payload, Position, ProposalOutcome};
-use quorate_store::{ClusterTime, Rule, Store, Value};
+use quorate_store::{ClusterTime, Rule, Value};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::events::{ReplyTo, RequestNumber, Response};
 use crate::journal::Journal;
 use crate::skips::Skips;
-use crate::{OwnEntry, Replica, test_faults};
+use crate::{OwnEntry, Replica};
 
 /// For how long a leader refuses a request that is equal to a skipped one, in milliseconds. Otherwise a
 /// client that repeats it would keep the cluster restarting.
@@ -96,22 +95,6 @@ pub struct Health {
 /// The index of the entry that this entry skips, if it is `_skip`.
 pub fn skipped_by(entry: &Entry) -> Option<Index> {
     if let Payload::Command(bytes) = &entry.payload { commands::skipped_entry(bytes) } else { None }
-}
-
-/// Executes a log entry, like [`commands::apply_some`].
-///
-/// # Errors
-///
-/// The message of a panic. The store must not be used any more.
-pub fn execute_entry<'a>(
-    store: &mut Store,
-    update: &Update<'a>,
-) -> Result<(Vec<Value>, Commands<'a>), String> {
-    contain(|| {
-        let executed = commands::apply_some(store, update);
-        test_faults::after_entry(store, update);
-        executed
-    })
 }
 
 /// The names of commands, and their user. Keys and values are left out, because they may be secret.

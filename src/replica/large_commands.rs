@@ -221,26 +221,19 @@ impl Replica {
         self.large.reads.push_back(LargeRead { reply_to, batch, index, work });
     }
 
-    /// Proposes the commands of a client, unless the first one needs a job before.
-    pub(super) fn write_or_prepare(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
-        let large::FirstPart { count, is_large } =
-            match contain(|| large::first_part(&self.store, &request.batch)) {
-                Ok(part) => part,
-                Err(cause) => return self.reply_with_failure(reply_to, &request.batch, cause),
-            };
-        if is_large && self.large.has_write() {
+    /// Keeps a write whose first command is large, until a job has computed its result.
+    pub(super) fn prepare_large_write(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
+        if self.large.has_write() {
             // The clock has advanced since the admission, and has changed the estimate.
-            self.wait(now, WaitReason::Job, reply_to, request);
-        } else if is_large {
-            let keys = &mut self.large.keys;
-            for first in request.batch.commands().take(1) {
-                large::visit_keys(&first, &mut |database, key| keys.extend([(database, key)]));
-            }
-            self.large.awaited_entry = Some(self.raft.status().last.index);
-            self.large.write = Some((reply_to, request));
-        } else {
-            self.write(now, reply_to, request, count);
+            return self.wait(now, WaitReason::Job, reply_to, request);
         }
+
+        let keys = &mut self.large.keys;
+        for first in request.batch.commands().take(1) {
+            large::visit_keys(&first, &mut |database, key| keys.extend([(database, key)]));
+        }
+        self.large.awaited_entry = Some(self.raft.status().last.index);
+        self.large.write = Some((reply_to, request));
     }
 
     /// Whether the job for the large write can begin: all entries before the write are applied, and no job of

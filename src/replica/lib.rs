@@ -65,8 +65,8 @@ pub use clock::{AGREEMENT_MS, ClockReading};
 pub use events::{
     AdminRequest, Event, Job, Output, Purpose, Repair, Reply, ReplyTo, Request, RequestNumber, Response,
 };
-pub use execution::EntryTime;
-pub use health::{Health, Incident, describe, execute_entry, skipped_by};
+pub use execution::{EntryTime, execute_entry};
+pub use health::{Health, Incident, describe, skipped_by};
 use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
 use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Now, WallClock};

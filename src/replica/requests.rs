@@ -118,6 +118,15 @@ impl Replica {
         commands::may_only_read(&self.store, batch) && is_small() || changes_nothing()
     }
 
+    /// Proposes the commands of a client, unless the first one needs a job before.
+    fn write_or_prepare(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
+        match contain(|| large::first_part(&self.store, &request.batch)) {
+            Ok(part) if part.is_large => self.prepare_large_write(now, reply_to, request),
+            Ok(part) => _ = self.write(now, reply_to, request, part.count),
+            Err(cause) => self.reply_with_failure(reply_to, &request.batch, cause),
+        }
+    }
+
     /// Proposes the first `count` commands of a client, or fewer if they need much memory, or all if the
     /// request has an id. The reply follows when they are committed, and returns the other commands. Returns
     /// the index of the entry, or `None` if the proposal was rejected; that is replied at once.

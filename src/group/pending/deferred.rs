@@ -58,10 +58,9 @@ impl DeferredWaits {
 }
 
 impl Group {
-    /// Passes a request to the replica, unless it is an idle wait that can be deferred.
-    pub(crate) fn pass_to_replica(&mut self, now: Now, reply_to: ReplyTo, request: Request, is_idle: bool) {
-        if is_idle
-            && self.can_defer()
+    /// Passes an idle wait to the replica, unless it can be deferred.
+    pub(crate) fn pass_idle_wait(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
+        if self.can_defer()
             && self.pending.deferred.has_room(&request.batch)
             && let Some(id) =
                 would_wait(self.replica.store(), &request.batch, self.replica.time(now.monotonic))
@@ -69,13 +68,14 @@ impl Group {
             self.pending.deferred.nodes.insert(NodeId(id.node));
             return self.pending.deferred.waits.push(DeferredWait { id, reply_to, request });
         }
-        if !self.pending.deferred.is_empty()
-            && !request.batch.is_read_only()
-            && unblocked_by(&request.batch).is_none()
-        {
+        self.pass_to_replica(now, reply_to, request, false);
+    }
+
+    /// Passes the deferred commands to the replica if they must precede this batch.
+    pub(crate) fn append_deferred_before(&mut self, now: Now, batch: &Batch) {
+        if !batch.is_read_only() && unblocked_by(batch).is_none() {
             self.append_deferred(now);
         }
-        self.replica.on(now, Event::Request(reply_to, request));
     }
 
     /// If `batch` is `_unblock`, ends the deferred commands that it names. Returns its response if it names

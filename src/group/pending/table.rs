@@ -196,6 +196,11 @@ impl PendingRequests {
         !self.indexes.awaiting_changes.is_empty()
     }
 
+    /// Whether this leader defers the log entries of idle waits.
+    pub(crate) fn has_deferred(&self) -> bool {
+        !self.deferred.is_empty()
+    }
+
     /// The requests that wait for a leader, the oldest first.
     pub fn queued(&self) -> &BTreeSet<RequestNumber> {
         &self.indexes.queued

@@ -10,6 +10,7 @@ mod modes;
 pub(super) mod replies;
 mod roles;
 mod stand_in;
+mod store_commands;
 mod transaction;
 
 use quorate_base::limits::{BLOCKING_COMMAND_BYTES_MAX, TOKEN_BYTES_MAX};
@@ -17,7 +18,8 @@ use quorate_base::time::{Instant, WallClock};
 use quorate_commands as commands;
 use quorate_commands::{
     AuthenticatedUser, Call, ClientState, Command, CommandCounts, CommandError, DenialLog, DenialSource,
-    Flags, ListenerRole, Mark, NodeInfo, Rejection, Run, Special, Subscriptions, WatchedKey, Words,
+    Flags, ListenerRole, Mark, NodeInfo, Rejection, ReplyMode, Run, Special, Subscriptions, WatchedKey,
+    Words,
 };
 use quorate_group::peers::ClientsQuestion;
 use quorate_group::{AdminRequest, Administration, Barrier, ClientBatch};
@@ -235,6 +237,34 @@ impl Session {
         self.state.user.get_or_insert_with(|| AuthenticatedUser { name: DEFAULT_USER.into(), created });
     }
 
+    /// Handles one request. Writes or queues its reply, or adds its command to `batch`.
+    pub(super) fn receive(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        match node.modes.stand_in.get() {
+            Some(stand_in) => self.receive_renamed(stand_in, request, node, batch, output),
+            None => self.receive_command(request, node, batch, output),
+        }
+    }
+
+    /// Handles a request whose command has its name from the table.
+    fn receive_command(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
+        if node.modes.are_unused(node.now) && self.state.reply_mode == ReplyMode::On {
+            return self.handle(request, node, batch, output);
+        }
+        self.handle_in_modes(request, node, batch, output)
+    }
+
     /// Handles one command. Writes or queues its reply, or adds the command to `batch` if it needs the store.
     pub(super) fn handle(
         &mut self,
@@ -355,40 +385,6 @@ impl Session {
         let reply = self.call_for_all_nodes((command, run), words, node);
         self.write(reply, output);
         Handled::Done
-    }
-
-    /// Adds a command for the store. If the client may cache what it reads, remembers the keys.
-    #[inline]
-    fn add_tracked(
-        &mut self,
-        mark: Option<Mark<'_>>,
-        command: &Command,
-        arguments: &[&[u8]],
-        node: &NodeInfo,
-        batch: &mut ClientBatch,
-        output: &mut Vec<u8>,
-    ) {
-        let count_before = batch.request.batch.len();
-        if let Run::Script { .. } = command.run
-            && let Some(stand_in) = node.modes.stand_in.get()
-            && let Some(renamed) = commands::RenamedCommands::new(&stand_in.renamed, mark)
-        {
-            self.add_marked(Some(renamed.mark()), command, arguments, batch, output);
-        } else {
-            self.add_marked(mark, command, arguments, batch, output);
-        }
-        // The batch has not grown if the command was rejected or added to a transaction.
-        if self.state.is_tracking && batch.request.batch.len() > count_before {
-            node.tracking.borrow_mut().record_reads(self.state.id, command, arguments);
-        }
-    }
-
-    /// The mark for a script whose result the client may cache.
-    fn caching_mark(&self, command: &Command, node: &NodeInfo) -> Option<Mark<'static>> {
-        let is_needed = self.state.is_tracking
-            && matches!(command.run, Run::Script { .. })
-            && node.version.has(Rule::TrackedScriptReads);
-        is_needed.then(|| node.tracking.borrow().caching_origin(self.state.id))?.map(Mark::Cached)
     }
 
     /// Adds a CONFIG SET of settings of the whole cluster.

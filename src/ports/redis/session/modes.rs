@@ -20,7 +20,7 @@ const WORD_FRAME_BYTES: usize = 7;
 impl Session {
     /// Handles a command with [`Session::handle`]. During a pause, the command is deferred. Its reply is
     /// dropped if the client wants none.
-    pub(super) fn receive_in_modes(
+    pub(super) fn handle_in_modes(
         &mut self,
         request: Request<'_>,
         node: &NodeInfo,
@@ -28,9 +28,6 @@ impl Session {
         output: &mut Vec<u8>,
     ) -> Handled {
         let (mode, start) = (self.state.reply_mode, output.len());
-        if node.modes.are_unused(node.now) && mode == ReplyMode::On {
-            return self.handle(request, node, batch, output);
-        }
         let words = Words::new(request.iter());
         let command = commands::find(&words).ok();
         // Libraries must still find the leader.
@@ -73,7 +70,7 @@ impl Session {
     }
 
     /// Whether the reply to a command comes from the store, or from the other connections of this node.
-    fn awaits_reply(&self) -> bool {
+    pub(super) fn awaits_reply(&self) -> bool {
         !self.queue.is_empty() || self.clients_request.is_some()
     }
 
@@ -110,23 +107,6 @@ impl Session {
             for (key, bytes) in samples {
                 hot_keys.add(key, [latency.0 / count as u64, (bytes + reply_bytes / count) as u64]);
             }
-        }
-    }
-
-    /// Calls `write`, which appends replies to the output. Drops them if the client wants none.
-    pub(crate) fn write_wanted(
-        &mut self,
-        output: &mut Vec<u8>,
-        write: impl FnOnce(&mut Session, &mut Vec<u8>),
-    ) {
-        let (mode, start) = (self.state.reply_mode, output.len());
-        write(self, output);
-        if mode != ReplyMode::On {
-            output.truncate(start);
-            self.large_replies.clear();
-        }
-        if mode == ReplyMode::SkipNext && !self.awaits_reply() {
-            self.state.reply_mode = ReplyMode::On;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The replies to a client, in the order of its commands.
 
 use quorate_base::lower_limits;
-use quorate_commands::{Command, CommandError};
+use quorate_commands::{Command, CommandError, ReplyMode};
 use quorate_store::{Database, Value};
 use quorate_wire::resp::errors::{ErrorKind, UndoneTransaction};
 use quorate_wire::resp::{Bounds, Oversized, ProtocolError, ReplyWriter};
@@ -128,6 +128,23 @@ impl Session {
         } else {
             self.queued_bytes += encoded.len();
             self.queue.push(QueuedReply::Encoded(encoded));
+        }
+    }
+
+    /// Calls `write`, which appends replies to the output. Drops them if the client wants none.
+    pub(crate) fn write_wanted(
+        &mut self,
+        output: &mut Vec<u8>,
+        write: impl FnOnce(&mut Session, &mut Vec<u8>),
+    ) {
+        let (mode, start) = (self.state.reply_mode, output.len());
+        write(self, output);
+        if mode != ReplyMode::On {
+            output.truncate(start);
+            self.large_replies.clear();
+        }
+        if mode == ReplyMode::SkipNext && !self.awaits_reply() {
+            self.state.reply_mode = ReplyMode::On;
         }
     }
 

@@ -8,20 +8,18 @@ use super::{Handled, Operation, Session};
 
 impl Session {
     /// Handles a request, in which a command has the name that `rename-command` has given it.
-    pub(crate) fn receive(
+    pub(super) fn receive_renamed(
         &mut self,
+        stand_in: &StandIn,
         request: Request<'_>,
         node: &NodeInfo,
         batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
-        let Some(stand_in) = node.modes.stand_in.get() else {
-            return self.receive_in_modes(request, node, batch, output);
-        };
         let handled = match with_original_names(request, &stand_in.renamed) {
             Ok(original) => {
                 let request = original.as_ref().map_or(request, OwnedRequest::view);
-                self.receive_in_modes(request, node, batch, output)
+                self.receive_command(request, node, batch, output)
             }
             Err(error) => {
                 self.last_command = None;

@@ -6,7 +6,7 @@ use quorate_base::limits::{
     COMMAND_BYTES_MAX, KEYS_PER_COMMAND_MAX, TRANSACTION_COMMANDS_MAX, TRANSACTION_WORDS_MAX,
 };
 use quorate_commands as commands;
-use quorate_commands::{Command, CommandError, Flags, Mark, NodeInfo, Run, Special, WatchedKey, Words};
+use quorate_commands::{Command, CommandError, Mark, NodeInfo, Run, Special, WatchedKey, Words};
 use quorate_group::ClientBatch;
 use quorate_store::{Database, Key, Revision, Value};
 use quorate_wire::resp::number::parse_i64;
@@ -154,57 +154,25 @@ impl Session {
         self.reply(output, |writer| writer.error(&error));
     }
 
-    /// Adds a command for the store to the transaction, or to the batch if there is none.
-    pub(super) fn add(
-        &mut self,
-        command: &Command,
-        arguments: &[&[u8]],
-        batch: &mut ClientBatch,
-        output: &mut Vec<u8>,
-    ) {
-        self.add_marked(None, command, arguments, batch, output);
-    }
-
-    /// Like [`Session::add`], with a mark for the command.
-    pub(super) fn add_marked(
+    /// Adds a command for the store to the transaction.
+    pub(super) fn add_to_transaction(
         &mut self,
         mark: Option<Mark<'_>>,
         command: &Command,
         arguments: &[&[u8]],
-        batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) {
-        if let Some(transaction) = &mut self.transaction {
-            let size_before = transaction.batch.size();
-            transaction.batch.select(transaction.database);
-            if let Err(error) = transaction.batch.push_marked(mark, command, arguments) {
-                return self.reject(&error, output);
-            }
-            let bytes = transaction.batch.size() - size_before;
-            transaction.commands.push(TransactionCommand::Store);
-            let words = if command.visits_all_keys() { ALL_KEYS_WORDS } else { 1 + arguments.len() };
-            return self.confirm_queued(words, bytes, output);
+        let transaction = self.transaction.as_mut().expect("MULTI has begun one");
+        let size_before = transaction.batch.size();
+        transaction.batch.select(transaction.database);
+        if let Err(error) = transaction.batch.push_marked(mark, command, arguments) {
+            return self.reject(&error, output);
         }
-        match self.add_to_batch(mark, command, arguments, batch) {
-            Ok(()) => self.await_value(),
-            Err(error) => self.reject(&error, output),
-        }
-    }
 
-    /// Adds a command for the store to the batch.
-    pub(super) fn add_to_batch(
-        &self,
-        mark: Option<Mark<'_>>,
-        command: &Command,
-        arguments: &[&[u8]],
-        batch: &mut ClientBatch,
-    ) -> Result<(), CommandError> {
-        batch.request.batch.select(self.state.database);
-        batch.request.batch.push_marked(mark, command, arguments)?;
-        // A command that visits all keys can take long, so it is the last one of its batch. After ACL SETUSER
-        // has set the first password, the client keeps its permissions only from the next batch on.
-        batch.is_complete |= command.visits_all_keys() || command.flags.has(Flags::SETS_USER);
-        Ok(())
+        let bytes = transaction.batch.size() - size_before;
+        transaction.commands.push(TransactionCommand::Store);
+        let words = if command.visits_all_keys() { ALL_KEYS_WORDS } else { 1 + arguments.len() };
+        self.confirm_queued(words, bytes, output);
     }
 
     /// MULTI: begins a transaction.

@@ -114,6 +114,17 @@ fn sets() {
 }
 
 #[test]
+fn gt_and_lt_compare_the_score_after_an_increment() {
+    Shell::check(&[
+        ("zadd z 10 a", "1"),
+        ("zadd z GT INCR 1 a", "11"),
+        ("zadd z LT INCR 1 a", "nil"),
+        ("zadd z GT INCR -1 a", "nil"),
+        ("zadd z LT INCR -2 a", "9"),
+    ]);
+}
+
+#[test]
 fn sorted_sets() {
     Shell::check(&[
         ("zadd z 1 a 2 b 3 c -inf d", "4"),

@@ -21,6 +21,18 @@ fn exec_and_discard_without_multi_keep_the_watched_keys() {
 }
 
 #[test]
+fn each_end_of_a_watch_frees_its_part_of_the_limit() {
+    let mut server = Server::new();
+    let key = "k".repeat(60_000);
+
+    for (end, reply) in [("MULTI; EXEC", "+OK *0"), ("MULTI; DISCARD", "+OK +OK"), ("UNWATCH", "+OK")] {
+        for _ in 0..20 {
+            assert_eq!(server.ask(1, &format!("WATCH {key}; {end}")), format!("+OK {reply}"), "{end}");
+        }
+    }
+}
+
+#[test]
 fn nothing_waits_in_a_transaction() {
     let mut server = Server::new();
     server.check(1, "MULTI; BLPOP q 0; WAIT 5 0; EXEC", "+OK +QUEUED +QUEUED *2 *-1 :0");

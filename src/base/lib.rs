@@ -20,5 +20,6 @@ pub mod shared_bytes;
 pub mod small_map;
 pub mod text;
 pub mod time;
+pub mod triggers;
 pub mod units;
 pub mod work;

@@ -8,6 +8,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use quorate_base::triggers::{TriggeredStep, Triggers};
 use quorate_sim::{Bug, Fault, RunFailure, RunOptions, RunStatistics, run, shrink};
 
 /// The number of threads.
@@ -46,6 +47,26 @@ fn run_clean(seed: u64, shards: Option<(u16, u16)>) -> RunStatistics {
     }
     drop(report);
     outcome.summary
+}
+
+/// Whether a seed has another trace in this mode than if every step runs in every turn.
+fn differs_from_all_steps(seed: u64, mode: Triggers) -> bool {
+    let trace = |mode: Triggers| mode.during(|| run(&RunOptions { seed, ..RunOptions::default() }).trace);
+    trace(mode) != trace(Triggers::AllFire)
+}
+
+#[test]
+fn skipped_steps_would_change_nothing() {
+    for seed in 5_000..5_010 {
+        assert!(!differs_from_all_steps(seed, Triggers::Decide), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_forgotten_trigger_is_found() {
+    for step in TriggeredStep::ALL {
+        assert!((5_000..5_040).any(|seed| differs_from_all_steps(seed, Triggers::Forget(step))), "{step:?}");
+    }
 }
 
 fn run_all(seeds: u64, shards: Option<(u16, u16)>) -> RunStatistics {

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use quorate_base::time::{Instant, Now};
+use quorate_base::triggers::TriggeredStep;
 use quorate_commands::Invalidation;
 use quorate_group::{CatchUp, Changes, ClusterView, ConnectionId, Requester, SubscriberLoss};
 use quorate_raft::Index;
@@ -62,7 +63,8 @@ impl RedisPort {
         if changes.has_gap || changes.has_stale_caches {
             tracking.borrow_mut().invalidate_all();
         }
-        if changes.outdated.is_empty() && self.postponed.is_empty() && tracking.borrow().is_empty() {
+        let has_receivers = !tracking.borrow().is_empty() || !self.postponed.is_empty();
+        if !TriggeredStep::Invalidations.is_due(has_receivers) {
             return;
         }
 

@@ -13,6 +13,7 @@ use std::rc::Rc;
 
 use quorate_base::limits::SUBSCRIBER_REPORT_BYTES;
 use quorate_base::time::{Instant, Now, Span};
+use quorate_base::triggers::TriggeredStep;
 use quorate_commands::Batch;
 use quorate_commands::subscriber_counts::{Receipt, reporting};
 use quorate_group::{ClientBatch, ClusterView, ConnectionId, Duty, Outcome, Requester, SubscriberLoss};
@@ -79,7 +80,7 @@ impl RedisPort {
         let added = self.clients.subscriptions.borrow_mut().take_new_subscribers();
         self.reports.is_in_use |=
             !added.is_empty() || cluster.store().subscribers().of_node(cluster.id().0).is_some();
-        if !self.reports.is_in_use {
+        if !TriggeredStep::SubscriberReports.is_due(self.reports.is_in_use) {
             return;
         }
 

@@ -23,6 +23,7 @@ use quorate_base::budget::Budget;
 use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_MAX};
 use quorate_base::pool::{Account, Pool, REPLY_COPIES, to_usize};
 use quorate_base::time::{Instant, Span};
+use quorate_base::triggers::TriggeredStep;
 use quorate_commands::{Batch, Growth};
 use quorate_raft::{MemoryLimits, NodeId};
 use quorate_store::{MemoryLimit, Room, Rule, Store};
@@ -267,7 +268,7 @@ impl Replica {
 
         let resources = &mut self.resources;
         let input = Some((resources.bounds, usage));
-        if resources.limits_input != input {
+        if TriggeredStep::Limits.is_due(resources.limits_input != input) {
             resources.limits = Limits::of(&resources.bounds, usage);
             resources.limits_input = input;
         }

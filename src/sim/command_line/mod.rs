@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use options::SimOptions;
+use quorate_base::triggers::Triggers;
 use quorate_console::arguments::{asks_for_help, help};
 use quorate_console::{EXIT_FAILED, EXIT_INTERNAL, EXIT_USAGE, Failure, show, show_progress, to_utf8};
 use quorate_runtime::Clock;
@@ -33,7 +34,8 @@ use crate::{RunResult, TraceBuffer, run as run_seed, run_and_diagnose};
 /// Default number of trace lines to print.
 const LINES: usize = 60;
 
-/// One seed in this many is run twice to verify that runs are reproducible.
+/// One seed in this many is run twice to verify that runs are reproducible, and that skipped steps
+/// change nothing.
 const REPEAT_INTERVAL: u64 = 100;
 
 pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
@@ -100,7 +102,8 @@ fn run_and_count(options: &SimOptions, seed: u64, totals: &mut Totals) -> Option
     }
     let is_repeated = seed.is_multiple_of(REPEAT_INTERVAL) && outcome.violation.is_none();
     totals.repeated += u64::from(is_repeated);
-    let traces_differ = is_repeated && run_seed(&options.run(seed)).trace != outcome.trace;
+    let repeat = || Triggers::AllFire.during(|| run_seed(&options.run(seed)));
+    let traces_differ = is_repeated && repeat().trace != outcome.trace;
     failure(options, seed, outcome, traces_differ)
 }
 
@@ -110,7 +113,7 @@ fn failure(options: &SimOptions, seed: u64, outcome: RunResult, traces_differ: b
     let (id, sentence, detail) = match outcome.violation {
         Some(violation) => (violation.id, violation.sentence(), violation.detail),
         None if traces_differ => {
-            let detail = "two runs of this seed have different traces";
+            let detail = "two runs of this seed have different traces; the second one has skipped no step";
             ("repeatable", "equal arguments give equal runs", detail.to_owned())
         }
         None => return None,

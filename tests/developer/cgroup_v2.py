@@ -42,8 +42,12 @@ mkdir /sys/fs/cgroup/session
 echo $$ > /sys/fs/cgroup/session/cgroup.procs
 {command}
 """
+# Without this library, the kernel cannot start a process on a processor with AMX.
+REGISTERS = Path(__file__).with_name("whole_registers.c")
 # The exit status of the kernel says nothing about the test.
 BOOT = f"""mkfs.ext4 -q disk 4G
+cc -O2 -shared -fPIC -o registers.so {shlex.quote(str(REGISTERS))} -ldl
+LD_PRELOAD="$PWD/registers.so" \\
 {KERNEL} mem=2G root=/dev/root rootfstype=hostfs ro ubd0=disk init="$PWD/init" uml_dir=. quiet \\
     con=null ssl=null con0=null,fd:1 2>&1 | tr -d '\\r' | tee output
 rm disk

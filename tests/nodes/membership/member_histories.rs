@@ -136,8 +136,12 @@ fn an_older_copy_does_not_elect_a_node_that_lacks_committed_writes() {
     // A read waits for several election timeouts before it fails.
     let reply = nodes.client(2).run_once(&["DBSIZE"]);
     assert!(reply.is_error("CLUSTERDOWN") || reply == Reply::Integer(101), "writes are lost: {reply:?}");
+
+    // The report of node 1 counts only while it is connected, so no majority may run while it restarts.
+    nodes.kill(2);
     nodes.kill(1);
     nodes.restart(1);
+    nodes.restart(2);
     (1..=3).for_each(|id| assert_eq!(nodes.client(id).run(&["DBSIZE"]), Reply::Integer(101)));
 }
 

@@ -182,10 +182,11 @@ fn a_forgotten_learner_does_not_stop_voters_that_were_rolled_back() {
     nodes.start_all();
     (0..20).for_each(|count| write(&nodes, 1, &count.to_string()));
     nodes.start_with_options(4, &[]);
-    await_status(&nodes, "unix:c1", 2, "the data of another cluster on node 4");
+    // Only the leader can tell that the learner's entries belong to another history.
+    let (leader, followers) = nodes.roles();
+    await_status(&nodes, &format!("unix:c{leader}"), 2, "the data of another cluster on node 4");
 
     // They can still elect a leader.
-    let (leader, followers) = nodes.roles();
     nodes.kill(leader);
     await_value(&nodes, followers[0], "19");
 }

@@ -90,6 +90,17 @@ impl World {
         member.is_some_and(|member| !member.role.is_learner())
     }
 
+    /// Whether a node runs on an intact copy from before the entry that added it. Like an empty disk, that
+    /// copy has no vote until a leader has sent the entry.
+    pub(crate) fn is_copy_of_newcomer(&self, at: usize) -> bool {
+        let machine = &self.machines[at];
+        let is_intact = machine.process.as_ref().is_some_and(|it| it.replica().lost_end().is_none());
+        let last = self.oracle.last_stored(at).index;
+        let mut seats = self.oracle.possible_memberships().filter_map(|it| it.get(NodeId(machine.id())));
+
+        self.lifecycle.directories.rolled_back.contains(&at) && is_intact && seats.any(|it| it.since > last)
+    }
+
     /// Whether a violation comes from entries or a vote that a copy lacks, and of which no witness has told.
     pub(crate) fn excuses_older_copy(&self, violation: &Violation) -> bool {
         let is_cause = |at: &usize| match violation.id {

@@ -206,7 +206,9 @@ impl World {
     pub(crate) fn can_elect(&self, nodes: &[usize], candidate: usize, last: Position) -> bool {
         let replica = |at: usize| self.machines[at].process.as_ref().map(Process::replica);
         let claimed = |at| replica(at).and_then(Replica::lost_end).unwrap_or_default();
-        self.oracle.can_elect(nodes, (candidate, last), claimed)
+        let voters: Vec<usize> = nodes.iter().copied().filter(|at| !self.is_copy_of_newcomer(*at)).collect();
+
+        self.oracle.can_elect(&voters, (candidate, last), claimed)
     }
 
     /// The end of the newest snapshot of a node that is intact.

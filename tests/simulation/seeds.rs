@@ -156,6 +156,11 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(20_810, None);
     // No member calls a restored node before its first election is due.
     run_clean(848, None);
+    // Damage leaves only a snapshot from before the start of the log.
+    run_clean(500_635, None);
+    // A majority needs a voter that has returned to a copy from before it was added.
+    run_clean(501_432, None);
+    run_clean(501_776, None);
     let seeds = [
         2_156, // A new shard knows only replaced nodes.
         2_180, // A removed shard calls replaced nodes.

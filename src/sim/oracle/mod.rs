@@ -852,7 +852,8 @@ impl Oracle {
             None => None,
         };
         let is_found = |log: &LogView| match snapshot {
-            Some((last, hash)) => log.with_snapshot(last, hash) == *view,
+            // A snapshot from before the start of the log is found only if the later ones are damaged.
+            Some((last, hash)) => log.start.index <= last.index && log.with_snapshot(last, hash) == *view,
             None => log == view,
         };
         let mut log = self.nodes[at].disk.clone();

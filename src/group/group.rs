@@ -196,7 +196,7 @@ impl Group {
         let is_stopped = self.snapshots.disk.is_log_stopped;
         let status = || self.replica.status();
         is_stopped && (self.has_majority_with_space() || commit > status().last.index)
-            || self.snapshots.holds_log && commit > status().durable
+            || self.snapshots.is_log_tight && commit > status().durable
     }
 
     fn is_other_disk_full(&self) -> bool {

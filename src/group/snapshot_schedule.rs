@@ -65,7 +65,9 @@ pub struct SnapshotSchedule {
     /// The size of the blocks of the present snapshot so far, in bytes.
     block_bytes: u64,
     /// Whether log writes must wait for the present snapshot.
-    pub(crate) holds_log: bool,
+    holds_log: bool,
+    /// Whether the log is about to take the room of the present snapshot.
+    pub(crate) is_log_tight: bool,
     /// The log writes that wait, oldest first. To the consensus core, this is like a slow disk.
     held_writes: VecDeque<LogWrite>,
     /// The least number of steps of scripts between two snapshots. Only the simulator changes it.
@@ -120,6 +122,7 @@ impl SnapshotSchedule {
             may_have_older: last_bytes > 0,
             block_bytes: 0,
             holds_log: false,
+            is_log_tight: false,
             held_writes: VecDeque::new(),
             steps_min: STEPS_MIN,
             steps_at_start: 0,
@@ -160,7 +163,8 @@ impl SnapshotSchedule {
         // A new start of the log frees space, so it does not wait.
         self.holds_log =
             waiting == Waiting::LogWrites && self.held_writes.iter().all(|it| it.start.is_none());
-        replica.delay_growth(waiting >= Waiting::Requests);
+        self.is_log_tight = waiting >= Waiting::Requests;
+        replica.delay_growth(self.is_log_tight);
     }
 
     /// Takes the next log write, if there is one. Returns the write that the log worker gets now.

@@ -152,6 +152,8 @@ impl Limits {
         let (entry_bytes, entry_growth) = entry_limits(bounds, &smallest, spare, usage);
         let padding_max = entry_growth.min(padding_beside_copies(&smallest, spare, usage));
         let on_full_node = smallest.total() - smallest.planned_keys();
+        let replication = ReplicationLimits::new(spare, usage.own_spare.unwrap_or(UNLIMITED), on_full_node);
+
         Limits {
             keys: lowest,
             is_near: lowest.is_some_and(|limit| is_near(limit, keys)),
@@ -166,7 +168,7 @@ impl Limits {
             script_keys: margin_end.or_else(|| script_keys(maxmemory, planned, keys)),
             entry_bytes,
             entry_growth,
-            replication: ReplicationLimits::new(spare, usage.own_spare.unwrap_or(UNLIMITED), on_full_node),
+            replication: replication.for_disk(bounds.smallest_disk.unwrap_or(UNLIMITED)),
         }
     }
 

@@ -21,6 +21,10 @@ const REQUEST_BYTES_MIN: usize = ETCD_REQUEST_BYTES_MAX + (512 << 10);
 /// takes two, while it writes it to a snapshot.
 const COPIES_ON_FULL_NODE: usize = 3;
 
+/// The entries in flight may have the capacity of a disk divided by this. A follower writes all of them, even
+/// if they take the room of its next snapshot, so they must fit into the margin that it keeps free.
+const DISK_DIVISOR: usize = 32;
+
 /// The limits, in bytes. The default has none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplicationLimits {
@@ -57,6 +61,13 @@ impl ReplicationLimits {
             waiting_bytes: 4 * log_bytes,
             output_bytes: 2 * log_bytes,
         }
+    }
+
+    /// These limits, if the smallest disk can hold `capacity` bytes of keys.
+    pub(super) fn for_disk(self, capacity: usize) -> ReplicationLimits {
+        let for_disk = (capacity / DISK_DIVISOR).max(LOG_BYTES_MIN / 4);
+
+        ReplicationLimits { inflight_bytes: self.inflight_bytes.min(for_disk), ..self }
     }
 }
 

@@ -97,6 +97,8 @@ pub(crate) struct Bounds {
     pub(crate) spare_level: Option<Bound>,
     pub(crate) free_level: Option<Bound>,
     pub(crate) disk: Option<Bound>,
+    /// The capacity of the smallest disk of any member, also of a learner.
+    pub(crate) smallest_disk: Option<usize>,
 }
 
 impl Bounds {
@@ -127,6 +129,7 @@ impl Bounds {
             spare_level: level(|memory| memory.spare_level),
             free_level: level(|memory| memory.free_level),
             disk: of_majority(&all(&|report| report.disk), membership),
+            smallest_disk: reports.iter().filter_map(|report| report.disk).min(),
         }
     }
 }

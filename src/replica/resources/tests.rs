@@ -205,6 +205,18 @@ fn the_largest_command_follows_the_memory() {
 }
 
 #[test]
+fn the_entries_in_flight_follow_the_smallest_disk() {
+    let with_disk = |mebibytes| NodeReport { disk: Some(mebibytes * MIB), ..node(16_384, 4, 0) };
+    let kibibytes =
+        |disks: [usize; 4]| limits(&disks.map(with_disk), keys(0)).replication.inflight_bytes >> 10;
+
+    assert_eq!(kibibytes([128; 4]), 4_096);
+    assert_eq!(kibibytes([128, 128, 16, 128]), 512);
+    assert_eq!(kibibytes([128, 128, 128, 16]), 512, "a learner writes them, too");
+    assert_eq!(kibibytes([128, 128, 0, 128]), 128, "replication never stops");
+}
+
+#[test]
 fn a_write_is_appended_waits_or_is_refused() {
     use Admission::{Append, Refuse, Wait};
     use WaitReason::{Growth, Log};

@@ -7,11 +7,12 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::backups::backup::{program, succeed};
 use crate::client::{Client, Reply, command};
 use crate::commands::subscriber_counts::{in_script, next_payload, subscriber};
+use crate::disks::hanging_disk::{while_hanging, with_hanging};
 use crate::helpers::load::Load;
 use crate::nodes::{Nodes, is_root, wait_until};
 
@@ -403,6 +404,41 @@ fn a_follower_whose_snapshot_has_failed_catches_up_when_the_other_file_is_gone()
     fs::remove_file(nodes.data(3).join("ballast")).unwrap();
     wait_until("it has space again", || nodes.info(3, "log_is_full") == "0");
     wait_until("it has caught up", || nodes.info(3, "commit") == nodes.info(1, "commit"));
+    drop(nodes);
+}
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_follower_with_a_small_and_slow_disk_keeps_the_room_for_its_snapshots() {
+    let Some((nodes, _mounts)) = on_disks("slow-follower", &[512, 512, 48]) else { return };
+    let nodes = with_hanging("fdatasync", nodes).started();
+    wait_until("node 1 leads", || nodes.client(1).run(&["RAFT.TRANSFER", "1"]) == Reply::ok());
+    let mut client = nodes.client(1);
+    (0..KEYS_ON_48_MIB).for_each(|key| assert_eq!(write(&mut client, key..key + 1), []));
+
+    // The log is close to the size that makes a snapshot due. Then each of its writes gets all entries that
+    // the leader may have in flight.
+    for count in [20, 28, 36] {
+        let has_saved = || {
+            let files = nodes.files(3, "snapshots", ".snapshot");
+            let commit: u64 = nodes.info(1, "commit").parse().unwrap();
+            files.iter().any(|file| file.to_string_lossy().contains(&format!("{commit:016x}-")))
+        };
+        wait_until("a snapshot has all entries", || {
+            assert!(!nodes.log(3).contains("not enough disk space"), "{}", nodes.log(3));
+            has_saved() || nodes.client(3).run(&["BGSAVE"]).is_error("MISCONF")
+        });
+        (0..count).for_each(|key| assert_eq!(write(&mut client, key..key + 1), []));
+        wait_until("it has caught up", || nodes.info(3, "commit") == nodes.info(1, "commit"));
+
+        for _ in 0..3 {
+            while_hanging(&nodes, &[3], || assert_eq!(write(&mut client, 0..50), []));
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    wait_until("it has caught up", || nodes.info(3, "commit") == nodes.info(1, "commit"));
+    assert!(!nodes.log(3).contains("not enough disk space"), "{}", nodes.log(3));
     drop(nodes);
 }
 

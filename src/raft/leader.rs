@@ -127,14 +127,19 @@ impl Leader {
 
     /// Whether no majority has replied within the election timeout. Another node may be leader then (R7).
     pub(super) fn has_lost_quorum(&self, now: Instant, config: &Config, voters: &Voters) -> bool {
-        self.quorum_expires(config, voters) <= now
+        self.quorum_expires_before(now + Span(1), config, voters).is_some()
     }
 
-    /// When this leader must step down if no follower replies until then (R7).
-    fn quorum_expires(&self, config: &Config, voters: &Voters) -> Instant {
+    /// When this leader must step down if no follower replies until then (R7), if that is before `limit`.
+    fn quorum_expires_before(&self, limit: Instant, config: &Config, voters: &Voters) -> Option<Instant> {
+        let expiry = |follower: &Progress| follower.last_reply_at + config.election_timeout;
+        if self.followers.iter().all(|follower| expiry(follower) >= limit) {
+            return None;
+        }
+
         // This node counts as a follower that always replies.
         let own = (config.id, Instant(u64::MAX));
-        self.quorum_value(voters, own, |follower| follower.last_reply_at) + config.election_timeout
+        Some(self.quorum_value(voters, own, expiry)).filter(|expires_at| *expires_at < limit)
     }
 
     /// Until when no other node can become leader (R20). A follower rejects other candidates for an election
@@ -155,10 +160,11 @@ impl Leader {
         };
         let next_message_at = self.followers.iter().map(heartbeat_or_retry_at).min();
         let transfer_ends_at = self.transfer.map(|transfer| transfer.until);
-        [next_message_at, self.next_leader_commit_at, self.commit_announcement_at, transfer_ends_at]
-            .into_iter()
-            .flatten()
-            .fold(self.quorum_expires(config, voters), Instant::min)
+        let events =
+            [next_message_at, self.next_leader_commit_at, self.commit_announcement_at, transfer_ends_at];
+        let first = events.into_iter().flatten().min().unwrap_or(Instant(u64::MAX));
+
+        self.quorum_expires_before(first, config, voters).unwrap_or(first)
     }
 
     /// Lowers the priority of followers that did not reply in time. Their messages are sent again, except

@@ -136,9 +136,8 @@ impl Group {
 
     /// Passes a request of a client of any node to the replica. `is_idle`: whether it is an idle wait.
     pub(crate) fn pass_to_replica(&mut self, now: Now, reply_to: ReplyTo, request: Request, is_idle: bool) {
-        if is_idle {
-            return self.pass_idle_wait(now, reply_to, request);
-        }
+        let undeferred = if is_idle { self.defer(now, reply_to, request) } else { Some((reply_to, request)) };
+        let Some((reply_to, request)) = undeferred else { return };
 
         if self.pending.has_deferred() {
             self.append_deferred_before(now, &request.batch);

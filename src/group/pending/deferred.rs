@@ -58,17 +58,23 @@ impl DeferredWaits {
 }
 
 impl Group {
-    /// Passes an idle wait to the replica, unless it can be deferred.
-    pub(crate) fn pass_idle_wait(&mut self, now: Now, reply_to: ReplyTo, request: Request) {
+    /// Defers an idle wait. Returns it if it needs its log entry now.
+    pub(crate) fn defer(
+        &mut self,
+        now: Now,
+        reply_to: ReplyTo,
+        request: Request,
+    ) -> Option<(ReplyTo, Request)> {
         if self.can_defer()
             && self.pending.deferred.has_room(&request.batch)
             && let Some(id) =
                 would_wait(self.replica.store(), &request.batch, self.replica.time(now.monotonic))
         {
             self.pending.deferred.nodes.insert(NodeId(id.node));
-            return self.pending.deferred.waits.push(DeferredWait { id, reply_to, request });
+            self.pending.deferred.waits.push(DeferredWait { id, reply_to, request });
+            return None;
         }
-        self.pass_to_replica(now, reply_to, request, false);
+        Some((reply_to, request))
     }
 
     /// Passes the deferred commands to the replica if they must precede this batch.

@@ -14,12 +14,21 @@ pub enum TriggeredStep {
     SubscriberReports,
     /// Tells clients of changed keys, while a client uses tracking or a reply waits for that.
     Invalidations,
+    /// Checks the members and their connections, unless the cluster is settled.
+    Members,
+    /// Serves the clients of etcd, from the first connection on.
+    EtcdClients,
 }
 
 impl TriggeredStep {
     /// All steps.
-    pub const ALL: [TriggeredStep; 3] =
-        [TriggeredStep::Limits, TriggeredStep::SubscriberReports, TriggeredStep::Invalidations];
+    pub const ALL: [TriggeredStep; 5] = [
+        TriggeredStep::Limits,
+        TriggeredStep::SubscriberReports,
+        TriggeredStep::Invalidations,
+        TriggeredStep::Members,
+        TriggeredStep::EtcdClients,
+    ];
 
     /// Whether the step runs in this turn.
     #[inline]

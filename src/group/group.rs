@@ -23,6 +23,7 @@ use crate::forwarded_writes::ForwardedWrites;
 use crate::leadership::Leadership;
 use crate::leases::LeaseUse;
 use crate::log_repair::LogRepair;
+use crate::member_checks::MemberChecks;
 use crate::other_history::LogConflicts;
 use crate::records::{PeerRecords, Report};
 use crate::resources::Resources;
@@ -70,6 +71,7 @@ pub struct Group {
     pub(crate) resources: Resources,
     pub(crate) succession: Succession,
     pub(crate) open_reports: BTreeMap<NodeId, OpenReport>,
+    pub(crate) member_checks: MemberChecks,
     pub(crate) standing: Standing,
     pub(crate) records: PeerRecords,
     /// `None` unless this node was the leader at the end of the last turn.
@@ -137,6 +139,7 @@ impl Group {
             resources: Resources::default(),
             succession: Succession::new(seed),
             open_reports: BTreeMap::new(),
+            member_checks: MemberChecks::default(),
             forwarded_writes: ForwardedWrites::default(),
             output: Output::default(),
             has_flushed: false,
@@ -578,25 +581,7 @@ impl Group {
     pub fn configure(&mut self, peers: &[NodeId]) {
         peers.clone_into(&mut self.log_repair.peers);
         self.resources.members_changed();
-    }
-
-    /// The time at which the group needs a turn if no event occurs before. While the log worker has not
-    /// accepted the last write, the deadline of the replica does not count, because its turns are skipped.
-    pub fn deadline(&self, now: Instant, storage: &StorageRequests) -> Option<Instant> {
-        let has_work = self.has_new_requests || self.snapshots.can_release_write();
-        let replica = if has_work { now } else { self.replica.deadline() };
-        let replica = storage.write.is_none().then_some(replica);
-        replica
-            .into_iter()
-            .chain(self.pending.deadline(now))
-            .chain(self.reads.deadline(now))
-            .chain(self.lease_use.report_at)
-            .chain(self.integrity_deadline())
-            .chain(self.repair_deadline())
-            .chain(self.succession.deadline())
-            .chain(self.resources.deadline())
-            .chain(self.file_checks.deadline())
-            .min()
+        self.member_checks = MemberChecks::Unsettled;
     }
 
     /// Whether every request of a client has ended and the lease is released, so that the node can shut down.

@@ -12,7 +12,7 @@ use quorate_store::{ClusterVersion, Defragmentation, NodeVersions, Store, Value}
 use crate::auto_membership::AutoMembership;
 use crate::peers::{BusyHeartbeats, PeerMessage, Peers};
 use crate::recovery::Findings;
-use crate::{ConnectionId, Duty, Group, JobResult, Notice, Phase, Shared};
+use crate::{ConnectionId, Duty, Group, JobResult, Notice, Phase, Shared, are_members_checked};
 
 /// The state of the replica.
 impl Group {
@@ -116,6 +116,11 @@ impl Group {
 
     /// Acts on what the other nodes have shown in this turn about the place of this one in its cluster.
     pub fn end_input(&mut self, now: Now, auto_membership: &mut AutoMembership, peers: &mut Peers) {
+        self.trigger_member_checks(now.monotonic, peers);
+        if !are_members_checked(self) {
+            return;
+        }
+
         if std::mem::take(&mut peers.has_lost_data) {
             self.replica.data_lost();
         }
@@ -126,9 +131,11 @@ impl Group {
             // No entry will tell this node how its blocked commands have ended.
             self.pending.retain_blocked(&BTreeSet::new());
         }
+
         auto_membership.is_suspended = !self.may(Duty::ChangeMembers, peers);
         auto_membership.turn(now, &mut self.replica, peers);
         self.replica.abstain(now, !self.may(Duty::Vote, peers));
+
         for peer in peers.accepted.drain(..) {
             self.pending.replies_lost(now.monotonic, peer);
             self.records.connected(peer);
@@ -163,6 +170,7 @@ impl Group {
 
     /// Applies what the entries of this turn have changed: the first password, the version and the members.
     pub fn begin_output(&mut self, now: Instant, peers: &mut Peers, shared: &mut Shared) {
+        self.trigger_member_checks(now, peers);
         self.set_phase(Phase::AwaitingPassword, shared.awaits_password(self.store()), shared);
         self.check_empty_shard(peers, &mut shared.notices);
         let active = self.replica.store().version_of_data();
@@ -225,6 +233,7 @@ impl Group {
         if let Some(term) = self.replica.term_led_without_leases() {
             peers.announce_no_leases(term);
         }
+        self.settle_member_checks(now, peers);
     }
 }
 

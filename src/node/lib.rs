@@ -40,7 +40,7 @@ pub use quorate_group::{
 };
 use quorate_group::{
     Barrier, CatchUp, ClientBatch, ClientPort, ClockCheck, ClusterView, Duty, Freshness, Integrity, Port,
-    Requester, Shared, Silence,
+    Requester, Shared, Silence, Timer, Timers,
 };
 use quorate_raft::{Config, NodeId, Recovered};
 use quorate_redis::Limits;
@@ -295,16 +295,18 @@ impl Node {
         if self.peers.has_work() || ports().any(|port| port.has_work(&is_pending)) {
             return Some(now);
         }
-        let clients = ports().filter_map(|port| port.deadline(now)).min();
-        let shutdown = self.shutdown_deadline();
-        let group = self.group.deadline(now, &self.storage);
-        let password = self.declaration.deadline();
-        let http = self.ports.monitor.deadline(now);
-        let caches = self.ports.redis.up_to_date_deadline();
-        let shards = self.ports.shards.deadline(now);
-        let pause = Some(self.pause.deadline(now));
-        let all = [group, self.peers.deadline(), clients, shutdown, password, http, caches, pause, shards];
-        all.into_iter().chain([self.auto_membership.deadline()]).flatten().min()
+
+        let mut timers = Timers::of(&self.group, now, &self.storage);
+        timers.set(Timer::Connections, self.peers.deadline());
+        timers.set(Timer::AutoMembership, self.auto_membership.deadline());
+        timers.set(Timer::Clients, ports().filter_map(|port| port.deadline(now)).min());
+        timers.set(Timer::CacheCheck, self.ports.redis.up_to_date_deadline());
+        timers.set(Timer::Monitor, self.ports.monitor.deadline(now));
+        timers.set(Timer::Shards, self.ports.shards.deadline(now));
+        timers.set(Timer::Declaration, self.declaration.deadline());
+        timers.set(Timer::Pause, Some(self.pause.deadline(now)));
+        timers.set(Timer::Shutdown, self.shutdown_deadline());
+        timers.next_deadline()
     }
 
     /// A measure of how busy the node is: the requests in progress, and the replies and log entries since the

@@ -48,6 +48,11 @@ impl Inquiries {
         }
     }
 
+    /// Whether no inquiry or reply waits to be handled.
+    pub(super) fn is_idle(&self) -> bool {
+        self.received.is_empty() && self.replies.is_empty()
+    }
+
     pub(super) fn opened(&mut self, connection: ConnectionId) {
         if let Some(Asking { question, buffers, .. }) = self.open.get_mut(&connection) {
             buffers.output().append(&mut question.bytes);

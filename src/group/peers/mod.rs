@@ -786,6 +786,17 @@ impl Peers {
             || self.outgoing.values().any(Outgoing::wants_input)
     }
 
+    /// Whether each node is connected in both directions, and no connection is new, lost or on its way.
+    pub(crate) fn are_steady(&self) -> bool {
+        let has_changes = !(self.connected.is_empty() && self.accepted.is_empty() && self.lost.is_empty());
+
+        !has_changes
+            && !self.has_lost_data
+            && self.inquiries.is_idle()
+            && self.outgoing.values().all(Outgoing::is_connection_reported)
+            && self.incoming.accepted().count() == self.outgoing.keys().count()
+    }
+
     /// The next time at which a connection has to be opened, or an attempt to connect is given up.
     pub fn deadline(&self) -> Option<Instant> {
         self.outgoing.values().filter_map(Outgoing::deadline).chain(self.incoming.deadline()).min()

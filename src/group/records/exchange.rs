@@ -7,6 +7,7 @@ use quorate_store::{ClusterVersion, Rule};
 
 use super::Report;
 use super::facts::{Fact, Facts, Unresponsive};
+use crate::are_members_checked;
 use crate::group::Group;
 use crate::peers::{PeerMessage, Peers};
 
@@ -72,17 +73,23 @@ impl Group {
 
     /// At the end of a turn: forgets the nodes that are gone, and sends the others the facts that they lack.
     pub(crate) fn update_records(&mut self, now: Instant, peers: &mut Peers) {
-        let own = self.id();
-        let is_connected = |node| peers.is_connected(node) || peers.supported(node).is_some();
-        self.records.retain(|node| node == own || is_connected(node) || peers.identities.is_peer(node));
-        let mut unresponsive = None;
         if self.leads() {
             // The report of the previous leader must not count if that node is elected again.
             self.records.forget_unresponsive();
+        }
+        if !are_members_checked(self) {
+            return self.announce(peers);
+        }
+
+        let own = self.id();
+        let is_connected = |node| peers.is_connected(node) || peers.supported(node).is_some();
+        self.records.retain(|node| node == own || is_connected(node) || peers.identities.is_peer(node));
+
+        let unresponsive = self.leads().then(|| {
             let members = self.membership().members().iter().map(|member| member.id);
             let nodes = members.filter(|id| self.replica.has_stopped_replying(now, *id)).collect();
-            unresponsive = Some(Unresponsive { term: self.status().term, nodes });
-        }
+            Unresponsive { term: self.status().term, nodes }
+        });
         self.announce_to(|_| true, unresponsive, peers);
     }
 

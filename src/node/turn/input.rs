@@ -14,39 +14,61 @@ impl Node {
         self.group.pending.begin_turn(now.monotonic);
         self.check_pause(now);
         self.group.begin_turn(now, &self.peers, &mut self.shared);
-        self.peers
-            .open_connections(now.monotonic, &mut || self.shared.connection_ids.next(ConnectionKind::Peer));
+
         self.receive_from_peers(now);
+        self.check_leadership(now);
+        self.submit_requests(now);
+        self.select_changes();
+
+        self.group.flush(now, &mut self.storage);
+    }
+
+    /// Forgets a leader that is down, and hands over the leadership if this node cannot keep it.
+    fn check_leadership(&mut self, now: Now) {
         self.check_leader(now.monotonic);
         self.check_successor(now);
-        self.check_returned_requests();
+
         if self.may(Duty::HandOver) {
             self.group.transfer_leadership_if_disk_full(now, &mut self.shared.notices);
             self.group.transfer_leadership_if_disk_slow(now.monotonic, &mut self.shared.notices);
         }
+    }
+
+    /// Submits the new requests of clients, those of the node itself, and those that have waited.
+    fn submit_requests(&mut self, now: Now) {
+        self.check_returned_requests();
         if self.may(Duty::TakeRequests) {
             self.for_each_port(|port, cluster| port.handle_requests(now, cluster));
         }
+
         self.submit_declaration(now);
         let (ports, mut cluster) = self.parts();
         ports.redis.check_up_to_date(now, &mut cluster);
         ports.shards.turn(now, &ports.redis, &mut cluster);
+
         if self.may(Duty::SubmitQueue) {
             self.group.submit_queue(now, &mut self.peers);
         }
         self.group.continue_reads(now, &mut self.peers);
+    }
+
+    /// Lets the store collect published messages and changed keys only while clients of this node need them.
+    fn select_changes(&mut self) {
         let awaits_changes = self.ports.for_clients().any(ClientPort::awaits_changes);
         self.group.set_caches(awaits_changes, &mut self.peers);
-        // The store collects published messages and changed keys only while clients of this node need them.
+
         let redis = &self.ports.redis;
         let needs_keys = redis.awaits_changes() || self.ports.shards.is_copying();
         self.group.collect_changes(redis.has_subscribers(), needs_keys);
-        self.group.flush(now, &mut self.storage);
     }
 
     /// Handles the messages of other nodes, and the changes of the connections to them.
     fn receive_from_peers(&mut self, now: Now) {
-        let (mut others, directory) = (Vec::new(), self.peers.identities.incarnation());
+        self.peers
+            .open_connections(now.monotonic, &mut || self.shared.connection_ids.next(ConnectionKind::Peer));
+
+        let mut others = Vec::new();
+        let directory = self.peers.identities.incarnation();
         // Most messages are for the replica and go there directly.
         self.peers.turn(now.monotonic, &mut |from, message| {
             if let PeerMessage::Raft(envelope, _) = &message {

@@ -86,19 +86,23 @@ pub trait Surroundings {
 pub fn run<S: Surroundings>(surroundings: &mut S, now: Now) -> Result<(), S::Error> {
     let now = surroundings.read(now);
     surroundings.node().process(now);
+
     // Writes and messages begin before the commands, so that the disk and the other nodes work at the same
     // time.
     surroundings.request_storage(Step::Processed)?;
     if surroundings.node().send_messages(now) {
         surroundings.send(now);
     }
+
     surroundings.apply(now);
     surroundings.node().check_version()?;
     surroundings.request_storage(Step::Applied)?;
+
     surroundings.node().deliver(now);
     for job in std::mem::take(&mut surroundings.node().storage.jobs) {
         surroundings.start_job(job);
     }
+
     // The output may depend on these identities.
     if let Some(identities) = surroundings.node().storage.identities.take() {
         let stored = surroundings.store_identities(&identities);
@@ -108,7 +112,10 @@ pub fn run<S: Surroundings>(surroundings: &mut S, now: Now) -> Result<(), S::Err
         let is_stored = surroundings.store_successor(&address);
         surroundings.node().group.successor_stored(now.monotonic, is_stored);
     }
+
     surroundings.send(now);
+    surroundings.node().end_turn();
+
     for action in surroundings.node().take_actions() {
         surroundings.carry_out(now, action);
     }

@@ -1,7 +1,7 @@
 //! The rest of a turn: messages for other nodes, the execution of commands, and replies.
 
-use quorate_base::time::Now;
-use quorate_group::{Changes, ConnectionKind, Duty, End, Requester};
+use quorate_base::time::{Instant, Now};
+use quorate_group::{Changes, ConnectionKind, Duty, End, Requester, are_members_checked};
 use quorate_store::{UnsupportedVersion, Value};
 
 use crate::Node;
@@ -43,10 +43,8 @@ impl Node {
     pub(super) fn deliver(&mut self, now: Now) {
         self.group.begin_output(now.monotonic, &mut self.peers, &mut self.shared);
         self.check_health(now);
-        let has_leader = self.group.reachable_leader(&self.peers).is_some_and(|it| self.group.is_serving(it));
-        let CutOff { is_cut_off, has_given_up } = self.isolation.turn(now.monotonic, has_leader);
-        self.shared.cut_off_since = self.isolation.cut_off_since(now.monotonic);
-        self.group.is_cut_off = self.shared.cut_off_since.is_some();
+        let CutOff { is_cut_off, has_given_up } = self.check_isolation(now.monotonic);
+
         self.group.deliver(now, &mut self.peers);
         self.group.maintain_leases(now.monotonic, &mut self.peers, &mut self.shared);
         if has_given_up {
@@ -58,8 +56,39 @@ impl Node {
             self.group.pending.unblock_all(End::Shutdown);
             self.postpone_shutdown();
         }
+
         self.deliver_outcomes(now);
-        // Subscribers and watchers get their changes from the store of this node.
+        self.deliver_changes(now, is_cut_off);
+
+        self.note_leader(now);
+        self.group.end_turn(now.monotonic, &mut self.peers, &self.shared);
+        self.report_state(now);
+        self.peers.end_turn(now.monotonic, &mut self.shared.unsent);
+
+        // New identities of other nodes must be on disk before this turn's output is sent.
+        if !self.peers.storing.is_empty() {
+            self.storage.identities = Some(self.peers.identities.recorded().clone());
+        }
+    }
+
+    /// After the output was sent, accounts for the memory of the Redis clients, and closes finished ones.
+    pub(super) fn end_turn(&mut self) {
+        let (ports, mut cluster) = self.parts();
+        ports.redis.end_turn(&mut cluster);
+    }
+
+    /// Records whether this node is without a leader, and returns what has to end because of that.
+    fn check_isolation(&mut self, now: Instant) -> CutOff {
+        let has_leader = self.group.reachable_leader(&self.peers).is_some_and(|it| self.group.is_serving(it));
+        let cut_off = self.isolation.turn(now, has_leader);
+
+        self.shared.cut_off_since = self.isolation.cut_off_since(now);
+        self.group.is_cut_off = self.shared.cut_off_since.is_some();
+        cut_off
+    }
+
+    /// Passes what the entries of this turn have changed to subscribers, watchers and caches.
+    fn deliver_changes(&mut self, now: Now, is_cut_off: bool) {
         let is_cut_off = is_cut_off || !self.may(Duty::Execute);
         let output = &mut self.group.output;
         let changes = Changes {
@@ -70,38 +99,41 @@ impl Node {
             is_cut_off,
             announced_moves: self.ports.shards.announced_moves(),
         };
+
         self.for_each_port(|port, cluster| port.deliver_changes(now, &changes, cluster));
         let (ports, cluster) = self.parts();
         ports.shards.deliver_changes(&changes, &cluster);
-        self.note_leader(now);
-        self.group.end_turn(now.monotonic, &mut self.peers, &self.shared);
+    }
+
+    /// Answers the requests at the HTTP port, and warns of a wrong clock.
+    fn report_state(&mut self, now: Now) {
         if self.ports.monitor.has_request() {
             self.for_each_port(|port, cluster| port.publish_counts(now.monotonic, cluster));
         }
+
         let (ports, mut cluster) = self.parts();
         let clocks = cluster.wall_clocks(now);
         ports.monitor.answer(now, &mut cluster);
         self.shared.notices.extend(self.clock_check.update(now.monotonic, clocks));
-        self.peers.end_turn(now.monotonic, &mut self.shared.unsent);
-        let (ports, mut cluster) = self.parts();
-        ports.redis.end_turn(&mut cluster);
-        // New identities of other nodes must be on disk before this turn's output is sent.
-        if !self.peers.storing.is_empty() {
-            self.storage.identities = Some(self.peers.identities.recorded().clone());
-        }
     }
 
     /// Checks memory, disks, data and members, and records the results for INFO.
     fn check_health(&mut self, now: Now) {
         let Node { group, peers, shared, .. } = self;
         let mut statistics = shared.clients.statistics.borrow_mut();
+
+        // A limit never lags behind the data, so these have no trigger.
         group.check_capacity(now.monotonic, shared.process.info, &mut shared.notices);
         group.check_disk(now.monotonic, peers, &mut shared.notices);
         group.report_refusals(now.monotonic, &mut statistics);
+
         group.check_integrity(now, peers, &mut shared.notices);
         statistics.files = group.report_repairs(now.monotonic, peers, &mut shared.notices);
-        statistics.members = group.member_health(peers);
         statistics.stalled_disks = group.report_stalled_disks(now.monotonic, peers);
+
+        if are_members_checked(group) {
+            statistics.members = group.member_health(peers);
+        }
     }
 
     /// Adds the cause to the refusals among these replies. The Redis port counts its errors itself.

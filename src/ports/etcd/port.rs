@@ -1,6 +1,7 @@
 //! The state of the port, and what the node calls.
 
 use quorate_base::time::{Instant, Now, Span};
+use quorate_base::triggers::TriggeredStep;
 use quorate_group::{
     Action, Caller, Changes, ClientPort, ClusterView, ConnectionId, ConnectionKind, EtcdCounts, Outcome,
     Port, Read, Received, RequestNumber,
@@ -31,13 +32,28 @@ pub struct EtcdPort {
     metrics: Metrics,
     /// When the counts for the dashboard may be published again.
     next_count: Instant,
+    /// Whether a client has ever connected. Most nodes have no listener for this port.
+    is_in_use: bool,
 }
 
 impl EtcdPort {
     /// A port without connections.
     pub fn new(connections_max: usize, metrics: Metrics) -> EtcdPort {
         let (connections, lists) = Default::default();
-        EtcdPort { connections, connections_max, lists, reported: 0, metrics, next_count: Instant(0) }
+        EtcdPort {
+            connections,
+            connections_max,
+            lists,
+            reported: 0,
+            metrics,
+            next_count: Instant(0),
+            is_in_use: false,
+        }
+    }
+
+    /// Whether the steps of a turn run.
+    fn is_due(&self) -> bool {
+        TriggeredStep::EtcdClients.is_due(self.is_in_use)
     }
 
     fn split<'a>(&'a mut self, cluster: &'a mut ClusterView<'_>) -> (Handler<'a>, &'a mut EtcdConnections) {
@@ -50,6 +66,9 @@ impl EtcdPort {
 
 impl Port for EtcdPort {
     fn accept(&mut self, _: Instant, id: ConnectionId, caller: Caller<'_>, cluster: &mut ClusterView<'_>) {
+        self.is_in_use = true;
+        self.connections.fit_into(cluster);
+
         if !self.connections.reserve_connection(cluster.pool()) {
             let text = "this node has no memory for another connection";
             return cluster.close(id, last_response(Status::Unavailable, text));
@@ -106,6 +125,10 @@ impl ClientPort for EtcdPort {
     }
 
     fn handle_requests(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        if !self.is_due() {
+            return;
+        }
+
         self.connections.fit_into(cluster);
         self.lists.large.set_buffers_max(self.connections.bytes_max());
         if self.has_work(&|number| cluster.is_pending(number)) {
@@ -120,11 +143,19 @@ impl ClientPort for EtcdPort {
     }
 
     fn end_answers(&mut self, _: Now, cluster: &mut ClusterView<'_>) {
+        if !self.is_due() {
+            return;
+        }
+
         let (mut handler, connections) = self.split(cluster);
         handler.end_answers(connections);
     }
 
     fn deliver_changes(&mut self, now: Now, changes: &Changes, cluster: &mut ClusterView<'_>) {
+        if !self.is_due() {
+            return;
+        }
+
         let (mut handler, connections) = self.split(cluster);
         handler.deliver_changes(now.monotonic, connections, changes.is_cut_off);
     }

@@ -364,24 +364,26 @@ impl Clients {
         }
     }
 
-    /// Ends a turn. Adds the connections with unsent output to `unsent`.
-    pub(super) fn end_turn(&mut self, actions: &mut Vec<Action>, unsent: &mut Vec<ConnectionId>) {
+    /// The connections of this turn that have output to send.
+    pub(super) fn with_output(&self) -> impl Iterator<Item = ConnectionId> {
+        self.busy.iter().copied().filter(|id| self.get(*id).is_some_and(|client| client.output.is_ready()))
+    }
+
+    /// Ends a turn after its output was sent. So a reply and its sending are accounted for together.
+    pub(super) fn end_turn(&mut self, actions: &mut Vec<Action>) {
         // `update` appends connections that still have work: they are for the next turn.
         for _ in 0..self.busy.len() {
             let Some(connection) = self.busy.pop_front() else { break };
-            if let Some(client) = self.connections.get_mut(&connection) {
-                client.is_queued = false;
-            }
-            if self.update(connection, actions) {
-                unsent.push(connection);
-            }
+            self.update(connection, actions);
         }
     }
 
-    /// Called after a change of a connection. Updates its memory usage, closes it if it is finished, and adds
-    /// it to `busy` if it has work. Returns whether it has unsent output.
-    fn update(&mut self, connection: ConnectionId, actions: &mut Vec<Action>) -> bool {
-        let Some(client) = self.connections.get_mut(&connection) else { return false };
+    /// Called after a change of a connection that is not in `busy`. Updates its memory usage, closes it if it
+    /// is finished, and adds it to `busy` if it has work.
+    fn update(&mut self, connection: ConnectionId, actions: &mut Vec<Action>) {
+        let Some(client) = self.connections.get_mut(&connection) else { return };
+        client.is_queued = false;
+
         if !client.session.errors.replies.is_empty() {
             for (command, error) in std::mem::take(&mut client.session.errors.replies) {
                 self.statistics.borrow_mut().record_error(command, &error);
@@ -401,12 +403,10 @@ impl Clients {
         if client.has_ended_output() {
             actions.push(Action::EndOutput(connection));
         }
-        let has_unsent = client.output.is_ready();
         if client.is_finished() {
             self.remove(connection);
             actions.push(Action::Close(connection, Vec::new()));
         }
-        has_unsent
     }
 
     /// The first `count` bytes of a connection's output were sent.
@@ -418,9 +418,13 @@ impl Clients {
         if count > 0 {
             client.stall.since = None;
         }
+        let is_updated_later = client.is_queued;
+
         self.statistics.borrow_mut().output_bytes += count as u64;
         self.check_soft_limit(connection);
-        self.update(connection, actions);
+        if !is_updated_later {
+            self.update(connection, actions);
+        }
     }
 
     /// Whether there is work for a connection now, even if no event occurs.

@@ -246,7 +246,7 @@ mod tests {
 
     /// What a client is sent.
     fn sent(clients: &mut Clients, number: usize) -> String {
-        clients.end_turn(&mut Vec::new(), &mut Vec::new());
+        clients.end_turn(&mut Vec::new());
         let mut text = Vec::new();
         while let Some(output) =
             clients.get_mut(ConnectionId(number)).map(|client| client.output.next().to_vec())

@@ -150,14 +150,14 @@ impl RedisPort {
         self.long_replies.encoded(client, values);
     }
 
-    /// Ends a turn: reports which connections have output, and which must be closed.
+    /// Ends a turn after its output was sent: accounts for the memory, and closes finished connections.
     pub fn end_turn(&mut self, cluster: &mut ClusterView<'_>) {
         // Their next commands would not be read. Libraries replace a closed connection before they use it.
         if cluster.is_shutting_down() && self.long_replies.is_empty() {
             self.clients.idle().into_iter().for_each(|id| self.close(id, &[], cluster));
         }
-        let (actions, unsent) = cluster.sockets();
-        self.clients.end_turn(actions, unsent);
+
+        self.clients.end_turn(cluster.sockets().0);
         self.clients.fit_into(cluster.pool());
         self.clients.announce_claim(cluster.pool(), || cluster.promised_bytes());
     }
@@ -402,6 +402,7 @@ impl ClientPort for RedisPort {
         self.report_subscribers(now, cluster);
         self.inform_other_nodes(now, cluster);
         cluster.count_clients(self.counts());
+        cluster.sockets().1.extend(self.clients.with_output());
     }
 
     fn awaits_changes(&self) -> bool {

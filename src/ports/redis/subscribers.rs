@@ -219,7 +219,7 @@ mod tests {
     fn handle(clients: &mut Clients) {
         let node = NodeInfo { subscriptions: Rc::clone(&clients.subscriptions), ..NodeInfo::default() };
         clients.handle_requests(NOW, &node, &mut |_, batch, _| panic!("{batch:?} needs the store"));
-        clients.end_turn(&mut Vec::new(), &mut Vec::new());
+        clients.end_turn(&mut Vec::new());
     }
 
     /// What a client reads until there is nothing more.
@@ -240,7 +240,7 @@ mod tests {
     fn publish(clients: &mut Clients, channel: &str, payload: &str) {
         let (channel, payload) = (channel.as_bytes().into(), payload.as_bytes().into());
         clients.deliver(&Message { is_sharded: false, channel, payload }, |_| true);
-        clients.end_turn(&mut Vec::new(), &mut Vec::new());
+        clients.end_turn(&mut Vec::new());
     }
 
     #[test]

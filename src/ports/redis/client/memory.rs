@@ -191,6 +191,7 @@ impl Client {
         }
 
         self.input.buffer.free_parsed();
+        self.pipeline.free_if_empty();
         if is_scarce && !self.pipeline.has_next_batch() {
             self.input.buffer.shrink();
             self.input.parser.shrink();

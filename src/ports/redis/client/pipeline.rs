@@ -84,6 +84,14 @@ impl Pipeline {
         self.0.push_back(Item::Deferred(request));
     }
 
+    /// Frees the queue if it is empty, as that of most connections always is.
+    #[inline]
+    pub(super) fn free_if_empty(&mut self) {
+        if self.0.is_empty() && self.0.capacity() > 0 {
+            self.0 = VecDeque::new();
+        }
+    }
+
     /// The size of the deferred request, in bytes. During CLIENT PAUSE, it can wait for long.
     pub(super) fn deferred_bytes(&self) -> usize {
         let Some(Item::Deferred(request)) = self.0.back() else { return 0 };

@@ -98,7 +98,7 @@ mod tests {
             clients.push(CLIENT, &frame);
         }
         let exceeding = clients.exceed_output_limits(Instant(second * 1_000_000));
-        clients.end_turn(&mut Vec::new(), &mut Vec::new());
+        clients.end_turn(&mut Vec::new());
         exceeding == [CLIENT]
     }
 

@@ -37,15 +37,15 @@ fn batches(clients: &mut Clients) -> Vec<ClientBatch> {
     batches
 }
 
-/// Ends a turn and sends the output. Returns it, and whether the connection was closed.
+/// Sends the output and ends the turn. Returns the output, and whether the connection was closed.
 fn end_turn(clients: &mut Clients) -> (String, bool) {
     let mut actions = Vec::new();
-    clients.end_turn(&mut actions, &mut Vec::new());
     let output =
         clients.get_mut(CLIENT).map(|client| client.output.buffer.unsent().to_vec()).unwrap_or_default();
     if !output.is_empty() {
         clients.mark_sent(CLIENT, output.len(), &mut actions);
     }
+    clients.end_turn(&mut actions);
     let is_closed = actions.iter().any(|action| matches!(action, Action::Close(..)));
     (String::from_utf8(output).expect("a reply in ASCII"), is_closed)
 }
@@ -457,7 +457,7 @@ fn turn(
     for connection in std::mem::take(&mut clients.killed) {
         clients.remove(connection);
     }
-    clients.end_turn(&mut Vec::new(), &mut Vec::new());
+    clients.end_turn(&mut Vec::new());
     while let Some(reader) = reader
         && let Some(client) = clients.get_mut(ConnectionId(reader)).filter(|client| client.output.is_ready())
     {
@@ -694,7 +694,7 @@ fn many_pipelines_have_no_more_commands_in_progress_than_fifty() {
             clients.reads(Instant(0), &mut Vec::new());
             clients.receive(id, &b"DEL a\r\n".repeat(1_024), Received::All);
             sizes[number] = batches(&mut clients)[0].request.batch.len();
-            clients.end_turn(&mut Vec::new(), &mut Vec::new());
+            clients.end_turn(&mut Vec::new());
         }
         sizes
     };
@@ -729,7 +729,7 @@ fn idle_connections_of_a_small_node_keep_no_buffers() {
         clients.receive(connection, request.as_bytes(), Received::All);
         assert!(batches(&mut clients).is_empty());
         clients.mark_sent(connection, 15_010, &mut Vec::new());
-        clients.end_turn(&mut Vec::new(), &mut Vec::new());
+        clients.end_turn(&mut Vec::new());
     }
     assert!(clients.used_bytes() < 1 << 20, "{}", clients.used_bytes());
 }
@@ -765,7 +765,7 @@ fn connections_take_turns_if_the_memory_is_too_small_for_all_their_replies() {
     clients.fit_into(&pool);
     for _ in 0..5 {
         batches(&mut clients);
-        clients.end_turn(&mut Vec::new(), &mut Vec::new());
+        clients.end_turn(&mut Vec::new());
         served.push(clients.iter().filter(|(_, client)| client.output.is_ready()).count());
     }
     assert!(served[0] * CLIENT_SHARE_BYTES_MIN < pool.free() / 2 && served[4] == 2_000, "{served:?}");

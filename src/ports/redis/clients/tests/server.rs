@@ -95,7 +95,7 @@ impl Server {
         }
 
         self.node.users = Arc::clone(self.store.users());
-        self.clients.end_turn(&mut Vec::new(), &mut Vec::new());
+        self.clients.end_turn(&mut Vec::new());
     }
 
     fn execute(&mut self, batch: &Batch) -> Vec<Value> {

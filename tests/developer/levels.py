@@ -15,6 +15,9 @@ from .rust_tests import Test
 COMPILER = Queue("compiler", 1, niceness=10)
 # Has another profile, and so another lock of cargo. With a lower priority, it would end last.
 LINTER = Queue("linter", 1, niceness=5)
+# These two have folders of their own. Tests wait for the releases, so those must not end last.
+RELEASES = Queue("releases", 1, niceness=3)
+PUBLIC_ITEMS = Queue("public items", 1, niceness=5)
 INSTALLER = Queue("installer", 1)
 COMPUTING = Queue("computing", CORES, niceness=5)
 # These tests mostly wait for other processes.
@@ -85,7 +88,8 @@ def _step(line: str, queue: Queue, **environment: str) -> Job:
 
 
 def _module(name: str, words: str, queue: Queue) -> Job:
-    environment = _programs(CHECKED) | (build.HUGE_PAGES if queue == LINTER else {})
+    is_compiled = queue in (LINTER, PUBLIC_ITEMS)
+    environment = _programs(CHECKED) | (build.HUGE_PAGES if is_compiled else {})
     return Job(name, [*PYTHON, *shlex.split(words)], queue, STEP_SECONDS, environment)
 
 
@@ -112,7 +116,7 @@ def _build(cargo: Job, is_chosen: Filter, then: Callable[[list[Test]], Iterable[
         chosen.sort(key=lambda job: not job.name.startswith(LONG))
         needs = {name for job in chosen if not job.left_out for name in job.needs}
         if LAST_RELEASE in needs:
-            chosen.append(_module(LAST_RELEASE, "-m developer.last_release", COMPILER))
+            chosen.append(_module(LAST_RELEASE, "-m developer.last_release", RELEASES))
         if ARM64 in needs:
             chosen.insert(0, _module(ARM64, "run.py package --target aarch64", WHOLE_MACHINE))
         return chosen
@@ -180,7 +184,7 @@ CHECKS = [
     _step("cargo clippy --locked --all-targets --all-features -- -Dwarnings", LINTER,
           CARGO_TARGET_DIR="target", CARGO_INCREMENTAL="0", **build.HUGE_PAGES),
     _module("compiling the fuzz targets and the workspace for macOS", "-m developer.macos", LINTER),
-    _module("public items of earlier releases", "-m developer.public_items", LINTER),
+    _module("public items of earlier releases", "-m developer.public_items", PUBLIC_ITEMS),
 ]
 
 
@@ -206,7 +210,7 @@ def _third_tests(tests: list[Test]) -> Iterator[Job]:
               STEP_SECONDS, _programs("release") | {"SCENARIO_RUNS": "1"}, needs=(RELEASE.name,))
     yield _module("control groups of version 2", "-m developer.cgroup_v2", WHOLE_MACHINE)
     yield _module("known vulnerabilities", "-m developer.dependencies --advisories", INSTALLER)
-    yield _module("recorded public items", "-m developer.public_items --check-record", LINTER)
+    yield _module("recorded public items", "-m developer.public_items --check-record", PUBLIC_ITEMS)
     yield _step("cargo doc --locked --no-deps --lib", LINTER, RUSTDOCFLAGS="-Dwarnings")
 
 

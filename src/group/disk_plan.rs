@@ -94,7 +94,7 @@ pub type MeasureDisk = fn(u64) -> DiskSpace;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Waiting {
     Nothing,
-    /// Requests that add data wait on the leader. A follower drops entries that the others have committed.
+    /// Requests that add data wait on the leader, and log writes on a follower.
     Requests,
     /// All log writes wait, too.
     LogWrites,

@@ -196,10 +196,8 @@ impl Group {
     /// Whether this follower drops entries, because they would take the room of a snapshot. It does so only
     /// if the others can commit without it, or have done so up to `commit`. So deletions still pass.
     fn has_no_room_for_entries(&self, commit: Index) -> bool {
-        let is_stopped = self.snapshots.disk.is_log_stopped;
-        let status = || self.replica.status();
-        is_stopped && (self.has_majority_with_space() || commit > status().last.index)
-            || self.snapshots.is_log_tight && commit > status().durable
+        self.snapshots.disk.is_log_stopped
+            && (self.has_majority_with_space() || commit > self.replica.status().last.index)
     }
 
     fn is_other_disk_full(&self) -> bool {
@@ -411,7 +409,8 @@ impl Group {
         }
         self.request_entries(now.monotonic);
         self.check_files(now.monotonic, storage);
-        let mut next = self.snapshots.next(&mut self.replica);
+        let leads = self.leads();
+        let mut next = self.snapshots.next(&mut self.replica, leads);
         self.is_disk_full = self.is_log_blocked || self.snapshots.disk.is_log_stopped;
         if let Some(SnapshotRequest::Finish { pinned } | SnapshotRequest::DeleteOlder { pinned }) = &mut next
         {

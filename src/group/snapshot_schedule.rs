@@ -66,8 +66,6 @@ pub struct SnapshotSchedule {
     block_bytes: u64,
     /// Whether log writes must wait for the present snapshot.
     holds_log: bool,
-    /// Whether the log is about to take the room of the present snapshot.
-    pub(crate) is_log_tight: bool,
     /// The log writes that wait, oldest first. To the consensus core, this is like a slow disk.
     held_writes: VecDeque<LogWrite>,
     /// The least number of steps of scripts between two snapshots. Only the simulator changes it.
@@ -122,7 +120,6 @@ impl SnapshotSchedule {
             may_have_older: last_bytes > 0,
             block_bytes: 0,
             holds_log: false,
-            is_log_tight: false,
             held_writes: VecDeque::new(),
             steps_min: STEPS_MIN,
             steps_at_start: 0,
@@ -163,8 +160,7 @@ impl SnapshotSchedule {
         // A new start of the log frees space, so it does not wait.
         self.holds_log =
             waiting == Waiting::LogWrites && self.held_writes.iter().all(|it| it.start.is_none());
-        self.is_log_tight = waiting >= Waiting::Requests;
-        replica.delay_growth(self.is_log_tight);
+        replica.delay_growth(waiting >= Waiting::Requests);
     }
 
     /// Takes the next log write, if there is one. Returns the write that the log worker gets now.
@@ -264,7 +260,7 @@ impl SnapshotSchedule {
     }
 
     /// The next request to the snapshot worker, if there is one now.
-    pub(super) fn next(&mut self, replica: &mut Replica) -> Option<SnapshotRequest> {
+    pub(super) fn next(&mut self, replica: &mut Replica, leads: bool) -> Option<SnapshotRequest> {
         self.set_waiting(Waiting::Nothing, replica);
         if !self.is_in_progress() {
             self.disk.is_log_stopped = self.disk.must_stop_log(memory_of(replica));
@@ -285,14 +281,21 @@ impl SnapshotSchedule {
         self.disk.keep_current(memory);
         if self.is_in_progress() && durable >= self.awaited {
             let growth = self.log_bytes - self.log_bytes_at_start;
-            self.set_waiting(self.disk.waiting(self.block_bytes, growth, memory), replica);
+            let waiting = match self.disk.waiting(self.block_bytes, growth, memory) {
+                // A follower cannot delay requests, so its log waits in their place.
+                Waiting::Requests if !leads => Waiting::LogWrites,
+                waiting => waiting,
+            };
+            self.set_waiting(waiting, replica);
         }
         match self.state {
             SnapshotState::Writing => None,
             SnapshotState::Ready if durable < self.awaited => None,
             SnapshotState::Idle if self.may_have_older && self.disk.is_short(memory) => {
+                // A follower that receives an older one gets the newest instead. It would need that anyway,
+                // because the entries before it are deleted, too.
                 self.may_have_older = false;
-                Some(SnapshotRequest::DeleteOlder { pinned: replica.pinned_snapshots() })
+                Some(SnapshotRequest::DeleteOlder { pinned: Vec::new() })
             }
             SnapshotState::Idle if !is_expensive && !self.is_due(applied, memory) => None,
             // Another snapshot would be equal to the last one: nothing was applied since. After a restart,
@@ -358,6 +361,8 @@ impl SnapshotSchedule {
                 self.disk.failure =
                     self.cancelled.map(|_| self.disk.spare(self.memory_at_start.unwrap_or(0)));
                 self.disk.age_seconds = 0;
+                // A backup may have kept an older snapshot in its place.
+                self.may_have_older = true;
                 self.cancel(position, replica);
             }
             SnapshotReport::Read { to, id, offset, bytes } => {
@@ -486,7 +491,7 @@ mod tests {
         let mut read = |bytes, schedule: &mut SnapshotSchedule| {
             let report = SnapshotReport::Read { to: NodeId(2), id, offset: 0, bytes };
             schedule.report(now, &mut replica, report);
-            schedule.next(&mut replica)
+            schedule.next(&mut replica, true)
         };
         assert!(read(Some([0].into()), &mut schedule).is_none());
         let next = read(None, &mut schedule);
@@ -495,6 +500,6 @@ mod tests {
         let other = SnapshotId { digest: 2, ..id };
         schedule.report(now, &mut replica, SnapshotReport::Taken(other, None));
         assert_eq!(replica.snapshot(), Some(other));
-        assert!(schedule.next(&mut replica).is_none());
+        assert!(schedule.next(&mut replica, true).is_none());
     }
 }

@@ -443,6 +443,34 @@ fn a_follower_with_a_small_and_slow_disk_keeps_the_room_for_its_snapshots() {
 }
 
 #[test]
+fn a_leader_on_a_small_disk_keeps_no_old_snapshot_for_a_follower() {
+    const KEYS: usize = 80;
+    let Some((nodes, _mounts)) = on_disks("slow-receiver", &[32; 3]) else { return };
+    let mut nodes = with_hanging("fsync", nodes).with_election_timeout(20_000).started();
+    wait_until("node 1 leads", || nodes.client(1).run(&["RAFT.TRANSFER", "1"]) == Reply::ok());
+    let mut client = nodes.client(1);
+    let mut overwrite_all = || (0..KEYS).for_each(|key| assert_eq!(write(&mut client, key..key + 1), []));
+
+    nodes.kill(3);
+    (0..3).for_each(|_| overwrite_all());
+    nodes.signal(1, "STOP");
+    nodes.start(3, &[]);
+    nodes.await_log(3, "listening for other nodes");
+
+    // It cannot complete the snapshot that it gets, while the leader takes further ones.
+    let leader = nodes.process(1).to_string();
+    while_hanging(&nodes, &[3], || {
+        assert!(Command::new("kill").args(["-CONT", &leader]).status().unwrap().success());
+        nodes.await_log(1, "sending node 3 the snapshot");
+        (0..3).for_each(|_| overwrite_all());
+    });
+
+    wait_until("it has caught up", || nodes.info(3, "commit") == nodes.info(1, "commit"));
+    assert!(!nodes.log(1).contains("not enough disk space"), "{}", nodes.log(1));
+    drop(nodes);
+}
+
+#[test]
 fn an_upgrade_waits_instead_of_refusing_what_a_small_disk_holds() {
     let Some((mut nodes, _mounts)) = on_disks("small-upgrade", &[64]) else { return };
     nodes = nodes.with_election_timeout(20_000);

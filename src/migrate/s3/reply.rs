@@ -140,6 +140,8 @@ pub fn refusal(status: StatusCode, region: Option<&str>, text: &str) -> Error {
         | (_, "RequestTimeout" | "BadDigest" | "Throttling" | "IDPCommunicationError") => {
             Error::Temporary(text)
         }
+        // STS also refuses a valid token while it cannot get the keys of the issuer.
+        (_, "InvalidIdentityToken") => Error::Temporary(text),
         (404, "NoSuchKey") => Error::Lasting(io::Error::new(io::ErrorKind::NotFound, text)),
         (401 | 403, _) => Error::Lasting(io::Error::new(io::ErrorKind::PermissionDenied, text)),
         _ => Error::Lasting(io::Error::other(text)),

@@ -9,7 +9,7 @@ use quorate_console::Failure;
 use rusty_s3::{Bucket, UrlStyle};
 use ureq::http::Uri;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
-use ureq::{Agent, Proxy};
+use ureq::{Agent, Proxy, ProxyBuilder};
 
 /// Returns the value of a variable.
 pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -95,14 +95,13 @@ pub(super) enum Route {
 /// The HTTP client for a server.
 #[expect(deprecated, reason = "ring lacks post-quantum algorithms, but needs only a C compiler")]
 pub(super) fn agent(has_tls: bool, route: Route, variables: Variables<'_>) -> Result<Agent, Failure> {
-    let proxies = if has_tls { ["HTTPS_PROXY", "https_proxy"] } else { ["HTTP_PROXY", "http_proxy"] };
-    let has_proxy = first(variables, &proxies).or_else(|| first(variables, &["ALL_PROXY", "all_proxy"]));
+    let proxy = if route == Route::ThroughProxy { proxy(has_tls, variables)? } else { None };
     let tls = TlsConfig::builder()
         .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .root_certs(if has_tls { trusted(variables)? } else { RootCerts::WebPki });
     let config = Agent::config_builder()
         .tls_config(tls.build())
-        .proxy(has_proxy.filter(|_| route == Route::ThroughProxy).and_then(|_| Proxy::try_from_env()))
+        .proxy(proxy)
         .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")))
         .http_status_as_error(false)
         // Data and signatures go only to the server that the user has named.
@@ -112,6 +111,31 @@ pub(super) fn agent(has_tls: bool, route: Route, variables: Variables<'_>) -> Re
         .timeout_per_read(Some(SILENCE_MAX))
         .timeout_per_write(Some(SILENCE_MAX));
     Ok(config.build().new_agent())
+}
+
+/// The proxy for a server. The variable for its scheme comes before the one for all schemes.
+fn proxy(has_tls: bool, variables: Variables<'_>) -> Result<Option<Proxy>, Failure> {
+    let [upper, lower] = if has_tls { ["HTTPS_PROXY", "https_proxy"] } else { ["HTTP_PROXY", "http_proxy"] };
+    let Some((variable, url)) = first(variables, &[upper, lower, "ALL_PROXY", "all_proxy"]) else {
+        return Ok(None);
+    };
+
+    // The message omits the value, which may contain a password.
+    let invalid = |_| usage(format!("{variable} must be http://[USER:PASSWORD@]HOST[:PORT]"));
+    let named = Proxy::new(&url).map_err(invalid)?;
+
+    // Only the builder accepts exceptions.
+    let mut builder = Proxy::builder(named.protocol()).host(named.host()).port(named.port());
+    if let Some(user) = named.username() {
+        builder = builder.username(user);
+    }
+    if let Some(password) = named.password() {
+        builder = builder.password(password);
+    }
+
+    let exceptions = first(variables, &["NO_PROXY", "no_proxy"]).unwrap_or_default().1;
+    let builder = exceptions.split(',').map(str::trim).fold(builder, ProxyBuilder::no_proxy);
+    builder.build().map(Some).map_err(invalid)
 }
 
 /// The CAs in a variable, or else those of the system, or else the built-in ones of Mozilla.
@@ -131,6 +155,46 @@ mod tests {
     fn url(name: &str, variables: &[(&str, &str)]) -> Result<String, String> {
         let find = |wanted: &str| variables.iter().find(|(name, _)| *name == wanted).map(|it| it.1.into());
         bucket(name, &find).map(|bucket| bucket.base_url().to_string()).map_err(|failure| failure.message)
+    }
+
+    /// The proxy that requests would use. Opens no connection.
+    fn proxy_of(has_tls: bool, route: Route, variables: &[(&str, &str)]) -> Result<Option<Proxy>, String> {
+        let find = |wanted: &str| variables.iter().find(|(name, _)| *name == wanted).map(|it| it.1.into());
+        let agent = agent(has_tls, route, &find).map_err(|failure| failure.message)?;
+        Ok(agent.config().proxy().cloned())
+    }
+
+    #[test]
+    fn the_proxy_for_a_scheme_comes_before_the_one_for_all() {
+        let host = |has_tls, variables: &[_]| {
+            proxy_of(has_tls, Route::ThroughProxy, variables).unwrap().map(|it| it.host().to_owned())
+        };
+        let all = ("all_proxy", "socks5://all.test");
+        let secure = ("https_proxy", "http://secure.test:3128");
+        let plain = ("HTTP_PROXY", "plain.test:3128");
+
+        assert_eq!(host(true, &[all, secure, plain]).unwrap(), "secure.test");
+        assert_eq!(host(false, &[all, secure, plain]).unwrap(), "plain.test");
+        assert_eq!(host(false, &[secure, plain]).unwrap(), "plain.test");
+        assert_eq!(host(true, &[all, plain]).unwrap(), "all.test");
+        assert_eq!(host(true, &[plain]), None);
+        assert_eq!(proxy_of(true, Route::Direct, &[all, secure]), Ok(None));
+    }
+
+    #[test]
+    fn a_proxy_keeps_its_login_and_its_exceptions() {
+        let variables = [("https_proxy", "http://u:p%40ss@[::1]:3128/"), ("no_proxy", "a.test, .b.test")];
+        let proxy = proxy_of(true, Route::ThroughProxy, &variables).unwrap().unwrap();
+        assert_eq!((proxy.username(), proxy.password(), proxy.port()), (Some("u"), Some("p@ss"), 3128));
+
+        let is_exception = |url: &str| proxy.is_no_proxy(&url.parse().unwrap());
+        assert_eq!(
+            ["https://a.test", "https://x.b.test", "https://c.test"].map(is_exception),
+            [true, true, false]
+        );
+
+        let error = proxy_of(true, Route::ThroughProxy, &[("https_proxy", "ftp://u:secret@a")]).unwrap_err();
+        assert!(error.starts_with("https_proxy must be") && !error.contains("secret"), "{error}");
     }
 
     #[test]

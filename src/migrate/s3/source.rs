@@ -18,7 +18,11 @@ const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
 const WEB_IDENTITY: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
 const PROFILES: &str = "AWS_SHARED_CREDENTIALS_FILE";
 const CONTAINER: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+const TASK: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
 const INSTANCE: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
+
+/// The agent of ECS, to which the path in [`TASK`] belongs.
+const TASK_AGENT: &str = "http://169.254.170.2";
 
 /// The longest file with a token or with profiles.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -39,6 +43,7 @@ pub(super) enum Source {
     },
     /// The agent of ECS, or of EKS Pod Identity.
     Container {
+        variable: &'static str,
         service: Service,
         token_file: Option<String>,
         token: Option<String>,
@@ -82,9 +87,10 @@ impl Source {
             })
         } else if let Some(file) = value(PROFILES) {
             Ok(Source::Profile { file, name: value("AWS_PROFILE").unwrap_or_else(|| "default".to_owned()) })
-        } else if let Some(url) = value(CONTAINER) {
+        } else if let Some((variable, url)) = container_url(variables)? {
             Ok(Source::Container {
-                service: Service::new(CONTAINER, url, Route::Direct, variables)?,
+                variable,
+                service: Service::new(variable, url, Route::Direct, variables)?,
                 token_file: value("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
                 token: value("AWS_CONTAINER_AUTHORIZATION_TOKEN"),
             })
@@ -93,7 +99,7 @@ impl Source {
         {
             Service::new(INSTANCE, url, Route::Direct, variables).map(Source::Instance)
         } else {
-            let others = format!("{WEB_IDENTITY}, {PROFILES}, {CONTAINER} or {INSTANCE}");
+            let others = format!("{WEB_IDENTITY}, {PROFILES}, {TASK}, {CONTAINER} or {INSTANCE}");
             Err(usage(format!("{KEY} is not set, nor is another source of credentials: {others}")))
         }
     }
@@ -106,9 +112,9 @@ impl Source {
                 (WEB_IDENTITY, read(token_file).and_then(|token| assume_role(sts, &token, role, session)))
             }
             Source::Profile { file, name } => (PROFILES, read(file).and_then(|text| profile(&text, name))),
-            Source::Container { service, token_file, token } => {
+            Source::Container { variable, service, token_file, token } => {
                 let of_file = token_file.as_deref().map(read).transpose();
-                (CONTAINER, of_file.and_then(|it| ask_container(service, it.as_deref().or(token.as_deref()))))
+                (*variable, of_file.and_then(|it| ask_container(service, it.as_deref().or(token.as_deref()))))
             }
             Source::Instance(service) => (INSTANCE, ask_instance(service)),
         };
@@ -120,6 +126,16 @@ impl Source {
                 Error::Lasting(_) => Error::Lasting(io::Error::other(text)),
             }
         })
+    }
+}
+
+/// The address of the agent of a container, with the variable that selects it.
+fn container_url(variables: Variables<'_>) -> Result<Option<(&'static str, String)>, Failure> {
+    match first(variables, &[TASK, CONTAINER]) {
+        Some((TASK, path)) if path.starts_with('/') => Ok(Some((TASK, format!("{TASK_AGENT}{path}")))),
+        // Any other text would become a part of the host.
+        Some((TASK, _)) => Err(usage(format!("{TASK} must begin with /"))),
+        full => Ok(full),
     }
 }
 
@@ -191,4 +207,33 @@ fn ask_instance(Service { agent, url }: &Service) -> Result<Grant, Error> {
         body(request.header("x-aws-ec2-metadata-token", token.trim()).call()?)
     };
     reply::metadata_grant(&get(get("")?.trim())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The address that a container would ask. Opens no connection.
+    fn agent_url(variables: &[(&str, &str)]) -> Result<String, String> {
+        let find = |wanted: &str| variables.iter().find(|(name, _)| *name == wanted).map(|it| it.1.into());
+
+        match Source::new(&find).map_err(|failure| failure.message)? {
+            Source::Container { service, .. } => Ok(service.url),
+            _ => Err("another source".to_owned()),
+        }
+    }
+
+    #[test]
+    fn a_relative_uri_is_a_path_at_the_agent_of_ecs() {
+        let relative = ("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "/v2/credentials/a");
+        let full = ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://agent.test/b");
+
+        assert_eq!(agent_url(&[relative]).unwrap(), "http://169.254.170.2/v2/credentials/a");
+        assert_eq!(agent_url(&[full, relative]).unwrap(), "http://169.254.170.2/v2/credentials/a");
+        assert_eq!(agent_url(&[full]).unwrap(), "http://agent.test/b");
+
+        for path in ["@other.test/", ".other.test/", "0/a"] {
+            assert!(agent_url(&[(relative.0, path)]).unwrap_err().contains("must begin with /"), "{path}");
+        }
+    }
 }

@@ -81,6 +81,27 @@ fn credentials_are_renewed_early_and_outlast_their_source() {
 }
 
 #[test]
+fn a_web_identity_is_sent_again_after_invalid_identity_token() {
+    let Some((nodes, mock, tools, _network)) = start("s3-invalid-identity") else { return };
+    rotate(&nodes, &mock, "first", "9000-01-01T00:00:00Z");
+    mock.state().identity_failures = 2;
+
+    with_web_identity(&tools).expect(&BACKUP, 0, "verified");
+    assert_eq!(mock.state().identity_failures, 0);
+}
+
+#[test]
+fn the_proxy_for_http_is_used_beside_those_for_other_schemes() {
+    let Some((_nodes, mock, tools, _network)) = start("s3-proxies") else { return };
+    let tools =
+        tools.with("AWS_S3_ADDRESSING_STYLE", "virtual").with("AWS_ENDPOINT_URL", "http://store.test");
+
+    // Only the mock listens in this network.
+    let tools = tools.with("all_proxy", "http://127.0.0.1:1").with("https_proxy", "http://127.0.0.1:1");
+    tools.with("http_proxy", &mock.endpoint).expect(&BACKUP, 0, "verified");
+}
+
+#[test]
 fn a_bucket_can_be_a_host_name_and_gets_equal_parts() {
     let Some((nodes, mock, tools, _network)) = start("s3-host") else { return };
     let tools = tools.with("AWS_S3_ADDRESSING_STYLE", "virtual");

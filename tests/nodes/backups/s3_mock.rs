@@ -26,6 +26,8 @@ pub(crate) struct State {
     pub(crate) session: Option<&'static str>,
     /// The token that these services demand.
     pub(crate) identity: &'static str,
+    /// How many more requests STS refuses with `InvalidIdentityToken`, whatever their token is.
+    pub(crate) identity_failures: usize,
     /// When their credentials expire.
     pub(crate) expiration: &'static str,
     /// How often they have given out credentials.
@@ -154,6 +156,11 @@ fn upload(state: &mut State, key: &str, query: &str, body: Vec<u8>) -> (u16, Vec
 
 /// Answers a request for credentials.
 fn grant(state: &mut State, request: &str, head: &[String], body: &[u8]) -> (u16, Vec<u8>) {
+    if request == "POST /" && state.identity_failures > 0 {
+        state.identity_failures -= 1;
+        return error(400, "InvalidIdentityToken");
+    }
+
     let (session, State { identity, expiration, .. }) = (state.session.unwrap_or_default(), &*state);
     let has = |header: &str| head.contains(&format!("{header}: {identity}"));
     let form: Vec<String> = String::from_utf8_lossy(body).split('&').map(decode).collect();

@@ -17,7 +17,7 @@ use log::{debug, info, warn};
 use quorate_console::{EXIT_FAILED, Failure, show, start_log_in, to_utf8};
 use quorate_migrate::import_config::{Origin, RedisServer};
 use quorate_server::data_directory::SUBDIRECTORY;
-use quorate_server::redis_files::Replacement;
+use quorate_server::redis_files::{ReplacedServer, Replacement};
 use quorate_server::settings::{self, Settings};
 use quorate_server::{ConfigurationFiles, Declared, Draft, Edits};
 
@@ -155,8 +155,9 @@ fn serve(name: &str, mut server: RedisServer, files: Files) -> Result<ExitCode, 
         warn!("{variable} has no effect, as in the official image of Redis; a password needs --requirepass");
     }
     let volume = redis_volume::prepare(&server.files, &settings)?;
+    let by_name = ReplacedServer { is_valkey: name.starts_with("valkey"), version: String::new() };
     let replacement = Replacement {
-        is_valkey: volume.is_from_valkey().unwrap_or(name.starts_with("valkey")),
+        server: volume.replaced_server().unwrap_or(by_name),
         volume,
         is_alone: settings.is_alone(),
         saves_only: saves_only(),

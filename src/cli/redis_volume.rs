@@ -20,7 +20,9 @@ use quorate_raft::NodeId;
 use quorate_runtime::Clock;
 use quorate_server::data_directory::new_cluster::FirstState;
 use quorate_server::data_directory::{Filling, SNAPSHOT_DIRECTORY, has_node};
-use quorate_server::redis_files::{Stop, Volume, check_fit, header_field, is_export, prepare_allocator};
+use quorate_server::redis_files::{
+    ReplacedServer, Stop, Volume, check_fit, header_field, is_export, prepare_allocator,
+};
 use quorate_server::settings::Settings;
 use quorate_storage::disk::Directory;
 use quorate_store::{ClusterTime, Store};
@@ -119,7 +121,7 @@ fn create_node(files: &DataFiles, volume: &Volume, settings: &Settings) -> Resul
     match found.last() {
         Some(set) if set.is_append_only == files.is_append_only || is_exported(set) => {
             import.create_node(id, FirstState::imported(load(set, files, settings)?))?;
-            return finish(import, &found, is_from_valkey(set), volume);
+            return finish(import, &found, author_of(set), volume);
         }
         _ if import.has_created_node()? => {}
         // Redis creates append-only files at its start, so it has never run with this configuration.
@@ -140,10 +142,10 @@ fn create_node(files: &DataFiles, volume: &Volume, settings: &Settings) -> Resul
 fn finish(
     import: Filling,
     sets: &[DataSet],
-    is_valkey: Option<bool>,
+    author: Option<ReplacedServer>,
     volume: &Volume,
 ) -> Result<(), Failure> {
-    let recorded = is_valkey.map_or(Ok(()), |is_valkey| volume.set_from_valkey(is_valkey));
+    let recorded = author.map_or(Ok(()), |server| volume.set_replaced_server(&server));
     recorded.map_err(|error| cannot("write to", &volume.data, &error))?;
     sets.iter().rev().skip(1).for_each(warn_of_unused);
     move_away(sets, volume)?;
@@ -206,7 +208,7 @@ fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) 
     let _lock = Directory::open(data).map_err(|error| lock_failure(&error))?;
     let store = load(set, files, settings)
         .map_err(|Failure { code, message }| Failure { code, message: format!("{message}\n  {way_back}") })?;
-    let is_valkey = is_from_valkey(set).or(volume.is_from_valkey());
+    let author = author_of(set).or(volume.replaced_server());
     // After a crash, a first start must not prefer one of these.
     for DataSet { start, .. } in &unchanged {
         volume.clear(start).map_err(|error| cannot("remove", start, &error))?;
@@ -217,7 +219,7 @@ fn prepare_later_start(files: &DataFiles, volume: &Volume, settings: &Settings) 
     warn!("only the users of the configuration remain; if you have run 'etcdctl auth enable', repeat that");
     let import = Filling::import(data)?;
     import.create_node(NodeId(settings.id), FirstState::imported(store))?;
-    finish(import, &changed, is_valkey, volume)
+    finish(import, &changed, author, volume)
 }
 
 /// Why a data set must not replace the node.
@@ -303,10 +305,13 @@ fn describe(path: &Path) -> Result<String, Failure> {
     Ok(format!("{} {} {}\n", metadata.len(), metadata.mtime(), metadata.mtime_nsec()))
 }
 
-/// Whether Valkey or Redis has written a data set; `None` if its files do not say that.
-fn is_from_valkey(set: &DataSet) -> Option<bool> {
+/// The server that has written a data set; `None` if its files do not say that.
+fn author_of(set: &DataSet) -> Option<ReplacedServer> {
     let parts = fs::read_dir(&set.whole).into_iter().flatten().flatten().map(|file| file.path());
     let paths: Vec<PathBuf> = parts.chain([set.start.clone()]).collect();
-    let has = |field| paths.iter().any(|path| header_field(path, field).is_some());
-    (has("valkey-ver") || has("redis-ver")).then(|| has("valkey-ver"))
+
+    [("valkey-ver", true), ("redis-ver", false)].into_iter().find_map(|(field, is_valkey)| {
+        let version = paths.iter().find_map(|path| header_field(path, field))?;
+        Some(ReplacedServer { is_valkey, version })
+    })
 }

@@ -46,6 +46,7 @@ pub enum Notice {
     SubscribersLost { count: usize, cause: SubscriberLoss },
     ClockWrong { seconds: u64, is_ahead: bool },
     ClockRight,
+    AmbiguousRdbFile { warning: Box<str> },
     PasswordIgnored,
     PasswordReset,
     PasswordNotReset { error: Box<str> },
@@ -148,6 +149,7 @@ impl Notice {
                 | Notice::Paused { .. }
                 | Notice::SubscribersLost { cause: SubscriberLoss::Slow | SubscriberLoss::OtherShard, .. }
                 | Notice::ClockWrong { .. }
+                | Notice::AmbiguousRdbFile { .. }
                 | Notice::PasswordNotReset { .. }
                 | Notice::Incident(_)
                 | Notice::Diverged { .. }
@@ -451,6 +453,9 @@ impl Notice {
             ),
             Notice::OutputLimit { address } => {
                 format!("disconnected the client at {address}: it exceeded client-output-buffer-limit")
+            }
+            Notice::AmbiguousRdbFile { warning } => {
+                format!("a client has read all keys with SYNC. {warning}")
             }
             Notice::HttpClient { address } => format!(
                 "possible security attack: disconnected the client at {address}, because it sent an HTTP \

@@ -3,6 +3,7 @@
 //! The keys come from a snapshot, like those of a backup, so the file contains the data at one point in time.
 //! Each block of the snapshot is converted when it arrives. The snapshots of shards take turns.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
@@ -12,7 +13,7 @@ use quorate_client::AccessOptions;
 use quorate_commands::visit;
 use quorate_console::arguments::{self, operand, option, required, switch, value};
 use quorate_console::{EXIT_FAILED, Failure, show_progress, stdout_is_terminal};
-use quorate_rdb::FileWriter;
+use quorate_rdb::{AmbiguousKeys, FileWriter, ListpackForm, Part, depends_on_form, file_writer_with};
 use quorate_store::scripts::Scripts;
 use quorate_store::shards::{Shard, SlotSet};
 use quorate_store::{KeyReader, Store};
@@ -44,8 +45,8 @@ pub fn command() -> Command {
     arguments::command("export", "write all keys to an RDB file that Redis or Valkey loads")
         .before_help(DESCRIPTION)
         .arg(operand("file", "FILE", "the RDB file").required(true))
-        .arg(option("redis", "VERSION", redis).value_parser(format_version).default_value("7.0"))
-        .arg(option("valkey", "VERSION", valkey).value_parser(valkey_format_version).conflicts_with("redis"))
+        .arg(option("redis", "VERSION", redis).value_parser(redis_format).default_value("7.0"))
+        .arg(option("valkey", "VERSION", valkey).value_parser(valkey_format).conflicts_with("redis"))
         .arg(option("backup", "FILE", backup).conflicts_with("connect"))
         .args(archive::point_options().map(|option| option.requires("backup").conflicts_with("connect")))
         .arg(switch("one-shard", "export only the shard of the node, the file or the archive"))
@@ -61,23 +62,35 @@ fn parse_version(text: &str) -> Option<(u16, u16)> {
     Some((*numbers.first()?, numbers.get(1).copied().unwrap_or(0)))
 }
 
-/// The version of the format for a version of Redis.
-fn format_version(redis: &str) -> Result<u16, &'static str> {
-    match parse_version(redis) {
-        Some((7, ..4)) => Ok(10),
-        Some((7, _) | (8, ..6)) => Ok(12),
-        Some((8.., _)) => Ok(13),
-        _ => Err("--redis must be 7.0 or 7.4, or a later version"),
-    }
+/// What the server that loads the file reads.
+#[derive(Clone, Copy)]
+struct Format {
+    /// The version of the RDB format.
+    version: u16,
+    listpacks: ListpackForm,
 }
 
-/// The version of the format for a version of Valkey.
-fn valkey_format_version(valkey: &str) -> Result<u16, &'static str> {
-    match parse_version(valkey) {
-        Some((7..9, _)) => Ok(10),
-        Some((9.., _)) => Ok(80),
-        _ => Err("--valkey must be 7.2 or a later version"),
-    }
+/// The format for a version of Redis.
+fn redis_format(redis: &str) -> Result<Format, &'static str> {
+    let version = match parse_version(redis) {
+        Some((7, ..4)) => 10,
+        Some((7, _) | (8, ..6)) => 12,
+        Some((8.., _)) => 13,
+        _ => return Err("--redis must be 7.0 or 7.4, or a later version"),
+    };
+
+    Ok(Format { version, listpacks: ListpackForm::of_server(false, redis).unwrap_or_default() })
+}
+
+/// The format for a version of Valkey.
+fn valkey_format(valkey: &str) -> Result<Format, &'static str> {
+    let version = match parse_version(valkey) {
+        Some((7..9, _)) => 10,
+        Some((9.., _)) => 80,
+        _ => return Err("--valkey must be 7.2 or a later version"),
+    };
+
+    Ok(Format { version, listpacks: ListpackForm::of_server(true, valkey).unwrap_or_default() })
 }
 
 /// When so many bytes are ready, they are written to the file.
@@ -87,7 +100,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let file: String = required(matches, "file");
     let place = Place::parse_target(&file)?;
-    let version: u16 = value(matches, "valkey").unwrap_or_else(|| required(matches, "redis"));
+    let format: Format = value(matches, "valkey").unwrap_or_else(|| required(matches, "redis"));
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("export", "an RDB file cannot be shown on a terminal"));
     }
@@ -100,7 +113,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (name, snapshots) = opened?;
     let mut output = Output::create(&place).map_err(|error| cannot_write(&file, &error))?;
     let written =
-        convert(snapshots, version, |bytes| output.write(bytes).map_err(|error| cannot_write(&file, &error)));
+        convert(snapshots, format, |bytes| output.write(bytes).map_err(|error| cannot_write(&file, &error)));
     let written = written.and_then(|converted| {
         output.complete().map_err(|error| cannot_write(&file, &error))?;
         Ok(converted)
@@ -165,15 +178,19 @@ fn blocks_of_store(mut store: Store) -> Blocks {
     Box::new(move |block| Ok(store.next_snapshot_block().map(|next| *block = next).is_some()))
 }
 
-/// Converts snapshots to an RDB file, and passes the file to `write` in chunks. `version` is that of the RDB
-/// format. Also returns the states of their shards.
+/// Converts snapshots to an RDB file, and passes the file to `write` in chunks. Also returns the states of
+/// their shards.
 fn convert(
     snapshots: Vec<Blocks>,
-    version: u16,
+    format: Format,
     mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<(Report, Vec<Shard>), Failure> {
-    let mut converter =
-        Converter { writer: FileWriter::new(version), report: Report::default(), libraries: BTreeMap::new() };
+    let mut converter = Converter {
+        writer: file_writer_with(format.version, format.listpacks),
+        report: Report::default(),
+        libraries: BTreeMap::new(),
+        ambiguous_keys: AmbiguousKeys::default(),
+    };
     let mut open: Vec<_> = snapshots.into_iter().map(|blocks| (blocks, KeyReader::default())).collect();
     let (mut block, mut states, mut ended_keys) = (Vec::new(), Vec::new(), 0);
     // A node deletes a snapshot that is not read for a minute, so none waits for the others.
@@ -194,6 +211,12 @@ fn convert(
         }
     }
     write(&converter.writer.finish())?;
+
+    // Also with an option for the version: users may take that for the oldest server that reads the file.
+    if let Some(warning) = converter.ambiguous_keys.warning(format.listpacks) {
+        show_progress("");
+        eprintln!("{warning}");
+    }
     Ok((converter.report, states))
 }
 
@@ -202,21 +225,32 @@ struct Converter {
     report: Report,
     /// The code of the libraries that were written, by name. Each shard has them, but Redis accepts one.
     libraries: BTreeMap<Box<str>, Vec<u8>>,
+    ambiguous_keys: AmbiguousKeys,
 }
 
 impl Converter {
     /// Converts the next block of a snapshot.
     fn add(&mut self, block: &[u8], reader: &mut KeyReader) -> Result<(), Failure> {
-        let Converter { writer, report, libraries } = self;
+        let Converter { writer, report, libraries, ambiguous_keys } = self;
         let read = reader.read(block, |database, keys, key, entry| {
             let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
             let (database, name) = (database.number(), key.as_bytes());
-            if writer
-                .key(database, name, expires_at, |give| entry.with_value(|value| visit(keys, value, give)))
-            {
+            let is_ambiguous = Cell::new(false);
+            let parts = |give: &mut dyn FnMut(&Part<'_>)| {
+                let mut give = |part: &Part<'_>| {
+                    is_ambiguous.update(|earlier| earlier || depends_on_form(part));
+                    give(part);
+                };
+                entry.with_value(|value| visit(keys, value, &mut give));
+            };
+
+            if writer.key(database, name, expires_at, parts) {
                 report.copied += 1;
             } else {
                 report.skip("some fields expire, which needs --redis 7.4 or --valkey 9.0", 1, Some(name));
+            }
+            if is_ambiguous.get() {
+                ambiguous_keys.add(database, name);
             }
             if writer.take_omitted_producers() {
                 let name = name.escape_ascii();

@@ -3,7 +3,8 @@
 use quorate_store::stream::StreamId;
 
 use super::encoding::{write_length, write_string};
-use super::stream::{Entry, Group, Producers, StreamInfo, UNKNOWN, id_bytes};
+use super::listpack_form::ListpackForm;
+use super::stream::{Entry, Group, PendingEntry, Producers, StreamInfo, UNKNOWN, id_bytes};
 use super::value::{Dialect, Part};
 use crate::lossless_writer::CHUNK_BYTES;
 
@@ -28,6 +29,15 @@ const LISTPACK_ENTRIES_MAX: usize = 100;
 /// When a listpack has reached this size, in bytes, it gets no further entries.
 const LISTPACK_BYTES: usize = 1 << 20;
 
+/// The order of the pending entries of a group.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum PendingOrder {
+    /// Redis 8 needs quadratic time to load any other.
+    #[default]
+    ById,
+    ByConsumer,
+}
+
 /// What must be known about a value before its first part is written.
 #[derive(Default)]
 pub(super) struct Outline {
@@ -40,6 +50,7 @@ pub(super) struct Outline {
     lowest_expiry: Option<u64>,
     /// The listpack that is being written, if the value is a stream.
     listpack: Listpack,
+    pending_order: PendingOrder,
 }
 
 impl Outline {
@@ -66,6 +77,7 @@ impl Outline {
     /// Appends the value without its type. After each part, `drain` may take the output so far.
     pub(super) fn write(
         &self,
+        form: ListpackForm,
         visit: impl Fn(&mut dyn FnMut(&Part<'_>)),
         output: &mut Vec<u8>,
         mut drain: impl FnMut(&mut Vec<u8>),
@@ -76,7 +88,8 @@ impl Outline {
         if self.value_type != 0 {
             write_length(self.count, output);
         }
-        let (mut listpack, mut first) = (Listpack::default(), StreamId::default());
+        let empty = || Listpack { form, ..Listpack::default() };
+        let (mut listpack, mut first) = (empty(), StreamId::default());
         visit(&mut |part| {
             match part {
                 Part::String(bytes) | Part::Element(bytes) | Part::Member(bytes) => {
@@ -102,7 +115,7 @@ impl Outline {
                 }
                 Part::Entry(entry) => {
                     if listpack.is_full() {
-                        std::mem::take(&mut listpack).finish(output);
+                        std::mem::replace(&mut listpack, empty()).finish(output);
                     }
                     if first == StreamId::default() {
                         first = entry.id;
@@ -110,11 +123,11 @@ impl Outline {
                     listpack.add(entry);
                 }
                 Part::Stream(info) => {
-                    std::mem::take(&mut listpack).finish(output);
+                    std::mem::replace(&mut listpack, empty()).finish(output);
                     write_info(info, self.entries, first, output);
                     write_length(self.groups, output);
                 }
-                Part::Group(group) => write_group(group, self.value_type, output),
+                Part::Group(group) => write_group(group, self.value_type, self.pending_order, output),
                 Part::Producers(producers) => write_producers(producers, output),
             }
             drain(output);
@@ -151,11 +164,25 @@ impl Outline {
 /// Appends the type of a value and the value. `visit` passes all parts to its argument, in the order in which
 /// a reader returns them. It is called twice, because their number comes first.
 ///
-/// Returns the lowest version of the format that has this type.
+/// Returns the lowest version of the format that has this type. Listpacks have the form of Redis 7.
 pub fn write_value(visit: impl Fn(&mut dyn FnMut(&Part<'_>)), output: &mut Vec<u8>) -> u16 {
-    let outline = Outline::of(Dialect::Redis, &visit);
+    write_in_order(PendingOrder::ById, visit, output)
+}
+
+/// Like [`write_value`], but leaves pending entries unsorted, as DUMP does up to cluster version 8.
+pub fn write_value_v8(visit: impl Fn(&mut dyn FnMut(&Part<'_>)), output: &mut Vec<u8>) -> u16 {
+    write_in_order(PendingOrder::ByConsumer, visit, output)
+}
+
+fn write_in_order(
+    pending_order: PendingOrder,
+    visit: impl Fn(&mut dyn FnMut(&Part<'_>)),
+    output: &mut Vec<u8>,
+) -> u16 {
+    let outline = Outline { pending_order, ..Outline::of(Dialect::Redis, &visit) };
+
     output.push(outline.value_type);
-    outline.write(visit, output, |_| {});
+    outline.write(ListpackForm::Padded, visit, output, |_| {});
     outline.version()
 }
 
@@ -174,16 +201,23 @@ fn write_id(id: StreamId, output: &mut Vec<u8>) {
 }
 
 /// Writes a consumer group: all its pending entries, and then each consumer with the ids of its own ones.
-fn write_group(group: &Group, value_type: u8, output: &mut Vec<u8>) {
+fn write_group(group: &Group, value_type: u8, order: PendingOrder, output: &mut Vec<u8>) {
     write_string(&group.name, output);
     write_id(group.last_delivered_id, output);
     write_length(group.entries_read.unwrap_or(UNKNOWN), output);
-    write_length(group.consumers.iter().map(|consumer| consumer.pending.len() as u64).sum::<u64>(), output);
-    for entry in group.consumers.iter().flat_map(|consumer| &consumer.pending) {
+
+    let mut pending: Vec<&PendingEntry> = group.consumers.iter().flat_map(|it| &it.pending).collect();
+    if order == PendingOrder::ById {
+        pending.sort_by_key(|entry| entry.id);
+    }
+
+    write_length(pending.len() as u64, output);
+    for entry in pending {
         output.extend(id_bytes(entry.id));
         output.extend(entry.delivered_at.to_le_bytes());
         write_length(entry.deliveries, output);
     }
+
     write_length(group.consumers.len() as u64, output);
     for consumer in &group.consumers {
         write_string(&consumer.name, output);
@@ -216,6 +250,7 @@ fn write_producers(producers: &Producers, output: &mut Vec<u8>) {
 /// A listpack with entries of a stream that is being written.
 #[derive(Default)]
 struct Listpack {
+    form: ListpackForm,
     /// The id of its first entry, to which the others are relative.
     first: StreamId,
     /// The names of the fields of its first entry. Entries with the same ones do not repeat them.
@@ -236,7 +271,7 @@ impl Listpack {
     /// `write_value` use this, so they divide the entries into the same listpacks.
     fn count(&mut self, entry: &Entry) {
         if self.is_full() {
-            *self = Listpack::default();
+            *self = Listpack { form: self.form, ..Listpack::default() };
         }
         if self.entries == 0 {
             self.names = entry.fields.iter().step_by(2).cloned().collect();
@@ -310,8 +345,7 @@ impl Listpack {
     /// first, and all bytes but the first with their highest bit set.
     fn end_element(&mut self, start: usize) {
         let size = self.bytes.len() - start;
-        // These limits are those of Redis, which uses one byte more than necessary for some sizes.
-        let more_bytes = [127, 16_382, 2_097_150, 268_435_454].iter().filter(|limit| size > **limit).count();
+        let more_bytes = self.form.trailing_bytes(size) - 1;
         for at in (0..=more_bytes).rev() {
             let bits = (size >> (7 * at)).to_le_bytes()[0] & 0x7F;
             self.bytes.push(if at == more_bytes { bits } else { bits | 0x80 });
@@ -345,7 +379,7 @@ impl Listpack {
 
 #[cfg(test)]
 mod tests {
-    use super::super::stream::{Consumer, PendingEntry};
+    use super::super::stream::Consumer;
     use super::super::{Dialect, Reader, read_value};
     use super::*;
 

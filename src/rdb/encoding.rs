@@ -8,6 +8,7 @@ use std::io::{
 
 use crc::{CRC_64_REDIS, Crc, Digest, Table};
 
+use super::listpack_form::ListpackForm;
 use super::value::Dialect;
 
 /// The version of the format of Redis 7.0.
@@ -123,6 +124,8 @@ pub struct Reader<R> {
     at: u64,
     /// Whether there is memory to decompress a string of this length.
     has_room: fn(usize) -> bool,
+    /// The only form of listpacks that is read; `None` for both.
+    pub(super) listpack_form: Option<ListpackForm>,
 }
 
 /// What the first byte of a string says.
@@ -142,7 +145,7 @@ impl Reader<&[u8]> {
 impl<R: BufRead> Reader<R> {
     /// Reads this input from the start.
     pub fn new(input: R) -> Reader<R> {
-        Reader { input, at: 0, has_room: |_| true }
+        Reader { input, at: 0, has_room: |_| true, listpack_form: None }
     }
 
     /// The same reader, but it fails if `has_room` returns `false` for the length of a compressed string.

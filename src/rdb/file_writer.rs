@@ -5,6 +5,7 @@ use std::cell::Cell;
 use super::OPCODE_FUNCTION;
 use super::encoder::{Outline, VERSION_WITH_PRODUCERS};
 use super::encoding::{Checksum, write_length, write_string};
+use super::listpack_form::ListpackForm;
 use super::value::{Dialect, Part};
 
 /// The first version of the format that only Valkey has.
@@ -14,11 +15,17 @@ const FIRST_OF_VALKEY: u16 = 80;
 pub struct FileWriter {
     pub(super) version: u16,
     dialect: Dialect,
+    pub(super) listpack_form: ListpackForm,
     /// The database of the last key.
     database: Option<u8>,
     pub(super) pending: Vec<u8>,
     pub(super) checksum: Checksum,
     has_omitted_producers: bool,
+}
+
+/// Like [`FileWriter::new`], for a server with this form of listpacks.
+pub fn file_writer_with(version: u16, listpack_form: ListpackForm) -> FileWriter {
+    FileWriter { listpack_form, ..FileWriter::new(version) }
 }
 
 impl FileWriter {
@@ -37,6 +44,7 @@ impl FileWriter {
         FileWriter {
             version,
             dialect,
+            listpack_form: ListpackForm::Padded,
             database: None,
             pending: header.into_bytes(),
             checksum: Checksum::default(),
@@ -83,7 +91,7 @@ impl FileWriter {
             return false;
         }
         self.begin_key(database, name, expires_at, outline.value_type);
-        outline.write(visit, &mut self.pending, |_| {});
+        outline.write(self.listpack_form, visit, &mut self.pending, |_| {});
         true
     }
 

@@ -17,6 +17,7 @@ mod encoder;
 pub mod encoding;
 mod file;
 mod file_writer;
+mod listpack_form;
 mod lossless_writer;
 mod module;
 mod packed;
@@ -24,14 +25,15 @@ mod stream;
 mod value;
 
 pub use append_only::read_command;
-pub use encoder::write_value;
+pub use encoder::{write_value, write_value_v8};
 pub use encoding::{ReadError, Reader};
 pub use file::{FileReader, Record};
-pub use file_writer::FileWriter;
+pub use file_writer::{FileWriter, file_writer_with};
+pub use listpack_form::{AmbiguousKeys, ListpackForm, depends_on_form};
 pub use lossless_writer::LosslessWriter;
 pub use module::ModuleData;
 pub use stream::{Consumer, Entry, Group, Message, PendingEntry, Producers, StreamInfo};
-pub use value::{Dialect, Part, read_payload, read_value, read_value_v5};
+pub use value::{Dialect, Part, read_payload, read_value, read_value_v5, read_value_v8};
 
 /// The opcode before the text of a library of functions.
 pub const OPCODE_FUNCTION: u8 = 245;

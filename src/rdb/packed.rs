@@ -5,6 +5,8 @@
 
 use std::borrow::Cow;
 
+use super::listpack_form::{ListpackForm, is_ambiguous};
+
 /// An element of a packed collection.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Element<'a> {
@@ -25,7 +27,8 @@ impl<'a> Element<'a> {
 /// How the elements are packed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Form {
-    Listpack,
+    /// A listpack in this form, or in either one.
+    Listpack(Option<ListpackForm>),
     Ziplist,
     Zipmap,
     /// Integers with this number of bytes.
@@ -117,7 +120,7 @@ impl<'a> Packed<'a> {
             *remaining = remaining.checked_sub(1).ok_or(Damaged)?;
         }
         let element = match self.form {
-            Form::Listpack => listpack_element(&mut self.rest),
+            Form::Listpack(form) => listpack_element(&mut self.rest, form),
             Form::Ziplist => ziplist_element(&mut self.rest),
             Form::Zipmap => {
                 self.is_value = !self.is_value;
@@ -150,7 +153,7 @@ fn integer<'a>(input: &mut &'a [u8], width: usize) -> Option<Element<'a>> {
     Some(Element::Integer(i64::from_le_bytes(bytes) >> (64 - 8 * width)))
 }
 
-fn listpack_element<'a>(input: &mut &'a [u8]) -> Option<Element<'a>> {
+fn listpack_element<'a>(input: &mut &'a [u8], form: Option<ListpackForm>) -> Option<Element<'a>> {
     let before = input.len();
     let first = split(input, 1)?[0];
     let element = match first {
@@ -175,15 +178,12 @@ fn listpack_element<'a>(input: &mut &'a [u8]) -> Option<Element<'a>> {
         0xF4 => integer(input, 8)?,
         _ => return None,
     };
-    // The size of the element follows, for reading from the end.
-    let size_bytes = match before - input.len() {
-        0..128 => 1,
-        128..16_383 => 2,
-        16_383..2_097_151 => 3,
-        2_097_151..268_435_455 => 4,
-        _ => 5,
-    };
-    split(input, size_bytes)?;
+
+    // The size of the element follows, for reading from the end. Only the padding can begin it with 0.
+    let size = before - input.len();
+    let is_padded = is_ambiguous(size) && input.first() == Some(&0);
+    let found = if is_padded { ListpackForm::Padded } else { ListpackForm::Shortest };
+    split(input, form.unwrap_or(found).trailing_bytes(size))?;
     Some(element)
 }
 
@@ -249,9 +249,9 @@ mod tests {
         let listpack = b"\x18\0\0\0\x05\0\x7F\x01\xDF\xFF\x02\x82ab\x03\xF2\0\0\x80\x04\xF1\x00\x01\x03\xFF";
         let listpack = [&[u8::try_from(listpack.len()).expect("short")][..], &listpack[1..]].concat();
         let expected = ["127", "-1", "ab", "-8388608", "256"].map(str::to_owned).to_vec();
-        assert_eq!(read(Packed::open(Form::Listpack, &listpack)), Ok(expected));
+        assert_eq!(read(Packed::open(Form::Listpack(None), &listpack)), Ok(expected));
         let mut wrong_count = listpack.clone();
         wrong_count[4] = 4;
-        assert_eq!(read(Packed::open(Form::Listpack, &wrong_count)), Err(Damaged));
+        assert_eq!(read(Packed::open(Form::Listpack(None), &wrong_count)), Err(Damaged));
     }
 }

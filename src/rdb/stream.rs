@@ -172,7 +172,7 @@ pub(super) fn read<R: BufRead>(
         let first = reader.string(16)?.and_then(|id| id.try_into().ok());
         let first = to_id(first.ok_or_else(|| reader.error("the id of an entry has a wrong size"))?);
         let Some(packed) = bounded_string(reader, &mut skipped)? else { continue };
-        let read = read_entries(first, &packed, &mut |entry| {
+        let read = read_entries(first, Form::Listpack(reader.listpack_form), &packed, &mut |entry| {
             entries += 1;
             first_id.get_or_insert(entry.id);
             if skipped.is_none() {
@@ -229,8 +229,13 @@ fn read_id<R: BufRead>(reader: &mut Reader<R>) -> Result<StreamId, ReadError> {
 }
 
 /// Reads a listpack with entries. `first` is the id to which the others are relative.
-fn read_entries(first: StreamId, packed: &[u8], give: &mut dyn FnMut(Entry)) -> Result<(), Damaged> {
-    let mut packed = Packed::open(Form::Listpack, packed).ok_or(Damaged)?;
+fn read_entries(
+    first: StreamId,
+    form: Form,
+    packed: &[u8],
+    give: &mut dyn FnMut(Entry),
+) -> Result<(), Damaged> {
+    let mut packed = Packed::open(form, packed).ok_or(Damaged)?;
     let number = |packed: &mut Packed<'_>| match packed.expect()? {
         Element::Integer(number) => Ok(number),
         Element::Bytes(bytes) => quorate_wire::resp::number::parse_i64(bytes).ok_or(Damaged),

@@ -11,6 +11,7 @@ use quorate_wire::resp::number::parse_i64;
 use super::encoding::{
     ReadError, Reader, {self},
 };
+use super::listpack_form::ListpackForm;
 use super::module;
 use super::packed::{Damaged, Element, Form, Packed};
 use super::stream::{
@@ -91,6 +92,7 @@ pub fn read_value<R: BufRead>(
 ) -> Result<Option<String>, ReadError> {
     let mut skipped = None;
     let text = &mut skipped;
+    let listpack = Form::Listpack(reader.listpack_form);
     match (value_type, dialect) {
         (0, _) => {
             let string = bounded_string(reader, text)?;
@@ -104,7 +106,7 @@ pub fn read_value<R: BufRead>(
             if value_type == 25 {
                 reader.skip(8)?;
             }
-            packed(reader, text, Form::Listpack, expiring_field, give)?;
+            packed(reader, text, listpack, expiring_field, give)?;
         }
         (9, _) => packed(reader, text, Form::Zipmap, packed_field, give)?,
         (10, _) => packed(reader, text, Form::Ziplist, packed_element, give)?,
@@ -116,10 +118,10 @@ pub fn read_value<R: BufRead>(
                 packed(reader, text, Form::Ziplist, packed_element, give)?;
             }
         }
-        (16, _) => packed(reader, text, Form::Listpack, packed_field, give)?,
-        (17, _) => packed(reader, text, Form::Listpack, packed_score, give)?,
+        (16, _) => packed(reader, text, listpack, packed_field, give)?,
+        (17, _) => packed(reader, text, listpack, packed_score, give)?,
         (18, _) => quicklist(reader, text, give)?,
-        (20, _) => packed(reader, text, Form::Listpack, packed_member, give)?,
+        (20, _) => packed(reader, text, listpack, packed_member, give)?,
         (7, _) => return read_module(reader).map(Some),
         (6, _) => return Err(reader.error(RELEASE_CANDIDATE)),
         (28, Dialect::Redis) => return skip_array(reader).map(Some),
@@ -131,7 +133,28 @@ pub fn read_value<R: BufRead>(
     Ok(skipped)
 }
 
-/// Like [`read_value`], but drops the pending entries of a stream that have no consumer, and the messages of
+/// Like [`read_value`], but takes all listpacks for padded ones, as RESTORE does up to cluster version 8.
+///
+/// # Errors
+///
+/// See [`read_value`].
+pub fn read_value_v8<R: BufRead>(
+    reader: &mut Reader<R>,
+    value_type: u8,
+    dialect: Dialect,
+    give: &mut dyn FnMut(Part<'_>),
+) -> Result<Option<String>, ReadError> {
+    with_padded_listpacks(reader, |reader| read_value(reader, value_type, dialect, give))
+}
+
+fn with_padded_listpacks<R, T>(reader: &mut Reader<R>, read: impl FnOnce(&mut Reader<R>) -> T) -> T {
+    let before = reader.listpack_form.replace(ListpackForm::Padded);
+    let result = read(reader);
+    reader.listpack_form = before;
+    result
+}
+
+/// Like `read_value_v8`, but drops the pending entries of a stream that have no consumer, and the messages of
 /// its producers, as RESTORE does up to cluster version 5.
 ///
 /// # Errors
@@ -144,9 +167,11 @@ pub fn read_value_v5<R: BufRead>(
     give: &mut dyn FnMut(Part<'_>),
 ) -> Result<Option<String>, ReadError> {
     if stream::TYPES.contains(&value_type) {
-        return stream::read(reader, value_type, Additions::Drop, give);
+        return with_padded_listpacks(reader, |reader| {
+            stream::read(reader, value_type, Additions::Drop, give)
+        });
     }
-    read_value(reader, value_type, dialect, give)
+    read_value_v8(reader, value_type, dialect, give)
 }
 
 /// Reads the value in a payload of DUMP, and passes on its parts.
@@ -346,7 +371,7 @@ fn quicklist<R: BufRead>(
                 let element = bounded_string(reader, skipped)?.filter(|_| skipped.is_none());
                 element.into_iter().for_each(|element| give(Part::Element(element.into())));
             }
-            2 => packed(reader, skipped, Form::Listpack, packed_element, give)?,
+            2 => packed(reader, skipped, Form::Listpack(reader.listpack_form), packed_element, give)?,
             _ => return Err(reader.error("a part of a list has an unknown form")),
         }
     }

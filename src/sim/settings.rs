@@ -28,12 +28,13 @@ pub(super) const CLUSTER_NAME: &str = "simulated";
 /// The cluster secret, by which nodes recognize each other.
 pub(super) const SECRET: &[u8] = b"secret";
 
-/// The cluster versions that the older releases support: 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
-const OLDER_RELEASES: [SupportedVersions; 4] = [
+/// The cluster versions that the older releases support: 0.2.0, 0.3.0, 0.4.0, 0.5.0 and 0.6.0.
+const OLDER_RELEASES: [SupportedVersions; 5] = [
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V4 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V5 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V6 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V7 },
+    SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V8 },
 ];
 
 /// How many of 1,000 messages, syncs or recoveries a fault affects if `--faults` selects it but the seed does

@@ -287,4 +287,12 @@ rules! {
         /// A geohash can have the two further bits that Redis sets at the eastern and northern limit.
         GeohashLimits,
     }
+    V9 {
+        /// Scores in scripts and in the reply to ZSCAN have an exponent in the same cases as in Redis 8.
+        Redis8Doubles,
+        /// RESTORE also reads the listpacks of Redis 8.8 and Valkey 9.1, with their shorter trailing lengths.
+        ShortestListpackLengths,
+        /// DUMP writes the pending entries of a group in the order of their ids.
+        SortedPendingEntries,
+    }
 }

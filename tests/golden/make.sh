@@ -57,6 +57,8 @@ etcd auth/user/add '{"name": "patroni", "password": "secret"}'
 etcd auth/user/grant '{"user": "patroni", "role": "readers"}'
 ask once token-2 incr visits
 ask eval "redis.call('set', 'receivers', redis.call('publish', 'news', 'hello'))" 0
+ask zadd times 1798968599044502016 now
+ask eval "redis.call('set', 'score', redis.call('zscore', 'times', 'now'))" 0
 if ask eval "redis.call('flushall') redis.call('get', ('x'):rep(70000))" 0 2>/dev/null; then exit 1; fi
 kill -9 $pids
 wait || true

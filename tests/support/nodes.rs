@@ -479,6 +479,11 @@ impl Nodes {
         info_field(&mut self.client(id), field)
     }
 
+    /// Whether the latest cluster version of this build is active on a node.
+    pub fn has_latest_version(&self, id: u16) -> bool {
+        self.info(id, "cluster_version") == quorate_store::SupportedVersions::default().latest.to_string()
+    }
+
     /// The leader, when the running nodes agree on it.
     pub fn leader(&self) -> u16 {
         let mut leader = 0;

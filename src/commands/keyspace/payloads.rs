@@ -3,7 +3,9 @@
 use quorate_base::limits::RESTORED_BYTES_MAX;
 use quorate_base::portable::counted_size;
 use quorate_base::time::WallClock;
-use quorate_rdb::{Part, Reader, encoding, read_value, read_value_v5, write_value};
+use quorate_rdb::{
+    Part, Reader, encoding, read_value, read_value_v5, read_value_v8, write_value, write_value_v8,
+};
 use quorate_store::stream::{Group, Groups, StreamId};
 use quorate_store::{
     ClusterVersion, Collection, ExpiringHash, Expiry, Hash, Keyspace, List, Map, Object, ObjectRef, Rule,
@@ -55,7 +57,11 @@ fn dump(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         return Err(CommandError::reply_too_long());
     }
     let mut payload = Vec::new();
-    let version = write_value(|give| entry.with_value(|value| visit(store, value, give)), &mut payload);
+    let parts = |give: &mut dyn FnMut(&Part<'_>)| entry.with_value(|value| visit(store, value, give));
+    let version = match store.version().has(Rule::SortedPendingEntries) {
+        true => write_value(parts, &mut payload),
+        false => write_value_v8(parts, &mut payload),
+    };
     let payload = encoding::seal(payload, version);
     if payload.len() > args.reply_bytes_max {
         Err(CommandError::reply_too_long())
@@ -243,7 +249,11 @@ fn decode(store: &Keyspace, payload: &[u8]) -> Result<Object, CommandError> {
         opened.ok_or_else(|| CommandError::new("DUMP payload version or checksum are wrong"))?;
     let mut builder = ObjectBuilder::new(store);
     let mut reader = Reader::new(content).with_room(|bytes| !crate::allowance::exceeds(bytes, usize::MAX));
-    let read_value = if store.version().has(Rule::Redis8Payloads) { read_value } else { read_value_v5 };
+    let read_value = match store.version() {
+        version if version.has(Rule::ShortestListpackLengths) => read_value,
+        version if version.has(Rule::Redis8Payloads) => read_value_v8,
+        _ => read_value_v5,
+    };
     let skipped = reader
         .byte()
         .and_then(|value_type| read_value(&mut reader, value_type, dialect, &mut |part| builder.add(&part)));

@@ -1,7 +1,7 @@
 //! Sorted sets: members with scores.
 
-use quorate_store::{Key, Keyspace, Rule, Score, SortedSet, SortedSetRef, Value};
-use quorate_wire::resp::number::format_f64;
+use quorate_store::{ClusterVersion, Key, Keyspace, Rule, Score, SortedSet, SortedSetRef, Value};
+use quorate_wire::resp::number::{format_double, format_f64};
 
 use super::collections::{
     SCANNED_AT_ONCE_MAX, Scan, check_count, numbered_keys, random_positions, reply, reply_within, to_count,
@@ -560,12 +560,18 @@ fn random_member(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     to_reply(positions.map(element), with_scores)
 }
 
+/// A score as a string that a log entry can read or store.
+pub(crate) fn score_text(score: Score, version: ClusterVersion) -> String {
+    if version.has(Rule::Redis8Doubles) { format_double(score.get()) } else { format_f64(score.get()) }
+}
+
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 fn scan(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some((scan, set)) = Scan::begin::<SortedSet>(store, args, Some("noscores"))? else {
         return Scan::nothing();
     };
-    let score = |score: Score| scan.has_values.then(|| Value::Bytes(format_f64(score.get()).into()));
+    let score =
+        |score: Score| scan.has_values.then(|| Value::Bytes(score_text(score, store.version()).into()));
     if scan.takes_all(set.len(), SCANNED_AT_ONCE_MAX, set.bytes()) {
         return scan.run_all(set.iter().map(|(name, number)| (name.into(), score(number))));
     }

@@ -188,6 +188,22 @@ fn lpos_and_geosearch_stop_at_their_limits() {
 }
 
 #[test]
+fn scores_that_a_log_entry_can_store_have_the_text_of_their_cluster_version() {
+    for (version, large, small) in [
+        (ClusterVersion::V8, "\"1.798968599044502e+18\"", "\"1e-05\""),
+        (ClusterVersion::V9, "\"1798968599044502016\"", "\"0.00001\""),
+    ] {
+        Shell::with_version(version).run_script(&[
+            ("zadd z 1798968599044502016 large 0.00001 small", "2"),
+            ("eval redis.call('set','copy',redis.call('zscore','z','large')) 0", "nil"),
+            ("get copy", large),
+            ("eval return(redis.call('zrange','z',0,0,'withscores')[2]) 0", small),
+            ("zscan z 0 MATCH large", &format!("[\"0\" [\"large\" {large}]]")),
+        ]);
+    }
+}
+
+#[test]
 fn a_position_from_redis_at_the_northern_limit_stays_there() {
     for (version, nearest) in [(ClusterVersion::V7, "south"), (ClusterVersion::V8, "north")] {
         Shell::with_version(version).run_script(&[

@@ -39,7 +39,7 @@ mod transactions;
 use quorate_store::{
     ClientId, ClusterTime, ClusterVersion, Key, RequestId, Restorer, Revision, Store, Token, Value,
 };
-use quorate_wire::resp::number::format_f64;
+use quorate_wire::resp::number::format_double;
 
 use super::*;
 
@@ -150,7 +150,7 @@ fn format_reply(value: &Value) -> String {
         Value::Pairs(values) => {
             format!("({})", values.iter().map(format_reply).collect::<Vec<_>>().join(" "))
         }
-        Value::Double(number) => format_f64(number.get()),
+        Value::Double(number) => format_double(number.get()),
         Value::NilArray => "nil-array".into(),
         Value::Error(text) => format!("-{text}"),
     }

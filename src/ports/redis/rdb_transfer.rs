@@ -17,7 +17,7 @@ use std::fmt;
 use quorate_base::hexadecimal;
 use quorate_base::time::Span;
 use quorate_commands::{CommandError, NodeInfo, SyncOptions, visit};
-use quorate_group::{BackupRequest, ClientBatch, Outcome};
+use quorate_group::{BackupRequest, ClientBatch, Notice, Outcome};
 use quorate_raft::{Index, Position, Term};
 use quorate_rdb::LosslessWriter;
 use quorate_storage::snapshot::SnapshotStream;
@@ -81,9 +81,9 @@ impl RdbTransfer {
         let stand_in = node.modes.stand_in.get();
         let has_expiring_fields = node.keyspace.expiring_hashes.iter().any(|count| *count > 0);
         let (writer, pass) = if options.accepts_end_mark && !has_expiring_fields {
-            (LosslessWriter::without_restarts(), Pass::Sending(0))
+            (LosslessWriter::without_restarts(None), Pass::Sending(0))
         } else {
-            (LosslessWriter::new(stand_in.is_some_and(|it| it.is_valkey)), Pass::Measuring(0))
+            (LosslessWriter::new(stand_in.is_some_and(|it| it.is_valkey), None), Pass::Measuring(0))
         };
         Ok(RdbTransfer {
             request: None,
@@ -107,7 +107,12 @@ impl RdbTransfer {
     }
 
     /// Handles the outcome of the request, and appends the next part of the file to `output`.
-    pub(super) fn handle(mut self: Box<Self>, outcome: &Outcome, output: &mut Vec<u8>) -> Next {
+    pub(super) fn handle(
+        mut self: Box<Self>,
+        outcome: &Outcome,
+        output: &mut Vec<u8>,
+        notices: &mut Vec<Notice>,
+    ) -> Next {
         let value = match outcome {
             Outcome::Done(values) => values.first(),
             Outcome::Failed(error) => return self.fail(error),
@@ -127,7 +132,7 @@ impl RdbTransfer {
             (Some(BackupRequest::Read(last, offset)), Some(Value::Bytes(chunk)), _) if !chunk.is_empty() => {
                 match self.convert(chunk, output) {
                     Some(true) => BackupRequest::Read(last, offset + chunk.len() as u64),
-                    Some(false) => return self.finish(last, output),
+                    Some(false) => return self.finish(last, output, notices),
                     None => return self.fail(DAMAGED),
                 }
             }
@@ -137,7 +142,11 @@ impl RdbTransfer {
     }
 
     /// Ends the file, or begins to send it if it was only measured. `last` names the snapshot.
-    fn finish(mut self: Box<Self>, last: Position, output: &mut Vec<u8>) -> Next {
+    fn finish(mut self: Box<Self>, last: Position, output: &mut Vec<u8>, notices: &mut Vec<Notice>) -> Next {
+        if let (Pass::Sending(_), Some(warning)) = (self.pass, self.writer.warning()) {
+            notices.push(Notice::AmbiguousRdbFile { warning: warning.into() });
+        }
+
         let (must_restart, next) = (self.writer.must_restart(), self.writer.restarted());
         let end = std::mem::replace(&mut self.writer, next).finish();
         self.pass = match self.pass {

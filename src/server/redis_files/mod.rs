@@ -19,4 +19,4 @@ pub use fit::{check_fit, prepare_allocator};
 pub(crate) use saver::RdbSaver;
 pub use saver::Replacement;
 pub(crate) use volume::forget_stop;
-pub use volume::{Stop, Volume, header_field, is_export};
+pub use volume::{ReplacedServer, Stop, Volume, header_field, is_export};

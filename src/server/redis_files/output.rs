@@ -10,6 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use log::warn;
 use quorate_commands::visit;
 use quorate_node::DiskSpace;
 use quorate_rdb::LosslessWriter;
@@ -17,7 +18,7 @@ use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_store::scripts::Scripts;
 use quorate_store::{Database, EntryRef, KeyReader, Keyspace, Store};
 
-use super::volume::Volume;
+use super::volume::{ReplacedServer, Volume};
 use crate::data_directory::space;
 
 /// The file is synced after this many bytes: unwritten pages count as memory, and delay the syncs of the log.
@@ -30,7 +31,7 @@ const MARGIN_BYTES_MAX: u64 = 256 << 20;
 #[derive(Clone)]
 pub(super) struct Target {
     pub(super) volume: Volume,
-    pub(super) is_valkey: bool,
+    pub(super) server: ReplacedServer,
     /// The node must keep the disk space for keys of this size, in bytes.
     pub(super) key_bytes: u64,
 }
@@ -109,7 +110,7 @@ impl Target {
     }
 
     fn write(&self, mut add_all: impl FnMut(&mut Output<'_>) -> io::Result<()>) -> io::Result<&'static str> {
-        let mut writer = LosslessWriter::new(self.is_valkey);
+        let mut writer = LosslessWriter::new(self.server.is_valkey, self.server.listpack_form());
         loop {
             self.volume.remove_unfinished();
             let (directory, free_bytes_min) =
@@ -119,6 +120,7 @@ impl Target {
                 Output { writer, file: LimitedFile { file, directory, free_bytes_min, unsynced_bytes: 0 } };
             add_all(&mut output)?;
             if !output.writer.must_restart() {
+                output.writer.warning().inspect(|warning| warn!("{warning}"));
                 let readers = output.writer.readers();
                 output.file.append(&output.writer.finish())?;
                 // The node may have deleted a snapshot meanwhile, whose space it will need again.

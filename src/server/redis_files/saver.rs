@@ -26,7 +26,7 @@ use quorate_runtime::file_call;
 use quorate_store::Database;
 
 use super::output::{Target, shares_disk};
-use super::volume::{Stop, Volume};
+use super::volume::{ReplacedServer, Stop, Volume};
 use crate::data_directory::{SNAPSHOT_DIRECTORY, space};
 
 /// The time between two steps while a file is being written, and at other times.
@@ -46,12 +46,11 @@ const VALUE_DIVISOR: usize = 4;
 
 /// How a node takes the place of Redis.
 #[derive(Debug)]
-#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Replacement {
     /// The files.
     pub volume: Volume,
-    /// Whether the replaced server is Valkey.
-    pub is_valkey: bool,
+    /// The server for which the files are written.
+    pub server: ReplacedServer,
     /// Whether the node has no peers.
     pub is_alone: bool,
     /// Whether the node stops as soon as it has its data.
@@ -123,7 +122,7 @@ impl RdbSaver {
         modes.stand_in.get_or_init(|| StandIn {
             directory: volume.directory.display().to_string(),
             file_name: volume.name(&volume.dump),
-            is_valkey: setup.is_valkey,
+            is_valkey: setup.server.is_valkey,
             renamed: setup.renamed.clone(),
             save_points: setup.save_points.clone().into(),
             saved_at: now.wall.into(),
@@ -332,7 +331,7 @@ impl RdbSaver {
     }
 
     fn target(&self, key_bytes: u64) -> Target {
-        Target { volume: self.setup.volume.clone(), is_valkey: self.setup.is_valkey, key_bytes }
+        Target { volume: self.setup.volume.clone(), server: self.setup.server.clone(), key_bytes }
     }
 
     fn describe(&self, error: &io::Error) -> String {

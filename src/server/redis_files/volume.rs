@@ -15,7 +15,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use log::warn;
-use quorate_rdb::{FileReader, Record};
+use quorate_rdb::{FileReader, ListpackForm, Record};
 use quorate_storage::node_files::IDENTITY;
 
 use super::output::duplicate;
@@ -88,6 +88,22 @@ pub fn header_field(path: &Path, wanted: &str) -> Option<String> {
         }
     }
     None
+}
+
+/// The server whose place a node has taken, and for which it writes its RDB files.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ReplacedServer {
+    /// Whether it is Valkey, or Redis.
+    pub is_valkey: bool,
+    /// Its version; empty if that is unknown. Release 0.6.0 has not recorded it.
+    pub version: String,
+}
+
+impl ReplacedServer {
+    /// `None` if the version is unknown.
+    pub(crate) fn listpack_form(&self) -> Option<ListpackForm> {
+        ListpackForm::of_server(self.is_valkey, &self.version)
+    }
 }
 
 /// Whether this is an RDB file of quorate.
@@ -181,14 +197,17 @@ impl Volume {
         replace_file(&self.data.join(if is_saved { SAVED } else { UNSAVED }), b"")
     }
 
-    /// Whether the data has come from Valkey; `None` if it has come from no server.
-    pub fn is_from_valkey(&self) -> Option<bool> {
-        fs::read(self.data.join(REPLACED_SERVER)).ok().map(|name| name == b"valkey")
+    /// The server from which the data has come; `None` if it has come from no server.
+    pub fn replaced_server(&self) -> Option<ReplacedServer> {
+        let text = fs::read_to_string(self.data.join(REPLACED_SERVER)).ok()?;
+        let (name, version) = text.split_once(' ').unwrap_or((&text, ""));
+        Some(ReplacedServer { is_valkey: name == "valkey", version: version.to_owned() })
     }
 
-    /// Records the result of [`Volume::is_from_valkey`].
-    pub fn set_from_valkey(&self, is_valkey: bool) -> io::Result<()> {
-        replace_file(&self.data.join(REPLACED_SERVER), if is_valkey { b"valkey" } else { b"redis" })
+    /// Records the result of [`Volume::replaced_server`].
+    pub fn set_replaced_server(&self, server: &ReplacedServer) -> io::Result<()> {
+        let name = if server.is_valkey { "valkey" } else { "redis" };
+        replace_file(&self.data.join(REPLACED_SERVER), format!("{name} {}", server.version).as_bytes())
     }
 
     /// Whether the single append-only file contains no data, and only keeps Redis from starting.

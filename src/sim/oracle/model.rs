@@ -17,7 +17,7 @@ use quorate_commands::{Batch, Invocation, Update};
 use quorate_raft::{Entry, Payload, Term};
 use quorate_store::{Bytes, ClusterVersion, Database, MemoryLimit, Rule, Store, Value};
 use quorate_wire::resp::errors::UndoneTransaction;
-use quorate_wire::resp::number::format_f64;
+use quorate_wire::resp::number::format_double;
 
 use super::blocked::Waiting;
 use super::collections::{
@@ -650,7 +650,7 @@ pub(super) fn lacks_margin(invocation: &Invocation<'_>, reply: &Value) -> bool {
 pub(super) fn as_sent(value: &Value) -> Value {
     match value {
         Value::Error(text) => Value::Error(text.lines().next().unwrap_or_default().into()),
-        Value::Double(score) => Value::Bytes(Bytes::from(format_f64(score.get()).into_bytes())),
+        Value::Double(score) => Value::Bytes(Bytes::from(format_double(score.get()).into_bytes())),
         // Clients do not distinguish both.
         Value::NilArray => Value::Nil,
         Value::Array(values) | Value::Pairs(values) => Value::Array(values.iter().map(as_sent).collect()),

@@ -73,7 +73,7 @@ fn write_digits(mut number: u64, text: &mut IntegerText) -> usize {
 }
 
 /// Formats a floating-point number like `%.17g` in C, which Redis 7.0 uses, but only with as many digits as
-/// are necessary to read the same number again.
+/// are necessary to read the same number again. Log entries use it up to cluster version 8.
 pub fn format_f64(number: f64) -> String {
     if number.is_infinite() {
         return if number > 0.0 { "inf" } else { "-inf" }.into();
@@ -82,6 +82,31 @@ pub fn format_f64(number: f64) -> String {
     let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
     let exponent: i32 = exponent.parse().expect("the exponent is a number");
     if (-4..17).contains(&exponent) { format!("{number}") } else { format!("{digits}e{exponent:+03}") }
+}
+
+/// Formats a floating-point number like Redis from version 7.2 on. Integers up to 2^62 have all their digits,
+/// and other numbers only those that are necessary to read the same number again. Scripts read this text, so
+/// a change needs a new cluster version.
+pub fn format_double(number: f64) -> String {
+    const INTEGER_MAX: f64 = 4_611_686_018_427_387_904.0;
+
+    if number.is_infinite() {
+        return if number > 0.0 { "inf" } else { "-inf" }.into();
+    }
+    if number.fract() == 0.0 && number.abs() <= INTEGER_MAX {
+        #[expect(clippy::cast_possible_truncation, reason = "it is an integer in the range")]
+        return (number as i64).to_string();
+    }
+
+    let scientific = format!("{number:e}");
+    let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");
+    let exponent: i32 = exponent.parse().expect("the exponent is a number");
+    let digits = i32::try_from(mantissa.bytes().filter(u8::is_ascii_digit).count()).expect("at most 17");
+
+    // The number of zeros after the digits. If it is negative, that of the decimal places.
+    let zeros = exponent + 1 - digits;
+    let is_plain = if zeros >= 0 { zeros < 8 } else { zeros > -7 || exponent.abs() < 4 };
+    if is_plain { number.to_string() } else { format!("{mantissa}e{exponent:+}") }
 }
 
 /// Whether a glob pattern matches the whole text.
@@ -193,8 +218,21 @@ mod tests {
         assert_eq!(out, b"18446744073709551615");
     }
 
+    /// The texts are replies of Redis 8.8 and Valkey 9.1 to ZSCORE.
     #[test]
-    fn doubles_are_formatted_like_in_redis() {
+    fn doubles_are_formatted_like_in_redis_8() {
+        let texts = "0 3 -1.5 0.3 inf -inf 1798968599044502016 100000000000000000 -1000000000000000000 \
+                     4611686018427387904 4611686018427389000 9e+18 9223372036854776000 1e+21 \
+                     12345678901234568000000 1.2345678901234568e+24 0.0001 0.000001 1e-7 1.5e-9 1.2345e-5 \
+                     1.2345678912e-4 0.0012345678912 5e-324";
+
+        for text in texts.split(' ') {
+            assert_eq!(format_double(text.parse().unwrap()), text);
+        }
+    }
+
+    #[test]
+    fn doubles_are_formatted_like_in_redis_7() {
         let cases = [
             (0.0, "0"),
             (3.0, "3"),

@@ -6,7 +6,7 @@
 //!
 //! Lines (simple strings and errors) cannot contain line ends. As in Redis, each becomes a space.
 
-use super::number::{format_f64, format_i64, format_u64};
+use super::number::{format_double, format_i64, format_u64};
 
 /// The version of the protocol. A connection begins with RESP2, and `HELLO` can change it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -112,7 +112,7 @@ impl<'a> ReplyWriter<'a> {
 
     /// A floating-point number.
     pub fn double(&mut self, number: f64) {
-        let text = format_f64(number);
+        let text = format_double(number);
         match self.protocol {
             Protocol::Resp2 => self.bulk(text.as_bytes()),
             Protocol::Resp3 => self.line(b',', &[text.as_bytes()]),

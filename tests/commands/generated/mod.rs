@@ -66,3 +66,9 @@ fn version_6_has_the_results_of_build_4b2a43a5() {
 fn version_7_has_the_results_of_build_3a6c1e92() {
     recorded::check(ClusterVersion::V7, include_str!("version-7.txt"));
 }
+
+/// That build is the last one without version 9.
+#[test]
+fn version_8_has_the_results_of_build_d268e725() {
+    recorded::check(ClusterVersion::V8, include_str!("version-8.txt"));
+}

@@ -10,9 +10,10 @@
 //! | `load CODE` | `FUNCTION LOAD REPLACE` with this code after the first line |
 //! | `fcall NAME` | `FCALL NAME 1 key argument` |
 //!
-//! The results in `version-5.txt` are those of build 06f8c339, in `version-6.txt` of 4b2a43a5, and in
-//! `version-7.txt` of 3a6c1e92. The file of a released version never changes.
-//! `UPDATE_STEP_COUNTS=8 cargo test --test commands step_counts` rewrites the results of version 8.
+//! The results in `version-5.txt` are those of build 06f8c339, in `version-6.txt` of 4b2a43a5, in
+//! `version-7.txt` of 3a6c1e92, and in `version-8.txt` of 67f7793c. The file of a released version never
+//! changes.
+//! `UPDATE_STEP_COUNTS=9 cargo test --test commands step_counts` rewrites the results of version 9.
 
 use std::fs;
 use std::path::Path;

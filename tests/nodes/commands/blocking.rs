@@ -123,7 +123,7 @@ fn a_node_that_shuts_down_disconnects_its_blocked_clients() {
 #[test]
 fn wait_returns_the_number_of_nodes_that_have_the_writes() {
     let mut nodes = Nodes::new("wait", 3).with_long_timeouts().started();
-    let is_active = || (1..=3).all(|id| nodes.info(id, "cluster_version") == "8");
+    let is_active = || (1..=3).all(|id| nodes.has_latest_version(id));
     wait_until("the cluster version that WAIT needs is active", is_active);
     let followers = nodes.followers();
     for id in 1..=3 {

@@ -118,10 +118,10 @@ fn large_values_need_the_new_release_on_all_nodes() {
         assert!(set(&mut client, "a", &large).is_error(error), "node {id}");
         nodes.signal(id, "TERM");
         assert_eq!(nodes.wait_for_exit(id).0, Some(0));
-        nodes.set_release(id, 8);
+        nodes.set_release(id, 9);
         nodes.restart(id);
     }
-    wait_until("the new version is active", || (1..=3).all(|id| nodes.info(id, "cluster_version") == "8"));
+    wait_until("the new version is active", || (1..=3).all(|id| nodes.has_latest_version(id)));
     for id in 1..=3 {
         assert_eq!(set(&mut nodes.client(id), "a", &large), Reply::ok());
     }

@@ -479,14 +479,14 @@ fn an_upgrade_waits_instead_of_refusing_what_a_small_disk_holds() {
     let mut client = nodes.client(1);
     (0..260).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
     nodes.kill(1);
-    nodes.set_release(1, 8);
+    nodes.set_release(1, 9);
     nodes.restart(1);
     wait_until("the node warns", || nodes.log(1).contains("the new cluster version waits"));
     let mut client = nodes.client(1);
     assert_eq!(write(&mut client, 260..261), []);
     assert_eq!(nodes.info(1, "cluster_version"), "6");
     (100..261).for_each(|key| assert_eq!(client.run(&["DEL", &key.to_string()]), Reply::Integer(1)));
-    wait_until("the version is active", || nodes.info(1, "cluster_version") == "8");
+    wait_until("the version is active", || nodes.has_latest_version(1));
     drop(nodes);
 }
 

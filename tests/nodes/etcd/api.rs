@@ -255,7 +255,7 @@ fn large_lists_are_answered_in_turn() {
 #[test]
 fn no_user_gets_an_empty_password() {
     let nodes = nodes("etcd-empty-password", 1).started();
-    wait_until("version 8 is active", || nodes.info(1, "cluster_version") == "8");
+    wait_until("the latest version is active", || nodes.has_latest_version(1));
     let mut connection = connect(&nodes, 1);
     connection.done("/v3/auth/user/add", &json!({"name": "app", "password": "x"}));
 
@@ -283,7 +283,7 @@ fn no_user_gets_an_empty_password() {
 #[test]
 fn roles_apply_to_their_users_at_both_ports() {
     let nodes = nodes("etcd-roles", 1).started();
-    wait_until("version 8 is active", || nodes.info(1, "cluster_version") == "8");
+    wait_until("the latest version is active", || nodes.has_latest_version(1));
     let call = |user: &str, path: &str, request: Value| {
         let mut connection = connect(&nodes, 1);
         let (_, login) = connection.call("/v3/auth/authenticate", &json!({"name": user, "password": "x"}));

@@ -115,9 +115,9 @@ fn members_have_long_ids_unless_the_cluster_was_upgraded() {
     let mut old = old.started();
     assert_eq!(id(&old), "2");
     old.kill(1);
-    old.set_release(1, 8);
+    old.set_release(1, 9);
     old.restart(1);
-    wait_until("version 8 is active", || old.info(1, "cluster_version") == "8");
+    wait_until("the latest version is active", || old.has_latest_version(1));
     restart_from_snapshot(&mut old);
     assert_eq!(id(&old), "2");
 }

@@ -198,10 +198,10 @@ fn cache_above_its_capacity(name: &str, version: u16) -> Nodes {
     }
 
     nodes.kill(1);
-    nodes.set_release(1, 8);
+    nodes.set_release(1, 9);
     nodes.start(1, &["--memory-budget", "40m"]);
     nodes.await_ready(1);
-    wait_until("the version is active", || nodes.info(1, "cluster_version") == "8");
+    wait_until("the version is active", || nodes.has_latest_version(1));
     let is_above = || (1..number(&nodes, 1, "used_memory")).contains(&number(&nodes, 1, "memory_capacity"));
     wait_until("the keys exceed the capacity", || is_above() || number(&nodes, 1, "evicted_keys") > 0);
     nodes

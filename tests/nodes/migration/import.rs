@@ -412,7 +412,7 @@ fn redis_8_and_valkey_9_load_an_export_with_fields_that_expire() {
 #[test]
 fn small_hashes_and_sets_keep_their_order_in_an_import_and_an_export() {
     let nodes = Nodes::for_clients("import-order").started();
-    wait_until("the order is kept", || nodes.info(1, "cluster_version") == "8");
+    wait_until("the order is kept", || nodes.has_latest_version(1));
     // Neither ascending nor descending.
     let numbers: Vec<String> = (0..100).map(|number| (number * 37 % 100 - 20).to_string()).collect();
     let read = |mut client: Client| {
@@ -449,7 +449,7 @@ fn small_hashes_and_sets_keep_their_order_in_an_import_and_an_export() {
 #[test]
 fn an_export_keeps_the_messages_of_producers_or_names_their_stream() {
     let nodes = Nodes::for_clients("export-producers").started();
-    wait_until("IDMP is active", || nodes.info(1, "cluster_version") == "8");
+    wait_until("IDMP is active", || nodes.has_latest_version(1));
     let add = ["XADD", "orders", "IDMP", "p", "m", "*", "a", "b"];
     let id = nodes.client(1).run(&add);
     let (code, text) = program(&nodes, &["export", "dump.rdb", "--redis=7.4", "--connect", "unix:c1"]);

@@ -9,7 +9,7 @@ use crate::nodes::{Nodes, wait_until};
 
 fn cluster(name: &str) -> Nodes {
     let nodes = Nodes::new(name, 3).with_long_timeouts().started();
-    wait_until("MIGRATE is active", || (1..=3).all(|id| nodes.info(id, "cluster_version") == "8"));
+    wait_until("MIGRATE is active", || (1..=3).all(|id| nodes.has_latest_version(id)));
     nodes
 }
 

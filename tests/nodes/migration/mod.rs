@@ -13,4 +13,5 @@ mod random_values;
 pub(crate) mod redis_cluster;
 mod redis_files;
 mod redis_names;
+pub(crate) mod stream_forms;
 pub(crate) mod switch;

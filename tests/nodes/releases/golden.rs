@@ -35,7 +35,7 @@ fn a_cluster_written_by_release_0_2_0_opens_with_all_its_data() {
         assert_eq!(client.run(&["ONCE", "token-1", "INCR", "visits"]), Reply::Integer(1));
         assert_eq!(client.run(&["AUTH", "reader", "secret"]), Reply::ok());
         assert!(client.run(&["SET", "greeting", "x"]).is_error("NOPERM"));
-        assert_eq!(nodes.info(id, "cluster_version"), "8");
+        assert!(nodes.has_latest_version(id));
     }
 }
 
@@ -100,6 +100,15 @@ fn a_cluster_with_version_8_replays_its_scripts_with_the_same_results() {
         assert_eq!(client.run(&["GET", "receivers"]), Reply::bulk("1"));
         assert_eq!(client.run(&["GET", "after-snapshot"]), Reply::bulk("yes"));
         assert_eq!(client.run(&["AUTH", "chooser", "changed"]), Reply::ok());
+    }
+}
+
+/// The log has a script that stores a score.
+#[test]
+fn a_cluster_with_version_9_replays_the_text_of_a_score() {
+    let nodes = check_streams("version-9");
+    for id in 1..=3 {
+        assert_eq!(nodes.client(id).run(&["GET", "score"]), Reply::bulk("1798968599044502016"));
     }
 }
 
@@ -211,7 +220,7 @@ fn data_with_scripts_that_end_build_06f8c339_opens_with_all_acknowledged_writes(
         let mut nodes = Nodes::new(name, 1).with(&["--snapshot-bytes", "64k"]);
         unpack(&format!("06f8c339-{name}.tar.gz"), &nodes);
         nodes.restart(1);
-        wait_until("the new version is active", || nodes.info(1, "cluster_version") == "8");
+        wait_until("the new version is active", || nodes.has_latest_version(1));
         let mut client = nodes.client(1);
         wait_until("the node has a snapshot", || {
             assert_eq!(client.run(&["SET", "filler", &"x".repeat(100_000)]), Reply::ok());

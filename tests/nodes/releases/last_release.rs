@@ -14,20 +14,21 @@ use crate::client::Reply;
 use crate::helpers::load::{Load, Outcome};
 use crate::membership::auto_membership::lose_disk;
 use crate::membership::succession::{run, serves_beside};
+use crate::migration::stream_forms::{first_pending_id, payload_of_redis_8_8};
 use crate::nodes::{Nodes, wait_until};
 use crate::shard_set::{ShardSet, id};
 use crate::shards::slots::{sizes, under_load};
 
 /// tests/developer/last_release.py builds it.
 const OLD_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/3a6c1e92/quorate");
-/// Release 0.6.0, which has the cluster version of this build.
-const SAME_VERSION_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/67f7793c/quorate");
+/// Release 0.6.0.
+const PREVIOUS_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/67f7793c/quorate");
 const OLD_VERSION: ClusterVersion = ClusterVersion::V7;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Release {
     Old,
-    SameVersion,
+    Previous,
     New,
 }
 
@@ -35,7 +36,7 @@ impl Release {
     fn program(self) -> PathBuf {
         match self {
             Release::Old => OLD_PROGRAM.into(),
-            Release::SameVersion => SAME_VERSION_PROGRAM.into(),
+            Release::Previous => PREVIOUS_PROGRAM.into(),
             Release::New => crate::nodes::program().into(),
         }
     }
@@ -138,33 +139,69 @@ fn the_last_release_is_upgraded_and_restored_under_load() {
 #[test]
 #[ignore = "slow"] // It needs another build.
 fn release_0_6_0_is_upgraded_and_restored_under_load() {
-    use Release::{New, SameVersion};
-    if !SameVersion.is_built() {
+    use Release::{New, Previous};
+    if !Previous.is_built() {
         return;
     }
-    let mut nodes = Nodes::new("same-version", 3).with_election_timeout(20_000);
+    let mut nodes = Nodes::new("previous-release", 3).with_election_timeout(20_000);
     let mut prng = Prng::new(1);
-    select(&mut nodes, SameVersion);
+    select(&mut nodes, Previous);
     nodes.start_all();
 
-    for (bytes, (id, release)) in [(1, New), (2, New), (3, New), (1, SameVersion)].into_iter().enumerate() {
+    for (bytes, (id, release)) in [(1, New), (2, New), (1, Previous), (3, New)].into_iter().enumerate() {
         assert_eq!(nodes.client(id).run(&["SAVE"]), Reply::ok());
         replace(&mut nodes, id, release, bytes);
         assert_eq!(nodes.client(id).run(&["RAFT.TRANSFER", &id.to_string()]), Reply::ok());
 
         send_all_commands(&nodes, id % 3 + 1, &mut prng);
+        assert_eq!(store_results_of_version_9(&nodes, id), [false; 3]);
         assert_equal_data(&nodes);
     }
+
+    let written = replace(&mut nodes, 1, New, 10);
+    wait_until("the new version is active", || (1..=3).all(|id| nodes.has_latest_version(id)));
+    assert_eq!(store_results_of_version_9(&nodes, 1), [true; 3]);
+    assert_equal_data(&nodes);
+
+    // From now on, the previous release refuses the data, and does not damage it.
+    nodes.kill(2);
+    select(&mut nodes, Previous);
+    let (code, log) = nodes.start_refused(2, &[]);
+    assert!(code == Some(64) && log.contains("needs a later release"), "{code:?}: {log}");
+
+    select(&mut nodes, New);
+    nodes.restart(2);
+    written.assert_kept(&mut nodes.client(2));
+}
+
+/// Stores a result of each rule of cluster version 9. Returns which of them the cluster has followed.
+fn store_results_of_version_9(nodes: &Nodes, id: u16) -> [bool; 3] {
+    let script = "redis.call('del', 'v9:scores', 'v9:jobs', 'v9:restored')
+        redis.call('zadd', 'v9:scores', '1e18', 'a')
+        redis.call('set', 'v9:score', redis.call('zscore', 'v9:scores', 'a'))
+        redis.call('xgroup', 'create', 'v9:jobs', 'g', '0', 'mkstream')
+        for id, consumer in ipairs({'b', 'a'}) do
+            redis.call('xadd', 'v9:jobs', id, 'f', 'v')
+            redis.call('xreadgroup', 'group', 'g', consumer, 'streams', 'v9:jobs', '>')
+        end
+        redis.call('set', 'v9:payload', redis.call('dump', 'v9:jobs'))";
+    let mut client = nodes.client(id);
+    assert_eq!(client.run(&["EVAL", script, "0"]), Reply::Nil);
+
+    let has_digits = client.run(&["GET", "v9:score"]) == Reply::bulk("1000000000000000000");
+    let restored = client.run(&[&b"RESTORE"[..], b"v9:restored", b"0", &payload_of_redis_8_8()]);
+    let Reply::Bulk(payload) = client.run(&["GET", "v9:payload"]) else { panic!("it was stored") };
+    [has_digits, restored == Reply::ok(), first_pending_id(&payload) == 1]
 }
 
 #[test]
 #[ignore = "slow"] // It needs another build.
 fn nodes_of_release_0_6_0_are_stopped_by_a_recovery_but_not_by_a_restore() {
-    if !Release::SameVersion.is_built() {
+    if !Release::Previous.is_built() {
         return;
     }
     let mut nodes = Nodes::new("same-version-restore", 3).with_election_timeout(500);
-    select(&mut nodes, Release::SameVersion);
+    select(&mut nodes, Release::Previous);
     nodes.start_all();
     run(&nodes, "backup --connect unix:c1 copy");
 

@@ -7,7 +7,7 @@ use crate::nodes::{Nodes, wait_until};
 
 /// The latest cluster versions of the two releases.
 const OLD: u16 = 4;
-const NEW: u16 = 8;
+const NEW: u16 = 9;
 
 /// A command that needs the version of the new release.
 const SCRIPT: [&str; 4] = ["EVAL", "return redis.call('incr', KEYS[1])", "1", "runs"];
@@ -52,7 +52,7 @@ fn a_rolling_upgrade_and_the_way_back_do_not_interrupt_clients() {
     nodes.set_release(2, OLD);
     let (code, log) = nodes.start_refused(2, &[]);
     assert_eq!(code, Some(64), "{log}");
-    assert!(log.contains("the cluster has version 8, but this node supports only versions 3 to 4"), "{log}");
+    assert!(log.contains("the cluster has version 9, but this node supports only versions 3 to 4"), "{log}");
     nodes.set_release(2, NEW);
     nodes.restart(2);
     wait_until("also after a restart", || nodes.info(2, "cluster_version") == NEW.to_string());

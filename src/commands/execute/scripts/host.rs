@@ -7,10 +7,11 @@ use quorate_base::limits::COMMAND_BYTES_MAX;
 use quorate_lua as lua;
 use quorate_lua::{Arguments, Error, Host, LimitError, Machine, Name, format_general};
 use quorate_store::{ClusterVersion, Database, Rule, Store, Value};
+use quorate_wire::resp::number::format_double;
 use smallvec::SmallVec;
 
 use super::registry::{Registered, Registry};
-use super::values::{error_table, to_argument, to_script, with_field};
+use super::values::{ReplyForm, error_table, to_script, with_field};
 use super::{hash_of, work};
 use crate::acl::missing::is_missing;
 use crate::allowance::Held;
@@ -345,8 +346,9 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             return Err(Error::Limit(LimitError::Memory));
         }
         let reply = outcome.unwrap_or_else(Value::from);
-        machine.charge(self.work.saturating_add(work::of_reply(self.access.store().version(), &reply)))?;
-        to_script(machine, &reply, self.is_resp3)
+        let version = self.access.store().version();
+        machine.charge(self.work.saturating_add(work::of_reply(version, &reply)))?;
+        to_script(machine, &reply, ReplyForm { is_resp3: self.is_resp3, version })
     }
 
     /// `redis.acl_check_cmd(command, ...)`
@@ -423,7 +425,7 @@ fn words(
             lua::Value::Number(number) if !version.has(Rule::Redis8Scripts) || !number.is_finite() => {
                 Cow::Owned(format_general(number, 17, false).into_bytes())
             }
-            lua::Value::Number(number) => Cow::Owned(to_argument(number).into_bytes()),
+            lua::Value::Number(number) => Cow::Owned(format_double(number).into_bytes()),
             _ => {
                 let text = "Lua redis lib command arguments must be strings or integers";
                 return Err(CommandError::new(text));

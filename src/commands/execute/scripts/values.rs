@@ -1,9 +1,10 @@
-//! Converts replies of commands to values of scripts, and numbers of scripts to arguments.
+//! Converts replies of commands to values of scripts.
 
 use quorate_lua as lua;
 use quorate_lua::{Error, Machine, Name};
-use quorate_store::Value;
-use quorate_wire::resp::number::format_f64;
+use quorate_store::{ClusterVersion, Value};
+
+use crate::keyspace::sorted_sets::score_text;
 
 /// The memory of a string in an array of a script, beside its bytes.
 pub(super) const ELEMENT_BYTES: usize = 64;
@@ -17,21 +18,6 @@ pub(super) fn to_line(text: &[u8]) -> String {
     let line: Vec<u8> =
         text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }).collect();
     String::from_utf8(line).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
-}
-
-/// The shortest text for a finite number, with an exponent in the same cases as in Redis.
-pub(super) fn to_argument(number: f64) -> String {
-    if number.fract() == 0.0 && number.abs() <= (1u64 << 62) as f64 {
-        return quorate_lua::to_integer(number).to_string();
-    }
-    let scientific = format!("{number:e}");
-    let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");
-    let exponent: i32 = exponent.parse().expect("the exponent is a number");
-    let digits = i32::try_from(mantissa.bytes().filter(u8::is_ascii_digit).count()).expect("at most 17");
-    // The number of zeros after the digits. If it is negative, that of the decimal places.
-    let zeros = exponent + 1 - digits;
-    let is_plain = if zeros >= 0 { zeros < 8 } else { zeros > -7 || exponent.abs() < 4 };
-    if is_plain { number.to_string() } else { format!("{mantissa}e{exponent:+}") }
 }
 
 /// A table with one field, such as `{ok='OK'}`.
@@ -48,12 +34,20 @@ pub(super) fn error_table(machine: &mut Machine, text: &str) -> lua::TableId {
     error
 }
 
-/// The value of a reply. `is_resp3`: the script has chosen this version of the protocol with `redis.setresp`.
-pub(super) fn to_script(machine: &mut Machine, reply: &Value, is_resp3: bool) -> Result<lua::Value, Error> {
+/// What decides the form in which a script gets replies.
+#[derive(Clone, Copy)]
+pub(super) struct ReplyForm {
+    /// Whether the script has chosen this version of the protocol with `redis.setresp`.
+    pub(super) is_resp3: bool,
+    pub(super) version: ClusterVersion,
+}
+
+/// The value of a reply.
+pub(super) fn to_script(machine: &mut Machine, reply: &Value, form: ReplyForm) -> Result<lua::Value, Error> {
     let bytes = reply.size();
     machine.check_room(bytes)?;
-    machine.check_free(bytes + converted_bytes(reply, is_resp3))?;
-    Ok(convert(machine, reply, is_resp3))
+    machine.check_free(bytes + converted_bytes(reply, form.is_resp3))?;
+    Ok(convert(machine, reply, form))
 }
 
 /// About the memory that [`convert`] needs, in bytes.
@@ -71,10 +65,10 @@ fn converted_bytes(reply: &Value, is_resp3: bool) -> usize {
     ELEMENT_BYTES + all + more
 }
 
-fn convert(machine: &mut Machine, reply: &Value, is_resp3: bool) -> lua::Value {
+fn convert(machine: &mut Machine, reply: &Value, form: ReplyForm) -> lua::Value {
     match reply {
         Value::Okay => with_field(machine, Name::Ok, Name::Okay.into()),
-        Value::Nil | Value::NilArray if is_resp3 => lua::Value::Nil,
+        Value::Nil | Value::NilArray if form.is_resp3 => lua::Value::Nil,
         Value::Nil | Value::NilArray => lua::Value::Boolean(false),
         #[expect(clippy::cast_precision_loss, reason = "Lua has no integers")]
         Value::Integer(number) => lua::Value::Number(*number as f64),
@@ -90,30 +84,30 @@ fn convert(machine: &mut Machine, reply: &Value, is_resp3: bool) -> lua::Value {
             lua::Value::Table(error)
         }
         Value::Encoded(_) | Value::Shared(_) => unreachable!("no command returns such a reply"),
-        Value::Array(values) => list(machine, values, is_resp3),
-        Value::Map(values) | Value::PairedMap(values) if is_resp3 => {
+        Value::Array(values) => list(machine, values, form),
+        Value::Map(values) | Value::PairedMap(values) if form.is_resp3 => {
             let fields = machine.heap.table(0, values.len() / 2);
             for [name, value] in values.as_chunks::<2>().0 {
-                let [name, value] = [name, value].map(|part| convert(machine, part, is_resp3));
+                let [name, value] = [name, value].map(|part| convert(machine, part, form));
                 machine.heap.set(fields, name, value);
             }
             with_field(machine, Name::Map, lua::Value::Table(fields))
         }
-        Value::Set(values) if is_resp3 => {
+        Value::Set(values) if form.is_resp3 => {
             let members = machine.heap.table(0, values.len());
             for member in values {
-                let member = convert(machine, member, is_resp3);
+                let member = convert(machine, member, form);
                 machine.heap.set(members, member, lua::Value::Boolean(true));
             }
             with_field(machine, Name::Set, lua::Value::Table(members))
         }
-        Value::Pairs(values) if is_resp3 => list(machine, &pairs(values), is_resp3),
-        Value::PairedMap(values) => list(machine, &pairs(values), is_resp3),
-        Value::Map(values) | Value::Set(values) | Value::Pairs(values) => list(machine, values, is_resp3),
-        Value::Double(number) if is_resp3 => {
+        Value::Pairs(values) if form.is_resp3 => list(machine, &pairs(values), form),
+        Value::PairedMap(values) => list(machine, &pairs(values), form),
+        Value::Map(values) | Value::Set(values) | Value::Pairs(values) => list(machine, values, form),
+        Value::Double(number) if form.is_resp3 => {
             with_field(machine, Name::Double, lua::Value::Number(number.get()))
         }
-        Value::Double(number) => machine.heap.string(format_f64(number.get()).as_bytes()),
+        Value::Double(number) => machine.heap.string(score_text(*number, form.version).as_bytes()),
     }
 }
 
@@ -122,7 +116,7 @@ fn pairs(values: &[Value]) -> Vec<Value> {
     values.chunks(2).map(|pair| Value::Array(pair.to_vec())).collect()
 }
 
-fn list(machine: &mut Machine, values: &[Value], is_resp3: bool) -> lua::Value {
-    let values = values.iter().map(|value| convert(machine, value, is_resp3)).collect();
+fn list(machine: &mut Machine, values: &[Value], form: ReplyForm) -> lua::Value {
+    let values = values.iter().map(|value| convert(machine, value, form)).collect();
     machine.heap.list(values)
 }

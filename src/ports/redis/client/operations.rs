@@ -2,7 +2,7 @@
 //! CLIENT PAUSE.
 
 use quorate_base::time::{Instant, Span};
-use quorate_group::{ClientBatch, Outcome};
+use quorate_group::{ClientBatch, Notice, Outcome};
 use quorate_store::Value;
 
 use super::Client;
@@ -36,11 +36,12 @@ impl Client {
         &mut self,
         transfer: Box<RdbTransfer>,
         outcome: &Outcome,
+        notices: &mut Vec<Notice>,
     ) -> Option<Span> {
         self.state.end_attempt();
         self.timing.cancel();
 
-        match transfer.handle(outcome, self.output.buffer.writer()) {
+        match transfer.handle(outcome, self.output.buffer.writer(), notices) {
             Next::Request(transfer, pause) => {
                 self.pipeline.put_next_batch(Box::new(transfer.batch()), None);
                 self.session.operation = Some(Operation::Sync(transfer));

@@ -147,7 +147,7 @@ impl Clients {
 
         match client.session.operation.take() {
             Some(Operation::Sync(transfer)) => {
-                let pause = client.continue_transfer(transfer, &outcome);
+                let pause = client.continue_transfer(transfer, &outcome, &mut self.notices);
                 self.paused.extend(pause.map(|pause| (now.monotonic + pause, connection)));
             }
             Some(Operation::Wait(wait)) => match wait.handle_answer(now.monotonic, outcome) {

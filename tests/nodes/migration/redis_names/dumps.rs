@@ -7,6 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use super::{Client, Reply, Server, Volume, rdb, run, wait_until};
 use crate::disks::full_disk::Mount;
+use crate::helpers::redis::{Redis, Release};
+use crate::migration::stream_forms;
 use crate::nodes::is_root;
 
 /// Sends SHUTDOWN with these options, and returns the exit code.
@@ -41,6 +43,35 @@ pub(super) fn await_file_clock(volume: &Volume, client: &mut Client) {
 fn long_list() -> Vec<u8> {
     let element = [&[0x50, 0][..], &[b'x'; 4096]].concat();
     [&b"REDIS0010\x01\x04list\x46\0"[..], &element.repeat(0x600), &[0xff], &[0; 8]].concat()
+}
+
+#[test]
+fn the_file_has_the_listpacks_of_the_replaced_server() {
+    for release in [Release::Redis7, Release::Redis8, Release::Valkey9] {
+        let volume = Volume::new("redis-listpacks");
+        let Some(redis) = Redis::start_release(release, &volume.0.0, &[]) else { continue };
+        stream_forms::fill(&mut redis.loaded_client());
+        succeed(&mut redis.client(), &["SAVE"]);
+        drop(redis);
+
+        let (server, mut client) = volume.start("");
+        stream_forms::check(&mut client);
+        assert_eq!(stop(&volume, server, ""), Some(0));
+        assert!(!volume.log().contains("can crash"), "{}", volume.log());
+
+        let redis = Redis::start_release(release, &volume.0.0, &[]).expect("it is installed");
+        stream_forms::check(&mut redis.loaded_client());
+    }
+}
+
+#[test]
+fn a_save_for_an_unknown_server_names_the_keys_that_depend_on_it() {
+    let volume = Volume::new("redis-unknown-listpacks");
+    let (_server, mut client) = volume.start("");
+    stream_forms::fill(&mut client);
+
+    succeed(&mut client, &["SAVE"]);
+    assert!(volume.log().contains(stream_forms::NAMED_KEY), "{}", volume.log());
 }
 
 #[test]

@@ -17,7 +17,7 @@ use log::{debug, info, warn};
 use quorate_console::{EXIT_FAILED, Failure, show, start_log_in, to_utf8};
 use quorate_migrate::import_config::{Origin, RedisServer};
 use quorate_server::data_directory::SUBDIRECTORY;
-use quorate_server::redis_files::{ReplacedServer, Replacement};
+use quorate_server::redis_files::{ProcessFiles, ReplacedServer, Replacement};
 use quorate_server::settings::{self, Settings};
 use quorate_server::{ConfigurationFiles, Declared, Draft, Edits};
 
@@ -155,6 +155,16 @@ fn serve(name: &str, mut server: RedisServer, files: Files) -> Result<ExitCode, 
         warn!("{variable} has no effect, as in the official image of Redis; a password needs --requirepass");
     }
     let volume = redis_volume::prepare(&server.files, &settings)?;
+
+    let pid_file = server.process.pid_file.take().filter(|path| write_pid_file(path));
+    let process = ProcessFiles {
+        config_file: files.0.file().map(Path::to_owned),
+        acl_file: server.aclfile.clone(),
+        log_file: server.process.log_file.clone(),
+        pid_file: pid_file.clone(),
+        is_daemon: server.process.is_daemon,
+    };
+
     let by_name = ReplacedServer { is_valkey: name.starts_with("valkey"), version: String::new() };
     let replacement = Replacement {
         server: volume.replaced_server().unwrap_or(by_name),
@@ -166,8 +176,9 @@ fn serve(name: &str, mut server: RedisServer, files: Files) -> Result<ExitCode, 
         saves_at_sigterm: server.saves_at_sigterm,
         saves_at_sigint: server.saves_at_sigint,
         renamed: std::mem::take(&mut server.renamed),
+        process,
     };
-    let pid_file = server.process.pid_file.take().filter(|path| write_pid_file(path));
+
     let served =
         quorate_server::serve_declared(&settings, files.declared(server), Box::new(files), replacement);
     if let Some(Err(error)) = pid_file.map(fs::remove_file) {
@@ -181,7 +192,7 @@ struct Files(Origin);
 
 impl Files {
     fn declared(&self, server: RedisServer) -> Declared {
-        let (has_file, has_aclfile) = (self.0.has_file(), server.aclfile.is_some());
+        let (has_file, has_aclfile) = (self.0.file().is_some(), server.aclfile.is_some());
         Declared { users: server.users, config: server.config, has_file, has_aclfile }
     }
 }

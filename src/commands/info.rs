@@ -1,14 +1,15 @@
 //! INFO: the sections of Redis, as far as they apply to quorate, and one about Raft.
 //!
-//! `redis-cli --stat` and exporters read these fields. A field without a real value is left out, because
-//! these tools distinguish a missing value from a zero.
+//! `redis-cli --stat` and exporters read these fields. Those about machinery that a node lacks have their
+//! [idle values](idle_values). What a node does not measure is left out, because these tools distinguish a
+//! missing value from a zero.
 
 use std::fmt::Write;
 
 use quorate_base::budget::ConsumerUse;
 use quorate_base::hexadecimal;
 use quorate_base::histogram::Histogram;
-use quorate_base::time::Instant;
+use quorate_base::time::{Instant, Span};
 
 use super::context::statistics::UnsuccessfulCalls;
 use super::context::subscriptions::Kind;
@@ -16,8 +17,9 @@ use super::context::{
     Call, ClientTotals, Condition, FileHealth, LeaseStatistics, ListenerRole, Member, NodeHealth, NodeInfo,
     ProcessInfo, ShardCounts,
 };
-use super::sentinel;
+use super::memory_report::{MemoryReport, human};
 use super::spec::Command;
+use super::{idle_values, sentinel, settings};
 
 /// A section of the reply.
 struct Section {
@@ -56,13 +58,13 @@ impl Section {
 
 /// All sections, in the order of the reply.
 const SECTIONS: [Section; 15] = [
-    section("Server", server),
+    section("Server", |node, it| server(node, it) + &program(node)),
     section("Clients", |node, it| clients(node, it.role)),
     section("Memory", |node, it| memory(node, it.process)),
-    section("Persistence", |node, _| persistence(node) + &crate::archive::info(node)),
-    section("Stats", |node, it| stats(node, it.role)),
-    section("Replication", |node, it| replication(node, it.role)).in_sentinel(false),
-    section("CPU", |_, it| cpu(it.process)),
+    section("Persistence", |node, it| persistence(node, it.role) + &crate::archive::info(node)),
+    section("Stats", |node, it| stats(node, it.role) + &traffic(node) + idle_values::STATS),
+    section("Replication", |node, it| replication(node, it.role) + &backlog(node)).in_sentinel(false),
+    section("CPU", |node, it| cpu(node, it.process)),
     // There are no modules.
     section("Modules", |_, _| String::new()),
     section("Commandstats", |node, _| command_stats(node)).on_request(),
@@ -118,6 +120,21 @@ fn server(node: &NodeInfo, Context { process, role, port }: Context) -> String {
     )
 }
 
+/// The part of the section `Server` about the program, and how it was started.
+fn program(node: &NodeInfo) -> String {
+    // Redis has 24 bits for this clock, which counts seconds.
+    let lru_clock = (node.clock.time.0 / 1_000) & 0xFF_FFFF;
+    let hz = settings::internal_value(node, "hz");
+    let mut text =
+        format!("{}hz:{hz}\r\nconfigured_hz:{hz}\r\nlru_clock:{lru_clock}\r\n", idle_values::SERVER);
+
+    for (name, value) in node.statistics.borrow().facts.server.get().iter().flat_map(|it| &it.fields) {
+        // A path must not end its line.
+        let _ = write!(text, "{name}:{}\r\n", value.replace(char::is_control, "?"));
+    }
+    text
+}
+
 /// The remaining lifetime of the node's TLS certificate. Empty without a certificate.
 fn certificate(node: &NodeInfo, process: ProcessInfo) -> String {
     if process.certificate_expires_at == 0 {
@@ -136,32 +153,29 @@ fn clients(node: &NodeInfo, role: ListenerRole) -> String {
         _ => (own, String::new()),
     };
     let ClientTotals { connected, connected_max, blocked, tracking } = totals;
+
+    let traffic = &node.statistics.borrow().traffic;
     format!(
         "connected_clients:{connected}\r\nmaxclients:{connected_max}\r\ntracking_clients:{tracking}\r\n\
-         blocked_clients:{blocked}\r\n{of_node}"
+         blocked_clients:{blocked}\r\npubsub_clients:{}\r\nclient_recent_max_input_buffer:{}\r\n\
+         client_recent_max_output_buffer:{}\r\n{}{of_node}",
+        node.subscriptions.borrow().subscriber_count(),
+        traffic.input.bytes(node.now),
+        traffic.output.bytes(node.now),
+        idle_values::CLIENTS,
     )
 }
 
-/// About the resident memory of a node without keys and clients, in bytes.
-const EMPTY_PROCESS_BYTES: u64 = 16 << 20;
-
-/// `used_memory` is what `maxmemory` limits: the memory of the keys. The other numbers are about the process.
+/// The memory that is in use, and its limits.
 fn memory(node: &NodeInfo, process: ProcessInfo) -> String {
-    let ProcessInfo { resident, peak, system_memory, .. } = process;
     format!(
-        "used_memory:{}\r\nused_memory_human:{}\r\nused_memory_rss:{resident}\r\n\
-         used_memory_peak:{peak}\r\nused_memory_peak_human:{}\r\nmaxmemory:{}\r\nmaxmemory_human:{}\r\n\
-         maxmemory_policy:{}\r\ntotal_system_memory:{system_memory}\r\nmem_fragmentation_ratio:{:.2}\r\n\
+        "{}maxmemory:{}\r\nmaxmemory_human:{}\r\nmaxmemory_policy:{}\r\n\
          number_of_cached_scripts:{}\r\nmemory_capacity:{}\r\ndisk_capacity:{}\r\nmaxmemory_of_node:{}\r\n\
          maxmemory_policy_of_node:{}\r\ncluster_settings:{}\r\n{}",
-        node.keyspace.memory,
-        human(node.keyspace.memory as u64),
-        human(peak),
+        MemoryReport::new(node, process).info(),
         node.keyspace.memory_limit.bytes,
         human(node.keyspace.memory_limit.bytes),
         node.keyspace.memory_limit.policy.name(),
-        // The process needs some memory without any key, so little data must not look like fragmentation.
-        resident as f64 / (node.keyspace.memory as u64 + EMPTY_PROCESS_BYTES).min(resident).max(1) as f64,
         node.keyspace.scripts,
         node.keyspace.capacity,
         node.keyspace.disk_capacity,
@@ -186,14 +200,9 @@ fn budget(node: &NodeInfo) -> String {
     )
 }
 
-/// Bytes as Redis prints them for people: in mebibytes with two decimals.
-fn human(bytes: u64) -> String {
-    format!("{}.{:02}M", bytes >> 20, ((bytes & 0xF_FFFF) * 100) >> 20)
-}
-
 /// The fields about RDB files describe snapshots, and those about the append-only file describe the log.
 /// Only as `redis-server`, a node has an RDB file.
-fn persistence(node: &NodeInfo) -> String {
+fn persistence(node: &NodeInfo, role: ListenerRole) -> String {
     let (changes, is_saving, saved_at, has_failed) = match node.modes.stand_in.get() {
         Some(it) => (it.changes.get(), it.is_saving(), it.saved_at.get(), it.error.borrow().is_some()),
         None => (
@@ -203,17 +212,46 @@ fn persistence(node: &NodeInfo) -> String {
             node.persistence.has_failed_to_save,
         ),
     };
+
+    // Libraries wait while a server loads. A Sentinel has no data, and must tell them where the leader is.
+    let is_loading = node.statistics.borrow().facts.is_loading.get() && role != ListenerRole::Sentinel;
     format!(
-        "loading:0\r\nrdb_changes_since_last_save:{changes}\r\nrdb_bgsave_in_progress:{}\r\n\
+        "loading:{}\r\nrdb_changes_since_last_save:{changes}\r\nrdb_bgsave_in_progress:{}\r\n\
          rdb_last_save_time:{}\r\nrdb_last_bgsave_status:{}\r\naof_enabled:1\r\n\
-         aof_rewrite_in_progress:0\r\naof_last_write_status:{}\r\naof_current_size:{}\r\nlog_is_full:{}\r\n\
-         snapshot_size:{}\r\n",
+         aof_last_write_status:{}\r\naof_current_size:{}\r\nlog_is_full:{}\r\n\
+         snapshot_size:{}\r\n{}{}",
+        u8::from(is_loading),
         u8::from(is_saving),
         saved_at.0 / 1_000,
         if has_failed { "err" } else { "ok" },
         if node.persistence.is_disk_full { "err" } else { "ok" },
         node.persistence.log_bytes,
         u8::from(node.persistence.is_disk_full),
+        node.persistence.snapshot_bytes,
+        saves(node, is_saving),
+        idle_values::PERSISTENCE,
+    )
+}
+
+/// How often and how long files were written. A snapshot shortens the log, so it also counts as a rewrite.
+fn saves(node: &NodeInfo, is_saving: bool) -> String {
+    let facts = &node.statistics.borrow().facts;
+    let snapshots = facts.snapshots.get();
+    let files = if node.modes.stand_in.get().is_some() { facts.rdb_file.get() } else { snapshots };
+
+    let seconds = |span: Option<Span>| span.map_or("-1".to_owned(), |span| (span.0 / 1_000_000).to_string());
+    let running = files.began.filter(|_| is_saving).map(|began| node.now - began);
+
+    format!(
+        "rdb_last_bgsave_time_sec:{}\r\nrdb_current_bgsave_time_sec:{}\r\nrdb_saves:{}\r\n\
+         aof_last_rewrite_time_sec:{}\r\naof_last_bgrewrite_status:{}\r\naof_rewrites:{}\r\n\
+         aof_base_size:{}\r\n",
+        seconds(files.last),
+        seconds(running),
+        files.completed,
+        seconds(snapshots.last),
+        if node.persistence.has_failed_to_save { "err" } else { "ok" },
+        snapshots.completed,
         node.persistence.snapshot_bytes,
     )
 }
@@ -254,6 +292,21 @@ fn stats(node: &NodeInfo, role: ListenerRole) -> String {
     )
 }
 
+/// The part of the section `Stats` about the sockets of clients.
+fn traffic(node: &NodeInfo) -> String {
+    let statistics = node.statistics.borrow();
+    let rates = statistics.per_second(node.now);
+
+    format!(
+        "instantaneous_input_kbps:{:.2}\r\ninstantaneous_output_kbps:{:.2}\r\n\
+         total_reads_processed:{}\r\ntotal_writes_processed:{}\r\n",
+        rates.input_bytes as f64 / 1_024.0,
+        rates.output_bytes as f64 / 1_024.0,
+        statistics.traffic.reads,
+        statistics.traffic.writes,
+    )
+}
+
 /// The leader is the master, and the other nodes are its replicas. The offsets are indexes of log entries.
 fn replication(node: &NodeInfo, role: ListenerRole) -> String {
     let (offset, id, is_single) = (node.status.commit.0, node.cluster_id.0, role == ListenerRole::Single);
@@ -273,18 +326,32 @@ fn replication(node: &NodeInfo, role: ListenerRole) -> String {
     }
     let (host, port) = node.leader().map_or((String::new(), 0), Member::host_and_port);
     let link = if node.leader().is_some() { "up" } else { "down" };
+    let received = node.status.last.index.0;
     format!(
         "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{link}\r\n\
          master_sync_in_progress:0\r\nslave_repl_offset:{offset}\r\nslave_read_only:0\r\n\
+         slave_read_repl_offset:{received}\r\nslave_priority:100\r\nreplica_announced:1\r\n\
          connected_slaves:0\r\nmaster_replid:{id:040x}\r\nmaster_repl_offset:{offset}\r\n"
     )
 }
 
-fn cpu(process: ProcessInfo) -> String {
+/// The part of the section `Replication` about the backlog of Redis, which a node lacks.
+fn backlog(node: &NodeInfo) -> String {
+    let size = settings::internal_value(node, "repl-backlog-size");
+    format!("{}repl_backlog_size:{size}\r\n", idle_values::REPLICATION)
+}
+
+fn cpu(node: &NodeInfo, process: ProcessInfo) -> String {
     // Redis shows seconds with six decimals.
     let seconds = |milliseconds: u64| format!("{}.{:03}000", milliseconds / 1_000, milliseconds % 1_000);
-    let (user, system) = process.cpu;
-    format!("used_cpu_sys:{}\r\nused_cpu_user:{}\r\n", seconds(system), seconds(user))
+    let lines = |suffix: &str, (user, system)| {
+        format!("used_cpu_sys{suffix}:{}\r\nused_cpu_user{suffix}:{}\r\n", seconds(system), seconds(user))
+    };
+
+    let of_thread = node.statistics.borrow().facts.server.get().and_then(|server| (server.thread_cpu)());
+    lines("", process.cpu)
+        + idle_values::CPU
+        + &of_thread.map(|it| lines("_main_thread", it)).unwrap_or_default()
 }
 
 fn command_stats(node: &NodeInfo) -> String {

@@ -55,6 +55,7 @@ mod fullness;
 pub mod generator;
 mod growth;
 mod hot_keys;
+mod idle_values;
 mod info;
 mod introspection;
 mod invocation;
@@ -63,6 +64,7 @@ mod keyspace;
 mod leader_state;
 mod mark;
 mod memory_limit;
+mod memory_report;
 mod migrate;
 mod monitoring;
 pub mod parts;
@@ -110,6 +112,9 @@ pub use context::{
     SharedSubscriptions, SharedTracking, SlowCommand, StandIn, Statistics, SubscriptionCounts,
     SubscriptionKind, Subscriptions, SyncOptions, Tracking, id_in_cluster, node_and_connection, redirect_of,
     share_pool, show_empty_shard,
+};
+pub use context::{
+    SaveTimes, ServerFacts, record_input, record_output, show_group, show_server, update_rdb_saves,
 };
 pub use cross_slot::record_cross_slot;
 pub use error::CommandError;

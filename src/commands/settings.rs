@@ -7,7 +7,7 @@
 //!   effect here. But programs set them when they start, and stop at an error. So each node returns what was
 //!   set, until it restarts.
 //! * [`fixed`]: all others. CONFIG SET accepts only the value that they already have. This is enough for
-//!   programs that always set `save` or `appendonly` to this value.
+//!   programs that always set `save` or `appendonly` to this value. Passwords are not among them.
 
 use std::ops::RangeInclusive;
 
@@ -19,6 +19,7 @@ use quorate_wire::resp::number::{matches_ignoring_case, parse_i64};
 use super::cluster_settings::{self, check_duplicates, failure};
 use super::context::{Call, NodeInfo, OutputLimits, SavePoint, SavedFile};
 use super::error::CommandError;
+use super::idle_values;
 
 /// A setting that only tunes how Redis works inside.
 struct Internal {
@@ -252,8 +253,6 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
         ("appendfsync", "always"),
         ("databases", if node.shard.is_some() { "1" } else { "16" }),
         ("cluster-enabled", if node.shard.is_some() { "yes" } else { "no" }),
-        ("io-threads", "1"),
-        ("daemonize", "no"),
         ("replicaof", ""),
         ("slaveof", ""),
         ("sanitize-dump-payload", "yes"),
@@ -261,7 +260,11 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
         ("replica-read-only", "no"),
         ("slave-read-only", "no"),
     ];
-    let mut settings: Vec<_> = constant.map(|(name, value)| (name, value.to_owned())).to_vec();
+    let constant = constant.iter().chain(idle_values::SETTINGS);
+    let mut settings: Vec<_> = constant.map(|&(name, value)| (name, value.to_owned())).collect();
+    if let Some(server) = node.statistics.borrow().facts.server.get() {
+        settings.extend_from_slice(&server.settings);
+    }
     match node.modes.stand_in.get() {
         Some(stand_in) => settings.extend(stand_in.settings()),
         None => settings.push(("save", String::new())),
@@ -285,6 +288,12 @@ fn fixed(node: &NodeInfo) -> Vec<(&'static str, String)> {
     settings.push(("min-replicas-to-write", replicas.clone()));
     settings.push(("min-slaves-to-write", replicas));
     settings
+}
+
+/// The value of one of [`INTERNALS`].
+pub(super) fn internal_value(node: &NodeInfo, name: &str) -> i64 {
+    let default = || INTERNALS.iter().find(|it| it.name == name).expect("it is in the table").default;
+    node.modes.internals.borrow().get(name).copied().unwrap_or_else(default)
 }
 
 /// All settings with their values.

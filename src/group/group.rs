@@ -417,6 +417,9 @@ impl Group {
             // Backups in progress still read these snapshots, so they must not be deleted.
             pinned.extend(self.backups.pinned(now.monotonic));
         }
+        if let Some(SnapshotRequest::Begin(..)) = next {
+            self.snapshots.times.begin(now.monotonic);
+        }
         storage.snapshots.extend(next);
     }
 

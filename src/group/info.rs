@@ -7,7 +7,7 @@ use quorate_base::budget::MemoryUse;
 use quorate_base::time::Now;
 use quorate_commands::{
     ClientsInfo, ClockInfo, DenialLog, KeyspaceInfo, Link, NodeInfo, PersistenceInfo, SharedModes,
-    SharedStatistics, SharedSubscriptions, SharedTracking, show_empty_shard,
+    SharedStatistics, SharedSubscriptions, SharedTracking, show_empty_shard, show_group,
 };
 use serde::{Deserialize, Serialize};
 
@@ -103,6 +103,13 @@ impl ClusterView<'_> {
         let clients = &self.shared.clients;
         clients.statistics.borrow().set_archive(self.store().archive());
         show_empty_shard(&clients.statistics.borrow(), self.group.is_empty_shard());
+        show_group(
+            &clients.statistics.borrow(),
+            now.monotonic,
+            self.group.is_loading(self.peers),
+            self.group.snapshots.times,
+            self.store(),
+        );
         let clocks = self.wall_clocks(now);
         let others = self.shared.members.iter().map(|member| member.id).filter(|id| *id != self.id());
         let links = others.map(|to| Link {

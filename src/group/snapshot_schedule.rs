@@ -20,6 +20,7 @@ use std::collections::VecDeque;
 use quorate_base::limits::SNAPSHOT_CHUNK_BYTES;
 use quorate_base::time::{Now, Span};
 use quorate_commands::Condition;
+use quorate_commands::SaveTimes;
 use quorate_raft::{Index, LogWrite, Position, Status};
 use quorate_replica::Replica;
 
@@ -95,6 +96,8 @@ pub struct SnapshotSchedule {
     /// Whether a copy of the diverged store is to be written, and whether the present snapshot is that copy.
     needs_copy: bool,
     is_copy: bool,
+    /// For INFO.
+    pub(crate) times: SaveTimes,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -134,6 +137,7 @@ impl SnapshotSchedule {
             state: SnapshotState::Idle,
             needs_copy: false,
             is_copy: false,
+            times: SaveTimes::default(),
         }
     }
 
@@ -350,6 +354,7 @@ impl SnapshotSchedule {
             }
             SnapshotReport::Taken(id, keep_after) => {
                 self.complete(id.last, id.bytes);
+                self.times.complete(now.monotonic);
                 // The writes that have waited continue, even if the next snapshot begins at once.
                 self.set_waiting(Waiting::Nothing, replica);
                 self.disk.set_snapshot(self.memory_at_start.unwrap_or(0), id.bytes);

@@ -485,7 +485,7 @@ fn bind_ipv6_only(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// How many connections wait until they are accepted, as in mio.
-const LISTEN_BACKLOG: i32 = 1024;
+pub const LISTEN_BACKLOG: i32 = 1024;
 
 /// Disables Nagle's algorithm, because the application already combines messages.
 fn configure_tcp(stream: TcpStream) -> io::Result<TcpStream> {

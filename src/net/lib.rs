@@ -14,8 +14,8 @@ mod socket_file;
 mod tls;
 
 pub use address::{
-    ADDRESS_FORMS, Address, Endpoint, Listener, Stream, Url, is_host_name, limit_received, look_up,
-    look_up_all, quote_address,
+    ADDRESS_FORMS, Address, Endpoint, LISTEN_BACKLOG, Listener, Stream, Url, is_host_name, limit_received,
+    look_up, look_up_all, quote_address,
 };
 pub use keepalive::Keepalive;
 pub use reserved_port::ReservedPort;

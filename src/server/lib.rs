@@ -41,6 +41,7 @@ mod log_handle;
 mod log_thread;
 mod process_info;
 pub mod redis_files;
+mod redis_view;
 mod repeated;
 mod report;
 mod serve;

@@ -100,6 +100,11 @@ pub(super) fn read() -> ProcessInfo {
     }
 }
 
+/// The CPU time of the calling thread in user mode and in the kernel, in milliseconds.
+pub(super) fn thread_cpu() -> Option<(u64, u64)> {
+    processor_time(&kernel_file(Path::new("/proc/thread-self/stat")))
+}
+
 /// The lowest limit for the memory of the node on this thread, in bytes.
 fn memory_max(system_memory: u64, groups: &[ControlGroup]) -> Option<u64> {
     let limits = groups.iter().map(|group| group.limit).chain([system_memory, BUDGET.get()]);

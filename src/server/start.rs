@@ -42,6 +42,7 @@ use super::log_handle::LogHandle;
 use super::log_thread::LogThread;
 use super::process_info;
 use super::redis_files::{Replacement, forget_stop};
+use super::redis_view;
 use super::report::Report;
 use super::settings::Settings;
 use super::settings::threads::default_threads;
@@ -219,7 +220,7 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
         versions: setup.versions,
         seed,
     };
-    let node = create_node(node, (findings, damage), &mut files, clock, &options)?;
+    let node = create_node(node, (findings, damage), &mut files, clock, &options, &listeners)?;
     let (snapshots, host_names) = (to_snapshots, HostNames::new(to_lookups));
     EventLoop {
         host,
@@ -271,10 +272,14 @@ fn create_node(
     files: &mut NodeFiles<Directory>,
     clock: Clock,
     options: &Options,
+    listeners: &Listeners,
 ) -> io::Result<Node> {
     static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
     let process = setup.peers.process.number;
+    let facts =
+        redis_view::facts(&options.settings, listeners, options.replacement.as_ref(), setup.is_protected);
     let mut node = Node::new(setup, clock.present());
+    quorate_commands::show_server(&node.ports.redis.state().statistics.borrow(), facts);
     if options.settings.local_reads {
         node.group.enable_local_reads(process);
     }

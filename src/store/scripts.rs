@@ -369,6 +369,28 @@ pub struct KnownScript {
     pub has_written: bool,
 }
 
+/// The memory that is counted for the interpreters of a node, in bytes.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct InterpreterBytes {
+    /// The compiled texts, and the objects that scripts have left.
+    pub scripts: usize,
+    /// The libraries that are ready for calls.
+    pub functions: usize,
+}
+
+/// Measures the interpreters, between two scripts.
+pub fn interpreter_bytes(interpreter: &Interpreter) -> InterpreterBytes {
+    let scripts = interpreter.lock().as_ref().map_or(0, |it| it.bytes + it.machine.heap.bytes());
+    let loaded = interpreter.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+    InterpreterBytes { scripts, functions: loaded.values().map(|library| library.bytes).sum() }
+}
+
+/// The number of functions in all libraries.
+#[inline]
+pub fn function_count(scripts: &Scripts) -> usize {
+    scripts.functions.len()
+}
+
 /// [`Interpreter::transaction`] outside of a transaction.
 const NO_TRANSACTION: u64 = 0;
 

@@ -22,6 +22,11 @@ pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
+/// The name of the calls with which an event loop waits for its sockets.
+pub fn multiplexing_api() -> &'static str {
+    if cfg!(target_os = "linux") { "epoll" } else { "kqueue" }
+}
+
 /// The CPU time that the calling thread has used.
 pub fn thread_cpu_time() -> Option<Duration> {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).ok().map(Duration::from)

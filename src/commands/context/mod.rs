@@ -6,11 +6,12 @@
 //! | `call` | a request, with the state of its connection |
 //! | `listener_role` | whether a listener is a single server, a Sentinel, or a node of a Redis Cluster |
 //! | `node_info`, `health`, `shard_counts` | the state of the node, its store, its cluster and its shard |
+//! | `node_facts` | what else the group and the server tell INFO and CONFIG GET |
 //! | `link_failures` | why other nodes cannot be reached |
 //! | `modes`, `output_limits` | what CLIENT PAUSE, MONITOR and CONFIG SET change on a node |
 //! | `subscriptions`, `tracking` | which clients get messages about channels and changed keys |
 //! | `other_subscriptions` | the subscribers of the other nodes |
-//! | `statistics`, `slow_log`, `denials` | counters; commands that took long, or were denied |
+//! | `statistics`, `traffic`, `slow_log`, `denials` | counters; commands that took long, or were denied |
 
 mod accounts;
 mod call;
@@ -19,6 +20,7 @@ mod health;
 mod link_failures;
 mod listener_role;
 mod modes;
+pub(super) mod node_facts;
 mod node_info;
 mod other_subscriptions;
 mod output_limits;
@@ -29,6 +31,7 @@ mod stand_in;
 pub(super) mod statistics;
 pub(super) mod subscriptions;
 pub(super) mod tracking;
+mod traffic;
 
 pub use accounts::share_pool;
 pub use call::{AuthenticatedUser, Call, ClientState, SyncOptions};
@@ -37,6 +40,7 @@ pub use health::{Condition, NodeHealth};
 pub(crate) use listener_role::VERSION_WITHOUT_ROLE;
 pub use listener_role::{ListenerRole, id_in_cluster, node_and_connection};
 pub use modes::{ClientTotals, Modes, Pause, ReplyMode, SaveFiles, SavedFile, SharedModes};
+pub use node_facts::{SaveTimes, ServerFacts};
 pub(crate) use node_info::host_and_port;
 pub use node_info::{
     ClientsInfo, ClockInfo, KeyspaceInfo, Link, Member, NodeInfo, NodeProcess, PersistenceInfo, ProcessInfo,
@@ -48,7 +52,8 @@ pub use slow_log::SlowCommand;
 pub use stand_in::{SavePoint, StandIn};
 pub use statistics::{
     CommandCounts, FileHealth, KeyCounts, LeaderChange, LeaseStatistics, MemberHealth, RecentLatencies,
-    Rejection, SharedStatistics, Statistics, show_empty_shard,
+    Rejection, SharedStatistics, Statistics, record_input, record_output, show_empty_shard, show_group,
+    show_server, update_rdb_saves,
 };
 pub use subscriptions::{
     Kind as SubscriptionKind, Scope, SharedSubscriptions, SubscriptionCounts, Subscriptions,

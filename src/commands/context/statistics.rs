@@ -12,14 +12,15 @@ use std::rc::Rc;
 use quorate_base::histogram::{FineHistogram, Histogram};
 use quorate_base::time::{Instant, Span, WallClock};
 use quorate_raft::{NodeId, Term};
-use quorate_store::ArchiveState;
-use quorate_store::Databases;
+use quorate_store::{ArchiveState, Databases, Store};
 use quorate_wire::resp::errors::ErrorKind;
 use smallvec::SmallVec;
 
 use super::link_failures::LinkFailures;
+use super::node_facts::{NodeFacts, SaveTimes, ServerFacts};
 use super::refusals::{Refusals, TOO_MANY_CLIENTS};
 use super::slow_log::{LatencyEvents, SlowLog};
+use super::traffic::Traffic;
 use crate::spec::Command;
 
 /// The statistics of a node, shared by the code that updates and reads them.
@@ -93,6 +94,7 @@ pub struct Statistics {
     pub input_bytes: u64,
     /// Bytes sent to clients.
     pub output_bytes: u64,
+    pub(crate) traffic: Traffic,
     rejections: [u64; Rejection::ALL.len()],
     /// Error replies.
     pub total_errors: u64,
@@ -133,11 +135,54 @@ pub struct Statistics {
     archive: Cell<Option<ArchiveState>>,
     /// Whether the cluster is meant to be a shard, but has no data, and so no slots.
     pub(crate) is_empty_shard: Cell<bool>,
+    pub(crate) facts: NodeFacts,
 }
 
 /// Sets whether INFO and CLUSTER show the cluster as a shard that has no data.
 pub fn show_empty_shard(statistics: &Statistics, is_empty_shard: bool) {
     statistics.is_empty_shard.set(is_empty_shard);
+}
+
+/// Sets the facts of the process, once.
+pub fn show_server(statistics: &Statistics, facts: ServerFacts) {
+    statistics.facts.server.get_or_init(|| facts);
+}
+
+/// Updates the facts of the group. Called before clients can ask for them.
+#[inline]
+pub fn show_group(
+    statistics: &Statistics,
+    now: Instant,
+    is_loading: bool,
+    snapshots: SaveTimes,
+    store: &Store,
+) {
+    statistics.facts.is_loading.set(is_loading);
+    statistics.facts.snapshots.set(snapshots);
+    statistics.facts.count_scripts(now, store);
+}
+
+/// Updates the saves of the RDB file.
+pub fn update_rdb_saves(statistics: &Statistics, update: impl FnOnce(&mut SaveTimes)) {
+    let mut times = statistics.facts.rdb_file.get();
+    update(&mut times);
+    statistics.facts.rdb_file.set(times);
+}
+
+/// Counts the bytes of a read from a client, after which it has `buffered` bytes of input.
+#[inline]
+pub fn record_input(statistics: &mut Statistics, bytes: usize, buffered: usize) {
+    statistics.input_bytes += bytes as u64;
+    statistics.traffic.reads += 1;
+    statistics.traffic.input.record(statistics.refusals.now, buffered);
+}
+
+/// Counts the bytes of a write to a client, before which it had `buffered` bytes of output.
+#[inline]
+pub fn record_output(statistics: &mut Statistics, bytes: usize, buffered: usize) {
+    statistics.output_bytes += bytes as u64;
+    statistics.traffic.writes += 1;
+    statistics.traffic.output.record(statistics.refusals.now, buffered);
 }
 
 /// Like the fields of [`Statistics`] with the same names, but finer, and for a few seconds.
@@ -296,23 +341,41 @@ impl CommandCounts {
     }
 }
 
-/// The measured number of commands per second.
+/// The counters whose rates are measured, or these rates per second.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Throughput {
+    pub(crate) commands: u64,
+    pub(crate) input_bytes: u64,
+    pub(crate) output_bytes: u64,
+}
+
+/// The measured numbers of commands and bytes per second.
 #[derive(Debug, Default)]
 struct Rate {
     /// When the last measurement ended, and the next one began.
     since: Instant,
-    /// The number of commands before `since`.
-    before: u64,
+    /// The counters at `since`.
+    before: Throughput,
     /// The result of the last measurement.
-    per_second: u64,
+    per_second: Throughput,
 }
 
 impl Rate {
-    /// Ends a measurement and begins the next one. `commands` is the total number of commands so far.
-    fn update(&mut self, now: Instant, commands: u64) {
+    /// Ends a measurement and begins the next one.
+    fn update(&mut self, now: Instant, totals: Throughput) {
+        *self = Rate { since: now, before: totals, per_second: self.measure(now, totals) };
+    }
+
+    /// The rates since the last measurement ended.
+    fn measure(&self, now: Instant, totals: Throughput) -> Throughput {
         let elapsed = (now - self.since).0.max(1);
-        let per_second = (commands - self.before) * 1_000_000 / elapsed;
-        *self = Rate { since: now, before: commands, per_second };
+        let rate = |total: u64, before: u64| total.saturating_sub(before).saturating_mul(1_000_000) / elapsed;
+
+        Throughput {
+            commands: rate(totals.commands, self.before.commands),
+            input_bytes: rate(totals.input_bytes, self.before.input_bytes),
+            output_bytes: rate(totals.output_bytes, self.before.output_bytes),
+        }
     }
 }
 
@@ -379,7 +442,7 @@ impl Statistics {
         }
         commands.0.clear();
         if now - self.rate.since >= RATE_INTERVAL {
-            self.rate.update(now, self.total_commands);
+            self.rate.update(now, self.totals());
         }
     }
 
@@ -417,12 +480,21 @@ impl Statistics {
     /// The number of commands per second since the last measurement ended. If this was less than a second
     /// ago, returns the result of that measurement.
     pub fn commands_per_second(&self, now: Instant) -> u64 {
-        let Rate { since, before, per_second } = self.rate;
-        let elapsed = now - since;
-        if elapsed < RATE_INTERVAL {
-            return per_second;
+        self.per_second(now).commands
+    }
+
+    /// Like [`Statistics::commands_per_second`], also for the bytes.
+    pub(crate) fn per_second(&self, now: Instant) -> Throughput {
+        let is_too_early = now - self.rate.since < RATE_INTERVAL;
+        if is_too_early { self.rate.per_second } else { self.rate.measure(now, self.totals()) }
+    }
+
+    fn totals(&self) -> Throughput {
+        Throughput {
+            commands: self.total_commands,
+            input_bytes: self.input_bytes,
+            output_bytes: self.output_bytes,
         }
-        (self.total_commands - before) * 1_000_000 / elapsed.0
     }
 
     /// The commands that were executed at least once, with their latencies.
@@ -468,6 +540,7 @@ impl Statistics {
         (self.leader_changes, self.last_leader_changes) = (old.leader_changes, old.last_leader_changes);
         (self.slow_log, self.latency_events) = (old.slow_log, old.latency_events);
         self.archive = old.archive;
+        self.facts = old.facts;
         (self.link_failures, self.members) = (old.link_failures, old.members);
         let before = old.key_counts_before;
         self.key_counts_before = KeyCounts {

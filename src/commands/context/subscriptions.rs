@@ -206,6 +206,11 @@ impl Subscriptions {
         self.names.keys().copied().collect()
     }
 
+    /// The number of these clients.
+    pub(crate) fn subscriber_count(&self) -> usize {
+        self.names.len()
+    }
+
     /// All channels or patterns with the number of their subscribers.
     pub(crate) fn all(&self, kind: Kind) -> impl ExactSizeIterator<Item = (&[u8], usize)> {
         self.clients[kind as usize].iter().map(|(name, clients)| (&**name, clients.len()))

@@ -9,6 +9,7 @@ use quorate_wire::resp::number::parse_i64;
 use crate::arguments::{Arguments, to_integer, to_option};
 use crate::context::Call;
 use crate::error::CommandError;
+use crate::memory_report::memory_stats;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
 use crate::subcommands::{container, help};
 use crate::tips;
@@ -194,25 +195,6 @@ fn memory_usage(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     }
     let key = args.key(0)?;
     Ok(store.inspect(&key).map_or(Value::Nil, |entry| Value::count(entry.memory(&key, store.version()))))
-}
-
-/// `MEMORY STATS`: the fields of Redis for which there is a real value
-fn memory_stats(call: &mut Call<'_, '_>) {
-    let (node, process) = (call.node, (call.node.process.info)());
-    let keys = node.keys() as u64;
-    let fields = [
-        ("peak.allocated", process.peak),
-        ("total.allocated", node.keyspace.memory as u64),
-        ("keys.count", keys),
-        ("keys.bytes-per-key", node.keyspace.memory as u64 / keys.max(1)),
-        ("dataset.bytes", node.keyspace.memory as u64),
-        ("allocator.resident", process.resident),
-    ];
-    call.reply.map(fields.len());
-    for (name, number) in fields {
-        call.reply.bulk(name.as_bytes());
-        call.reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
-    }
 }
 
 fn memory_doctor(call: &mut Call<'_, '_>) {

@@ -49,6 +49,14 @@ impl Group {
         }
     }
 
+    /// Whether this node has yet to become ready for the first time. Client libraries wait that long, so a
+    /// node that will not serve them does not count.
+    pub(crate) fn is_loading(&self, peers: &Peers) -> bool {
+        let is_early = self.standing.is_in(Phase::Starting) || self.standing.is_in(Phase::AwaitingPassword);
+        // A node that waits for the entry that adds it is no member yet, but will serve.
+        is_early && matches!(self.obstacle(Duty::Serve, peers), None | Some(Obstacle::UnknownDirectory))
+    }
+
     pub(crate) fn lacks_old_entries(&self, peers: &Peers) -> bool {
         let applied = self.replica.applied_position();
         applied < self.log_repair.former_end || peers.identities.is_newer_than(applied.index)

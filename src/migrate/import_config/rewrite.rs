@@ -39,9 +39,9 @@ impl Origin {
         Ok(Origin { lines, directory: directory.to_owned(), file })
     }
 
-    /// Whether there is a configuration file.
-    pub fn has_file(&self) -> bool {
-        self.file.is_some()
+    /// The configuration file, if there is one.
+    pub fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
     }
 
     /// What a start would read now, if the drafts replaced their files.

@@ -32,6 +32,7 @@ use quorate_raft::Index;
 use quorate_wire::resp::Bounds;
 
 use self::input::Input;
+use self::listing::Totals;
 use self::memory::Room;
 pub(crate) use self::next_step::NextStep;
 use self::output::Output;
@@ -62,6 +63,7 @@ pub(super) struct Client {
     pub(super) output: Output,
     pub(super) room: Room,
     pub(super) timing: Timing,
+    pub(super) totals: Totals,
     /// Where the log would end if only this client had written since it was last known to be connected.
     own_log_end: Option<Index>,
     /// Whether the connection is in the queue of those with work; see [`Clients`](super::clients::Clients).
@@ -97,6 +99,7 @@ impl Client {
             output: Output::default(),
             room: Room::new(now),
             timing: Timing::new(now),
+            totals: Totals::default(),
             own_log_end: None,
             is_queued: false,
             accounted: Usage::default(),

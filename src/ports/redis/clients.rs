@@ -17,7 +17,7 @@ use quorate_base::limits::UNREAD_BYTES_MAX;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{
     AuthenticatedUser, Modes, Rejection, SharedModes, SharedStatistics, SharedSubscriptions, SharedTracking,
-    Tracking,
+    Tracking, record_input, record_output,
 };
 use quorate_group::{
     Action, ConnectionAccount, ConnectionId, DISCARD_TIMEOUT, End, Notice, Read, Received, RequestNumber,
@@ -215,7 +215,8 @@ impl Clients {
             return self.target(connection).into_iter().for_each(|target| target.receive(bytes, received));
         };
         client.receive(bytes, received);
-        self.statistics.borrow_mut().input_bytes += bytes.len() as u64;
+        client.totals.input_bytes += bytes.len() as u64;
+        record_input(&mut self.statistics.borrow_mut(), bytes.len(), client.input.buffer.unparsed().len());
     }
 
     /// A connection has ended. Returns its request in progress, if there is one.
@@ -414,13 +415,14 @@ impl Clients {
         let Some(client) = self.connections.get_mut(&connection) else {
             return self.mark_target_sent(connection, count);
         };
+        record_output(&mut self.statistics.borrow_mut(), count, client.output.bytes());
+        client.totals.output_bytes += count as u64;
         client.output.mark_sent(count);
         if count > 0 {
             client.stall.since = None;
         }
         let is_updated_later = client.is_queued;
 
-        self.statistics.borrow_mut().output_bytes += count as u64;
         self.check_soft_limit(connection);
         if !is_updated_later {
             self.update(connection, actions);

@@ -17,6 +17,6 @@ mod volume;
 
 pub use fit::{check_fit, prepare_allocator};
 pub(crate) use saver::RdbSaver;
-pub use saver::Replacement;
+pub use saver::{ProcessFiles, Replacement};
 pub(crate) use volume::forget_stop;
 pub use volume::{ReplacedServer, Stop, Volume, header_field, is_export};

@@ -13,13 +13,14 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use log::{info, warn};
 use quorate_base::time::{Instant, Now, Span};
-use quorate_commands::{Condition, SavePoint, SharedModes, StandIn};
+use quorate_commands::{Condition, SavePoint, SharedModes, SharedStatistics, StandIn, update_rdb_saves};
 use quorate_node::{DiskSpace, Node};
 use quorate_raft::Index;
 use quorate_runtime::file_call;
@@ -65,12 +66,30 @@ pub struct Replacement {
     pub saves_at_sigint: Option<bool>,
     /// See [`StandIn::renamed`].
     pub renamed: Vec<[Vec<u8>; 2]>,
+    /// For CONFIG GET and INFO.
+    pub process: ProcessFiles,
+}
+
+/// How the process of `redis-server` runs, and its files beside those with data.
+#[derive(Debug)]
+pub struct ProcessFiles {
+    /// The configuration file on the command line.
+    pub config_file: Option<PathBuf>,
+    /// `aclfile`
+    pub acl_file: Option<PathBuf>,
+    /// `logfile`
+    pub log_file: Option<PathBuf>,
+    /// `pidfile`, if it was written.
+    pub pid_file: Option<PathBuf>,
+    /// `daemonize`
+    pub is_daemon: bool,
 }
 
 /// The part of the event loop that writes the file.
 pub(crate) struct RdbSaver {
     setup: Replacement,
     modes: SharedModes,
+    statistics: SharedStatistics,
     save: Option<Save>,
     /// Set when a node with peers is told to save and stop.
     stop_delay: Option<StopDelay>,
@@ -133,6 +152,7 @@ impl RdbSaver {
         Ok(RdbSaver {
             setup,
             modes,
+            statistics: node.ports.redis.state().statistics,
             save: None,
             stop_delay: None,
             next_step: now.monotonic,
@@ -247,6 +267,7 @@ impl RdbSaver {
                 stage: SaveStage::CatchUp,
             });
             self.checked_key_bytes = key_bytes(node);
+            update_rdb_saves(&self.statistics.borrow(), |times| times.begin(now.monotonic));
         }
     }
 
@@ -289,6 +310,7 @@ impl RdbSaver {
         self.ended_at = now.monotonic;
         let shared = self.shared();
         if result.is_ok() {
+            update_rdb_saves(&self.statistics.borrow(), |times| times.complete(now.monotonic));
             shared.saved_at.set(now.wall);
             shared.changes.update(|all| all - changes);
         }

@@ -119,7 +119,7 @@ impl Volume {
     }
 
     /// The name of a file in the directory of Redis.
-    pub(super) fn name(&self, path: &Path) -> String {
+    pub(crate) fn name(&self, path: &Path) -> String {
         path.strip_prefix(&self.directory).unwrap_or(path).display().to_string()
     }
 

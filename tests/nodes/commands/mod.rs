@@ -6,6 +6,8 @@ mod claims;
 mod closed_workers;
 mod databases;
 mod expiry;
+mod field_names;
+mod field_values;
 mod large_commands;
 mod large_replies;
 mod large_values;

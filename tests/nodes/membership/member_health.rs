@@ -82,6 +82,7 @@ fn a_superseded_node_is_reported() {
     nodes.start(1, &[]);
     let status = await_status(&nodes, "unix:c1", 1, "unix:c1 is superseded");
     assert_eq!(status["nodes"][0]["role"], "superseded");
+    assert_eq!(nodes.info(1, "loading"), "0", "libraries must not wait for it");
     await_monitoring(&nodes, "quorate_superseded 1", r#""is_superseded":true"#);
 }
 

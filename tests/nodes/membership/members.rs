@@ -304,6 +304,7 @@ fn a_node_that_was_removed_while_it_was_down_learns_it() {
     nodes.start(removed, &[]);
     nodes.await_log(removed, "this node was removed from its cluster");
     assert_eq!(nodes.info(removed, "state"), "removed");
+    assert_eq!(nodes.info(removed, "loading"), "0", "libraries must not wait for it");
     let error = "CLUSTERDOWN nothing was done: this node was removed from its cluster";
     assert!(nodes.client(removed).run_once(&["GET", "before"]).is_error(error));
     assert_eq!(nodes.client(removed).run_once(&["SENTINEL", "MASTERS"]), Reply::Array(Vec::new()));

@@ -5,6 +5,15 @@ use quorate_commands::ClientState;
 
 use super::Client;
 
+/// What a connection has done since it was opened.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Totals {
+    pub(crate) input_bytes: u64,
+    pub(crate) output_bytes: u64,
+    /// The commands that were handled.
+    pub(crate) commands: u64,
+}
+
 impl Client {
     /// The line of this client, with the fields of Redis in their order. `fd` is its number, and the fields
     /// about buffers that do not exist here are 0. `redirect` is that of CLIENT TRACKING.
@@ -22,13 +31,14 @@ impl Client {
         let queued = queued.map_or("-1".into(), |count| count.to_string());
         let redirect = redirect.map_or("-1".into(), |id| id.unwrap_or(0).to_string());
         let events = if self.output.is_ready() { "rw" } else { "r" };
+        let Totals { input_bytes, output_bytes, commands } = self.totals;
 
         format!(
             "id={id} addr={address} laddr={local_address} fd={number} name={name} age={} idle={} flags={} \
              db={database} sub={channels} psub={patterns} ssub={shards} multi={queued} watch={watched} \
              qbuf={} qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem={} tot-mem={} \
              events={events} cmd={} user={user} redir={redirect} resp={protocol} lib-name={library} \
-             lib-ver={version}\n",
+             lib-ver={version} tot-net-in={input_bytes} tot-net-out={output_bytes} tot-cmds={commands}\n",
             seconds(self.timing.connected_at),
             seconds(self.timing.last_active),
             self.flags(),

@@ -72,6 +72,7 @@ impl Client {
     /// were slow, also adds them to the slow log.
     pub(crate) fn record(&mut self, now: Now, bounds: &Bounds, statistics: &mut Statistics) {
         self.timing.last_active = now.monotonic;
+        self.totals.commands += self.session.counts.total();
         let Some(TimedBatch { began, is_write }) = self.timing.batch.take() else {
             return statistics.record(now.monotonic, &mut self.session.counts, Span(0));
         };

@@ -416,7 +416,7 @@ fn connections_are_listed_and_closed() {
     ask(&mut clients, "RESET");
     let list = ask(&mut clients, "CLIENT LIST");
     assert!(list.contains("\nid=3 addr=10.0.0.3:1 laddr=10.0.0.1:7 fd=3 name= "), "{list}");
-    assert!(list.contains(" lib-name=redis-py lib-ver=5.0.1\n"), "{list}");
+    assert!(list.contains(" lib-name=redis-py lib-ver=5.0.1 tot-net-in="), "{list}");
     assert_eq!(ask(&mut clients, "CLIENT KILL ID 1 SKIPME no"), ":1\r\n");
     assert!(clients.get_mut(CLIENT).is_none(), "it is closed after the reply");
 }

@@ -3,6 +3,8 @@
 use std::fs;
 use std::net::{TcpListener, TcpStream};
 
+use quorate_test_support::nodes::info_field;
+
 use super::{Reply, Volume, run};
 
 #[test]
@@ -19,6 +21,36 @@ fn a_renamed_command_has_only_its_new_name() {
     assert_eq!(run(&mut client, "EXEC"), Reply::Array(vec![Reply::ok()]));
     assert_eq!(volume.cli("dbsize").1, "0\n");
     assert!(!volume.log().contains("hidden"));
+}
+
+#[test]
+fn config_get_and_info_have_the_values_of_the_configuration_without_passwords() {
+    let volume = Volume::new("redis-values");
+    volume.write("redis.conf", "requirepass sesame\nloglevel warning\npidfile pid\nappendfilename a.aof\n");
+    let options = "redis.conf --port 0 --unixsocket s --shutdown-on-sigint nosave QUORATE_IO_THREADS=2";
+    let mut server = volume.spawn("redis-server", options, "");
+    let mut client = volume.connect(&mut server);
+    super::wait_until("it accepts the password", || run(&mut client, "AUTH sesame") == Reply::ok());
+
+    let path = |name| volume.path(name).display().to_string();
+    for (name, value) in [
+        ("loglevel", "warning"),
+        ("pidfile", &path("pid")),
+        ("appendfilename", "a.aof"),
+        ("appenddirname", "appendonlydir"),
+        ("shutdown-on-sigint", "nosave"),
+        ("io-threads", "3"),
+    ] {
+        let pair = Reply::Array(vec![Reply::bulk(name), Reply::bulk(value)]);
+        assert_eq!(client.run(&["CONFIG", "GET", name]), pair);
+    }
+    assert!(!format!("{:?}", run(&mut client, "CONFIG GET *")).contains("sesame"));
+    assert_eq!(info_field(&mut client, "config_file"), path("redis.conf"));
+
+    assert_eq!(info_field(&mut client, "rdb_last_bgsave_time_sec"), "-1");
+    assert_eq!(run(&mut client, "SAVE"), Reply::ok());
+    assert_eq!(info_field(&mut client, "rdb_saves"), "1");
+    assert_ne!(info_field(&mut client, "rdb_last_bgsave_time_sec"), "-1");
 }
 
 #[test]

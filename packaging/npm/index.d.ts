@@ -22,7 +22,7 @@ export interface ClusterOptions {
 /** A cluster ends with `stop`, the block of an `await using`, or this process. */
 export interface Cluster extends AsyncDisposable {
   readonly nodes: readonly ClusterNode[];
-  /** The URL of the first node. */
+  /** The URL of the first node. It begins as a follower, unless it is alone. */
   readonly url: string;
   /** With `tls`, the certificate that clients must trust. */
   readonly caFile: string | null;

@@ -23,7 +23,7 @@ use signal_hook::iterator::Signals;
 
 use super::layout::{Layout, NodeLayout};
 use super::process::{NodeProcess, stop_all};
-use super::{CHECK_INTERVAL, Demo, JOIN_TIMEOUT, LEADER_TIMEOUT, START_TIMEOUT};
+use super::{CHECK_INTERVAL, Demo, JOIN_TIMEOUT, LEADER_TIMEOUT, START_TIMEOUT, first_leader};
 use crate::shard;
 
 /// Interval between queries while a test waits for the nodes.
@@ -37,9 +37,12 @@ const LINE_BYTES_MAX: u64 = 256;
 pub(super) fn run(layout: &Layout, signals: Signals) -> Result<ExitCode, Failure> {
     let parent = parent_id();
     let mut control = Control { demo: Demo::start(layout, Clock::start(), true)?, layout, signals, parent };
-    for first in (0..layout.nodes.len()).step_by(layout.shard_size) {
-        control.await_nodes(first..first + layout.shard_size)?;
-    }
+
+    control.await_all_nodes()?;
+    first_leader::move_leadership(&control.demo, layout);
+    // After a transfer, all nodes must follow the new leader.
+    control.await_all_nodes()?;
+
     if layout.has_shards() {
         shard::connect_all(layout.shard_addresses(), &control.demo.access, JOIN_TIMEOUT)?;
     }
@@ -107,6 +110,13 @@ impl Control<'_> {
             }
         }
         Ok(json!({}))
+    }
+
+    /// Waits until the nodes of all shards serve clients.
+    fn await_all_nodes(&mut self) -> Result<(), Failure> {
+        let size = self.layout.shard_size;
+        let mut firsts = (0..self.layout.nodes.len()).step_by(size);
+        firsts.try_for_each(|first| self.await_nodes(first..first + size))
     }
 
     /// Waits until these nodes of one shard serve clients. Without a majority, waits only until they listen.

@@ -47,7 +47,7 @@ pub(super) fn guide(layout: &Layout, nodes: &[NodeProcess]) -> String {
          {program} status --watch{quorate_tls} --connect {}\n\n  \
          Python  redis.{python}port={port}{python_tls})\n  \
          Rust    redis::{rust}\"{scheme}://127.0.0.1:{port}/\"{rust_end}\n\n\
-         {}{}{}To see a failover, kill a node (kill -9 PID) while you write through another one.\n\
+         {}{}{}To see a failover, kill the leader (kill -9 PID) while you write through another node.\n\
          Ctrl-C stops the nodes; the next start uses the same data.\n\n",
         nodes.len(),
         layout.directory.display(),

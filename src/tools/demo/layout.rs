@@ -26,6 +26,9 @@ const NODES_DEFAULT: u16 = 3;
 /// The file with the number of shards. A demo without it has one.
 const SHARDS_FILE: &str = "shards";
 
+/// The option for the time before the first election of a new cluster.
+const FIRST_ELECTION_DELAY: &str = "--first-election-delay";
+
 /// The options of a node that uses TLS.
 const TLS_OPTIONS: [[&str; 2]; 4] = [
     ["--tls-cert", certificates::CERTIFICATE],
@@ -41,6 +44,8 @@ pub(super) struct Layout {
     pub(super) nodes: Vec<NodeLayout>,
     /// The number of nodes of each shard.
     pub(super) shard_size: usize,
+    /// Whether the first node of a shard should begin as a follower; see `first_leader`.
+    pub(super) avoids_first_leader: bool,
     /// The certificate of the authority, if the demo uses TLS.
     pub(super) ca: Option<PathBuf>,
     /// Prevents a second demo in the same directory.
@@ -103,6 +108,7 @@ impl Layout {
         Ok(Layout {
             nodes: (1..).zip(&ports).map(node).collect(),
             shard_size: size.into(),
+            avoids_first_leader: avoids_first_leader(options, size),
             ca: options.has_tls.then(|| directory.join(certificates::CA)),
             directory,
             program,
@@ -142,6 +148,25 @@ impl NodeLayout {
     }
 }
 
+/// With `--program`, the nodes may be of an older release, which lacks the setting for an early election.
+fn avoids_first_leader(options: &DemoOptions, shard_size: u16) -> bool {
+    shard_size > 1 && options.program.is_none()
+}
+
+/// The node that starts the first election of a new shard at once. There is at most one, because several
+/// early candidates would split the votes. `first` is the lowest id in the shard.
+fn early_candidate(options: &DemoOptions, first: u16, shard_size: u16) -> Option<u16> {
+    // A node refuses a setting that is given twice.
+    if options.serve_options.iter().any(|word| word.starts_with(FIRST_ELECTION_DELAY)) {
+        return None;
+    }
+
+    if avoids_first_leader(options, shard_size) {
+        return Some(first + 1);
+    }
+    options.is_controlled.then_some(first)
+}
+
 /// The command line of a node. `ports` are those of all nodes.
 fn serve_arguments(options: &DemoOptions, id: u16, shard_size: u16, ports: &[NodePorts]) -> Vec<String> {
     let scheme = if options.has_tls { "tls" } else { "tcp" };
@@ -153,6 +178,7 @@ fn serve_arguments(options: &DemoOptions, id: u16, shard_size: u16, ports: &[Nod
     };
     let (own, first) = (ports[usize::from(id - 1)], id - (id - 1) % shard_size);
     let peers: Vec<String> = (first..first + shard_size).map(|id| format!("{id}={}", peer(id))).collect();
+    let is_early = early_candidate(options, first, shard_size) == Some(id);
     let mut arguments = vec!["serve".to_owned()];
     if !options.serve_options.iter().any(|word| word.trim_end_matches("=true") == "--auto-membership") {
         arguments.push("--bootstrap".to_owned());
@@ -167,8 +193,7 @@ fn serve_arguments(options: &DemoOptions, id: u16, shard_size: u16, ports: &[Nod
         ("--peers", Some(peers.join(","))),
         ("--http", own.http.map(|port| format!("tcp:{host}:{port}"))),
         ("--etcd", own.etcd.map(|port| format!("{scheme}:{host}:{port}"))),
-        // Only for one node, because several early candidates would split the votes.
-        ("--first-election-delay", (options.is_controlled && id == first).then(|| "1".to_owned())),
+        (FIRST_ELECTION_DELAY, is_early.then(|| "1".to_owned())),
     ] {
         arguments.extend(value.into_iter().flat_map(|value| [name.to_owned(), value]));
     }

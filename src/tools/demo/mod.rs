@@ -6,6 +6,7 @@
 
 mod certificates;
 mod control;
+mod first_leader;
 mod guide;
 mod layout;
 mod options;
@@ -65,6 +66,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let mut demo = Demo::start(&layout, clock, layout.has_shards())?;
     let is_ready = demo.wait_until_ready(&mut signals)?;
     if is_ready {
+        first_leader::move_leadership(&demo, &layout);
         if layout.has_shards() {
             shard::connect_all(layout.shard_addresses(), &demo.access, JOIN_TIMEOUT)?;
         }

@@ -7,8 +7,9 @@ use quorate_console::arguments::{self, number, operand, option, switch, value, v
 use quorate_raft::VOTERS_MAX;
 
 const DESCRIPTION: &str = "\
-Starts the nodes, prints how to use them, and reports exits and leader changes. A killed node is restarted \
-after 5 seconds. The next start uses the same data. If shards need a password, set QUORATE_PASSWORD.
+Starts the nodes, prints how to use them, and reports exits and leader changes. Node 1 begins as a \
+follower. A killed node is restarted after 5 seconds. The next start uses the same data. If shards need a \
+password, set QUORATE_PASSWORD.
 
 With --control, a test controls the nodes. They get any free ports, and temporary data unless --dir is set. \
 Their addresses are printed as JSON, and each line of stdin is a command: leader SHARD, kill NODE, \

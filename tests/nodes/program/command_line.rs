@@ -554,6 +554,21 @@ impl Drop for Demo {
 }
 
 #[test]
+fn node_1_of_a_demo_begins_as_a_follower_also_after_a_restart() {
+    let folder = Folder::new("demo-leader");
+    let directory = folder.path("cluster");
+
+    for start in 0..2 {
+        // Ports of its own, because other tests start demos at the same time.
+        let port = (14_000 + std::process::id() % 150 * 6 + start * 3).to_string();
+        let (_demo, _) = Demo::start(&["demo", "--dir", &directory, "--port", &port]);
+
+        let info = text(&run(&["cli", "-p", &port, "info", "raft"]).stdout);
+        assert!(info.contains("state:follower"), "start {start}: {info}");
+    }
+}
+
+#[test]
 fn a_demo_with_shards_keeps_its_data_at_other_ports() {
     let folder = Folder::new("demo-shards");
     let directory = folder.path("cluster");

@@ -67,6 +67,18 @@ class Control(unittest.TestCase):
             uptime = ask(cluster.nodes[0], "INFO").split(b"uptime_in_seconds:")[1].split()[0]
             self.assertLess(int(uptime), 11)
 
+    def test_the_url_survives_the_first_failover(self):
+        # With the same delay for all nodes, node 1 wins the election, and must hand over.
+        for settings in ({}, {"first-election-delay": 200}):
+            with self.subTest(settings=settings), Cluster(settings=settings) as cluster:
+                first = cluster.nodes[0]
+                self.assertEqual(cluster.url, first.url)
+                self.assertEqual(ask(first, "INCR", "visits"), 1)
+
+                cluster.leader().kill()
+                cluster.leader()
+                self.assertEqual(ask(first, "INCR", "visits"), 2)
+
     def test_each_shard_has_its_leader(self):
         with Cluster(1, shards=2) as cluster:
             cluster.nodes[0].kill()

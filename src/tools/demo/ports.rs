@@ -1,7 +1,8 @@
 //! The ports of the nodes of a demo. They may differ from start to start.
 
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
+use std::time::{Duration, Instant};
 
 use quorate_console::Failure;
 use quorate_net::ReservedPort;
@@ -22,6 +23,12 @@ const HTTP_PORT_OFFSET: u16 = 1_000;
 
 /// The preferred difference between the port of a node as a single server and its client port.
 const SINGLE_PORT_OFFSET: u16 = 2_000;
+
+/// How long a connection to a port of this machine may take to be refused.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Ends the search for ports on a machine whose firewall drops connections instead of refusing them.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The TCP ports of one node.
 #[derive(Clone, Copy, Debug)]
@@ -95,8 +102,28 @@ fn client_port(first: u16, id: u16) -> u16 {
     first + (id - 1)
 }
 
+/// Whether a node can listen at this port, and no other server is reached there.
+///
+/// A successful `bind` is not enough: macOS allows it for 127.0.0.1 beside a server that listens on all
+/// addresses, and the node would take over the new connections of that server's clients.
 fn is_free(port: u32) -> bool {
-    u16::try_from(port).is_ok_and(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
+    let Ok(port) = u16::try_from(port) else { return false };
+    if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_err() {
+        return false;
+    }
+
+    let connect = |host: IpAddr| TcpStream::connect_timeout(&(host, port).into(), PROBE_TIMEOUT);
+    let is_refused = connect(Ipv4Addr::LOCALHOST.into())
+        .is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
+
+    // Clients of `localhost` may try IPv6 first. A machine without IPv6 has other errors than a refusal.
+    is_refused && connect(Ipv6Addr::LOCALHOST.into()).is_err()
+}
+
+/// The ports that a search tries, in ascending order.
+fn candidates(from: u16) -> impl Iterator<Item = u16> {
+    let start = Instant::now();
+    (from..=u16::MAX).take_while(move |_| start.elapsed() < SEARCH_TIMEOUT)
 }
 
 /// All ports that `count` nodes need if the first one is `first`.
@@ -111,7 +138,7 @@ fn ports(first: u16, count: u16, offsets: &[u16]) -> impl Iterator<Item = u32> {
 /// are `chosen`, which are still free, and are added to these.
 fn find_further_ports(from: u16, count: u16, chosen: &mut Vec<u32>) -> Result<u16, Failure> {
     let is_usable = |port| !chosen.contains(&port) && is_free(port);
-    let found = (from..=u16::MAX).find(|first| ports(*first, count, &[0]).all(is_usable));
+    let found = candidates(from).find(|first| ports(*first, count, &[0]).all(is_usable));
     let first = found.ok_or_else(|| Failure::io(format!("there are no {count} consecutive free ports")))?;
     chosen.extend(ports(first, count, &[0]));
     Ok(first)
@@ -131,7 +158,7 @@ fn find_ports(wanted: Option<u16>, count: u16, offsets: &[u16]) -> Result<u16, F
             }
         };
     }
-    let found = (PORT_DEFAULT..=u16::MAX).find(|first| ports(*first).all(is_free));
+    let found = candidates(PORT_DEFAULT).find(|first| ports(*first).all(is_free));
     found.ok_or_else(|| Failure::io(format!("there are no {count} consecutive free ports")))
 }
 
@@ -151,5 +178,15 @@ mod tests {
         let chosen = &mut ports(ETCD_PORT_DEFAULT, 3, &[0]).collect();
         assert!(find_further_ports(ETCD_PORT_DEFAULT, 3, chosen).unwrap() >= ETCD_PORT_DEFAULT + 3);
         assert_eq!(client_port(65_533, 3), u16::MAX);
+    }
+
+    /// On Linux, the `bind` succeeds only beside a server for IPv6. On macOS, it does for IPv4, too.
+    #[test]
+    fn a_port_that_accepts_connections_is_in_use() {
+        let Ok(server) = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)) else {
+            return eprintln!("skipped: this machine has no IPv6");
+        };
+
+        assert!(!is_free(server.local_addr().unwrap().port().into()));
     }
 }

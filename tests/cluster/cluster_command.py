@@ -1,5 +1,6 @@
 """`run.py cluster`: builds the program if necessary and executes `quorate demo`."""
 
+import contextlib
 import os
 import subprocess
 import sys
@@ -12,6 +13,8 @@ from .cluster import Demo, StartFailed
 from .ports import HOST
 
 DIRECTORY = os.path.join(build.REPOSITORY, "data", "cluster")
+# Leads to the program of the last cluster, whichever build that was. The README uses this path.
+LINK = os.path.join(build.REPOSITORY, "target", "quorate")
 
 HELP = """\
 run.py cluster: build quorate if necessary, and start a cluster on this machine
@@ -26,6 +29,8 @@ Usage: ./run.py cluster [--quick] [--exec COMMAND] [OPTIONS] [-- SERVE-OPTIONS]
 
 The other options are those of 'quorate demo', whose help describes them: --nodes N, --shards N,
 --dir DIR (default: data/cluster), --port PORT, --etcd, --tcp, --tls, --control and --program PATH.
+
+Without --exec, target/quorate becomes a link to the program: target/quorate status shows the nodes.
 """
 
 BUILD_NOTICES = {
@@ -43,6 +48,17 @@ def program(profile: str) -> str:
     if build.build_profile_if_needed(profile, BUILD_NOTICES[profile]) != 0:
         raise BuildFailed()
     return build.binary_of(profile)
+
+
+def link_program(binary: str) -> None:
+    """Lets LINK lead to the program. A cluster also runs without the link."""
+    try:
+        with contextlib.suppress(FileNotFoundError):
+            os.remove(LINK)
+        os.symlink(os.path.abspath(binary), LINK)
+    except OSError as error:
+        print("run.py cluster: cannot create the link %s (%s); the program is %s" % (
+            LINK, error.strerror, binary), file=sys.stderr)
 
 
 def run_command(binary: str, command: str, directory: str, options: List[str]) -> int:
@@ -80,5 +96,6 @@ def main(arguments: List[str]) -> int:
     binary = program("quick" if options.quick else "cluster")
     if options.command is not None:
         return run_command(binary, options.command, options.dir, others)
+    link_program(binary)
     os.execv(binary, [binary, "demo", "--dir", options.dir, *others])
     return EXIT_FAILED

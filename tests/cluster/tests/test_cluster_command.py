@@ -29,15 +29,21 @@ class ClusterCommand(unittest.TestCase):
         self.assertEqual([option for option in options if option not in done.stdout], [])
 
     def test_the_build_is_optimized_unless_it_has_to_be_quick(self) -> None:
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        link = os.path.join(folder.name, "quorate")
+
         for arguments, profile in (([], "cluster"), (["--quick"], "quick")):
             with mock.patch.dict(os.environ, clear=True), mock.patch("sys.stderr"), \
                     mock.patch.object(build, "is_outdated", return_value=True), \
                     mock.patch.object(build, "_run_cargo", return_value=0) as cargo, \
+                    mock.patch.object(cluster_command, "LINK", link), \
                     mock.patch("os.execv") as execute:
                 cluster_command.main([*arguments, "--dir", "d"])
             self.assertEqual(cargo.call_args[0][0][:2], ["--profile", profile])
             binary = os.path.join(build.REPOSITORY, "target", profile, "quorate")
             execute.assert_called_once_with(binary, [binary, "demo", "--dir", "d"])
+            self.assertEqual(os.path.realpath(link), os.path.realpath(binary))
 
     def test_a_command_gets_the_addresses_of_the_nodes(self):
         self.assertEqual(build.build_if_needed(), 0)

@@ -15,6 +15,8 @@ INFLATED_BYTES_MAX = 1 << 16
 # Longer than the keys and values of all clients.
 LONG_TEXT = 40
 TERM = re.compile(r"(curr?(ent)?[-_]?)?term", re.IGNORECASE)
+# The values of the scenarios and of the course.
+VALUE = re.compile(rb"v\d+-[0-9a-f]{4}|[0-9a-f]{32}")
 
 
 def _leaves(raw: bytes) -> Iterator[Any]:
@@ -55,11 +57,23 @@ def contains(raw: bytes, value: str) -> bool:
     return value.encode() in raw or any(value.encode() in layer for layer in layers(raw))
 
 
+def values_in(raw: bytes) -> List[str]:
+    """The texts in a message that have the form of the values of puts."""
+    searched = [raw] if VALUE.search(raw) and b'"key"' in raw else layers(raw)
+    return [value.decode() for layer in searched for value in VALUE.findall(layer)]
+
+
 def may_hide_values(raw: bytes) -> bool:
     """Whether a message was shortened, or has a long field that does not decode to JSON."""
     return len(raw) >= MESSAGE_BYTES_MAX or (
         any(len(leaf) > LONG_TEXT for leaf in _leaves(raw))
         and not any(map(fields_of, layers(raw)[1:])))
+
+
+def kind_of(raw: bytes) -> str:
+    """The type of a message, or of the message that is encoded in it."""
+    kinds = [fields["type"] for fields in map(fields_of, layers(raw)) if "type" in fields]
+    return str(kinds[-1]) if kinds else ""
 
 
 def term_of(raw: bytes) -> Optional[int]:

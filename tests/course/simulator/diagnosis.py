@@ -5,10 +5,11 @@ or it needs other scenarios to have passed, which exclude the other mistakes.
 """
 
 from collections import Counter
-from typing import Collection, List, Optional, Sequence, Tuple
+from typing import Collection, List, Optional, Sequence, Set, Tuple
 
+from . import contents
 from .client import Operation
-from .evidence import Evidence, before, end_of, listed
+from .evidence import Evidence, Leadership, before, end_of, listed
 from .journal import CUT, DELIVERED, LATE, REPEATED, fields_of, type_of
 from .linearizability import NEVER
 
@@ -68,7 +69,7 @@ class OldValue:
                   self._two_leaders, self._read_at_follower, self._read_in_minority,
                   self._applied_twice, self._read_before_applying, self._replaced_leader_obeyed,
                   self._cut_by_old_append, self._earlier_term_committed, self._outdated_winner,
-                  self._conflicts_kept)
+                  self._conflicts_kept, self._not_applied_by_leader, self._lost_without_fault)
         return next(filter(None, (cause() for cause in causes)), "")
 
     def _have_passed(self, *scenarios: str) -> bool:
@@ -259,6 +260,124 @@ class OldValue:
         return ("%s had uncommitted entries of an earlier leader. A follower replaces conflicts, "
                 "and commits and applies only entries that it has matched with the leader's log, "
                 "by index and term (Raft, 5.3)." % self.reader)
+
+    def _first_fault(self) -> float:
+        """Messages that are lost at random are no events."""
+        events = [time for time, _ in self.evidence.journal.events]
+        losses = [it[0] for it in self.evidence.between(0, NEVER) if it[4] != DELIVERED]
+        return min(events + losses, default=NEVER)
+
+    def _not_applied_by_leader(self) -> Optional[str]:
+        if not (self.reading and self.reading == self.writing and self.witness is self.put
+                and self.read_at < self._first_fault()):
+            return None
+        return ("%s acknowledged the put itself, and no fault followed. A leader applies its puts "
+                "in order, each before its ok, and also if the key exists already." % self.reader)
+
+    def _lost_without_fault(self) -> Optional[str]:
+        evidence, reading = self.evidence, self.reading
+        if not (reading and reading in self.successors and self.writing):
+            return None
+
+        # Under the first leader, and before any fault, a follower has no reason to reject an entry.
+        first_change = min(self._first_fault(), evidence.leaderships[1].start)
+        if (self.written_at > first_change
+                or before(self.spread.seen, first_change) != set(evidence.replicas)):
+            return None
+
+        # Exclude that the new leader has only answered too early.
+        if self._right_reads() or not evidence.acknowledged(self.reader, reading.start,
+                                                            self.get.invoked):
+            return None
+        return ("%s had the put before any fault, and has skipped or lost it. In every role, a "
+                "replica keeps its log and its store, and applies each committed entry, in order "
+                "(Raft, 5.3)." % self.reader)
+
+
+class NoProgress:
+    """These replicas were connected from `start` to `end`, and completed no request. The hints use
+    the second half of that time, in which the effects of earlier faults are over.
+    """
+
+    def __init__(self, evidence: Evidence, replicas: Sequence[str], start: float, end: float,
+                 passed: Collection[str]):
+        self.evidence = evidence
+        self.replicas = replicas
+        self.passed = set(passed)
+
+        middle = (start + end) / 2
+        self.leaders = [it for it in evidence.leaderships
+                        if it.replica in replicas and it.end > middle]
+        self.messages = [it for it in evidence.between(middle, end)
+                         if it[1] in replicas and it[4] == DELIVERED]
+
+        # The leader, if there was exactly one, and for all of that time.
+        self.leader: Optional[Leadership] = None
+        if len(self.leaders) == 1 and self.leaders[0].start < middle < end < self.leaders[0].end:
+            self.leader = self.leaders[0]
+
+    def hint(self) -> str:
+        evidence = self.evidence
+        if evidence.journal.omitted or not evidence.shows_elections or not self.messages:
+            return ""
+
+        causes = (self._failing_elections, self._outdated_leader, self._lagging_followers)
+        return next(filter(None, (cause() for cause in causes)), "")
+
+    def _terms(self, senders: Collection[str]) -> Set[int]:
+        terms = (contents.term_of(it[3]) for it in self.messages if it[1] in senders)
+        return {term for term in terms if term is not None}
+
+    def _failing_elections(self) -> Optional[str]:
+        terms = self._terms(self.replicas)
+        if self.leaders or not terms:
+            return None
+
+        # More terms than replicas: at least one of them has started another election.
+        if len(terms) > len(self.replicas):
+            return ("Nobody won in the terms %d to %d. A new term frees every vote; a voter also "
+                    "accepts a log that equals its own; a majority wins, with the candidate's own "
+                    "vote; and timeouts are random (Raft, 5.2)." % (min(terms), max(terms)))
+
+        # A pre-vote rightly keeps the term. It has two more types of messages.
+        first_election = self.evidence.between(0, self.evidence.leaderships[0].start)
+        kinds = {contents.kind_of(it[3]) for it in first_election}
+        if len(terms) > 1 or len(kinds) != 2 or any(
+                contents.kind_of(it[3]) not in kinds for it in self.messages):
+            return None
+        return ("They asked for votes again and again in term %d. Each election begins a new "
+                "term, in which all votes are free again (Raft, 5.2)." % min(terms))
+
+    def _outdated_leader(self) -> Optional[str]:
+        if not self.leader:
+            return None
+
+        leader = self.leader.replica
+        own = self._terms([leader])
+        others = self._terms({it[1] for it in self.messages if it[2] == leader})
+        if not (own and others and max(own) < min(others)):
+            return None
+        return ("%s went on leading in term %d, although it got messages of later terms. A leader "
+                "that sees a higher term, also in a reply, becomes a follower (Raft, 5.1)."
+                % (leader, max(own)))
+
+    def _lagging_followers(self) -> Optional[str]:
+        evidence = self.evidence
+        if not (self.leader and len(self._terms(self.replicas)) == 1
+                and self.passed >= {"silent-followers", "failover"}):
+            return None
+        if "lagging-follower" in self.passed:
+            return None  # Followers do catch up, so the cause is a rarer one.
+
+        acknowledged = [end_of(put) for put in evidence.operations
+                        if (put.kind, put.outcome) == ("put", "ok")]
+        lagging = [replica for replica in self.replicas if replica != self.leader.replica
+                   and any(evidence.journal.was(replica, CUT, time) for time in acknowledged)]
+        if len(self.replicas) - len(lagging) >= evidence.majority:
+            return None
+        return ("%s needed %s, which had missed puts. After a rejected append, a leader goes back "
+                "until the logs match, and the follower takes all entries from there (Raft, 5.3)."
+                % (self.leader.replica, listed(lagging)))
 
 
 def of_stall(evidence: Evidence, replicas: Sequence[str], start: float,

@@ -12,6 +12,7 @@ FILE_BYTES_MAX = KEPT_BYTES_MAX = 1 << 20
 CHUNK_OVERHEAD = 100
 LINES_MAX = 10_000
 LINE_BYTES_MAX = 500
+SHOWN_LINES = 5
 # The main line of a stack trace in Python, Java, JavaScript, Go or Rust.
 ERROR = re.compile(r"(?!\s).*(Error\b|Exception\b|panic:|panicked)")
 
@@ -63,6 +64,21 @@ class ErrorOutput:
 
     def last_error(self) -> str:
         """The last line that names an error, or else the last line."""
-        tail = b"".join(chunk for _, chunk in self._chunks)[-TAIL_BYTES:]
-        lines = tail.decode("utf-8", "replace").strip().split("\n")
+        lines = self._tail()
         return next(filter(ERROR.match, reversed(lines)), lines[-1])
+
+    def last_lines(self) -> List[str]:
+        """The last few lines. Most languages print the error and its place before the rest of the
+        stack, so these two take the place of others if they are further up.
+        """
+        lines = [line.rstrip().expandtabs(4) for line in self._tail() if line.strip(" \t\r^~")]
+        errors = [number for number, line in enumerate(lines) if ERROR.match(line)]
+        if not errors or errors[-1] >= len(lines) - SHOWN_LINES:
+            return lines[-SHOWN_LINES:]
+
+        beginning = [*lines[errors[-1]:errors[-1] + 2], "..."]
+        return beginning + lines[len(beginning) - SHOWN_LINES:]
+
+    def _tail(self) -> List[str]:
+        tail = b"".join(chunk for _, chunk in self._chunks)[-TAIL_BYTES:]
+        return tail.decode("utf-8", "replace").strip().split("\n")

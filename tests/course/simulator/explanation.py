@@ -9,7 +9,7 @@ from collections import Counter
 from typing import Any, List, NamedTuple, Optional, Sequence, Tuple
 
 from .client import Operation
-from .diagnosis import OldValue, of_stall
+from .diagnosis import NoProgress, OldValue, of_stall
 from .evidence import Evidence, end_of
 from .journal import LEADER, MESSAGE_BYTES_MAX, Mistake, fields_of, type_of
 from .simulation import Simulation
@@ -25,8 +25,8 @@ IDS = 'src, dst and leader are strings of four hexadecimal digits; "FFFF" is all
 # A part of the description of a mistake, and the rule. The first match counts.
 PROTOCOL_RULES = (
     ("did not end on SIGTERM", "A replica exits when it gets SIGTERM."),
-    ("exited", "A replica runs until it is killed. Without -s, its output is shown above."),
-    ("by signal", "A replica runs until it is killed. Without -s, its output is shown above."),
+    ("exited", "A replica runs until it is killed."),
+    ("by signal", "A replica runs until it is killed."),
     ("hello", 'The first message of a replica is {"src": ID, "dst": "FFFF", "leader": "FFFF", '
               '"type": "hello"}.'),
     ("had not connected", "A replica first connects to the Unix socket that has its id as name."),
@@ -109,9 +109,10 @@ def _context(simulation: Simulation, until: float, focus: float) -> List[Line]:
 
 
 def _compose(simulation: Simulation, headline: str, history: List[Line], rule: str,
-             hint: str = "", facts: Sequence[str] = ()) -> Explanation:
+             hint: str = "", facts: Sequence[str] = (), stderr: Sequence[str] = ()) -> Explanation:
     """`history` has the most relevant lines first, beginning with the failure itself."""
-    ending = ["Seen: " + fact for fact in facts] + ["Rule: " + rule]
+    ending = ["stderr: " + _excerpt(line) for line in stderr]
+    ending += ["Seen: " + fact for fact in facts] + ["Rule: " + rule]
     ending += ["Hint: " + hint] if hint else []
     kept = sorted(list(dict.fromkeys(history))[:min(HISTORY_LINES, LINES - 1 - len(ending))])
     lines = [headline]
@@ -212,8 +213,9 @@ def _protocol(simulation: Simulation, mistake: Mistake) -> Explanation:
     error = process.errors.last_error() if process and not mistake.about else ""
     hint = _protocol_hint(simulation, mistake, error)
     last = "sends " + _excerpt(mistake.about) if mistake.about else what
-    if error:
-        last += "; stderr: " + _excerpt(error)
+    stderr = process.errors.last_lines() if process and error else []
+    if len(stderr) == 1:
+        last += "; stderr: " + _excerpt(stderr.pop())
     history = [(mistake.time, "%s %s" % (mistake.replica, last))]
     history += [_line(operation) for operation in simulation.counters.operations
                 if operation.mid in mistake.about]
@@ -223,7 +225,8 @@ def _protocol(simulation: Simulation, mistake: Mistake) -> Explanation:
                 for moment, _, receiver, raw, _ in received[-2:]]
     history += _context(simulation, mistake.time, mistake.time)
     headline = "Replica %s: %s." % (mistake.replica, what)
-    return _compose(simulation, headline, history, rule, hint)._replace(lane=mistake.replica)
+    return _compose(simulation, headline, history, rule, hint, stderr=stderr)._replace(
+        lane=mistake.replica)
 
 
 def _too_many_messages(simulation: Simulation) -> Explanation:
@@ -273,7 +276,8 @@ def _no_progress(simulation: Simulation, check: str) -> Explanation:
         first = (waiting + operations)[0]
     history = [(end_of(first), "%s (key %s)" % (_line(first)[1], first.key))]
     history += _context(simulation, end, first.invoked)
-    facts, hint = of_stall(Evidence(simulation), stall.replicas if stall else simulation.running,
+    evidence = Evidence(simulation)
+    facts, hint = of_stall(evidence, stall.replicas if stall else simulation.running,
                            stall.since if stall else first.invoked, end)
     outcomes = Counter(operation.outcome or "no reply" for operation in operations)
     facts.append(
@@ -284,8 +288,12 @@ def _no_progress(simulation: Simulation, check: str) -> Explanation:
         hint = "In the dialect stream, each message must end with } and a line feed."
     elif not stall:
         hint = _overflow(simulation)
+    elif not hint:
+        hint = stall.hint or NoProgress(
+            evidence, stall.replicas, stall.since, end, simulation.passed_scenarios).hint()
     if misdirected := _misdirected_reply(simulation):
         facts.append(misdirected)
     rule = "While a majority is connected, it elects a leader, keeps it, and answers requests."
+    # The cause of a stall is in the messages before the request, such as those of an election.
     return _compose(simulation, headline, history, rule, hint, facts)._replace(
-        lane=first.replica, key=first.key)
+        lane=first.replica, key=first.key, since=simulation.started)

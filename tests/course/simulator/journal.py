@@ -43,12 +43,15 @@ class Mistake(NamedTuple):
 
 
 class Stall(NamedTuple):
-    """Connected replicas have not answered since this time. If `is_busy`, that proves nothing."""
+    """Connected replicas have not answered since this time. If `is_busy`, that proves nothing.
+    A script gives a `hint` if the situation itself shows the cause.
+    """
 
     text: str
     replicas: Sequence[str]
     since: float
     is_busy: bool
+    hint: str = ""
 
 
 class Journal:

@@ -2,18 +2,20 @@
 
 import contextlib
 import sys
-from typing import List, Optional, Sequence, Tuple
+from typing import List, Optional, Sequence, Set, Tuple
 
 from . import contents
 from .client import Operation
 from .journal import DELIVERED, HELD, LOST, REPEATED
-from .plain_scenarios import ask_everyone
+from .plain_scenarios import ATTEMPT_SECONDS, ask_everyone
 from .scripted import REPLY_TIMEOUT, ScriptedRun, Sent, Stalled, Steps
 from .steps import (KEY, SETTLING_WAIT, UNCOMMITTED_PUTS, audit, begin, favor, fill, fill_log,
                     hand_over, read, write, write_and_isolate, write_to_bare_majority)
 
 # More entries than most leaders send at once, but few enough for one message.
 BACKLOG, SMALL_BACKLOG = 66, 34
+# More puts than the usual limits of an append, such as 100 or 256, and how many are sent at once.
+LONG_LOG, LONG_LOG_BURST = 270, 15
 LOSS = 0.15
 OTHER_KEY = "shape"
 
@@ -86,6 +88,48 @@ def lagging_follower(run: ScriptedRun) -> Steps[None]:
     # A new leader must find the ends of their logs, and then one of them must lead.
     yield from fill(run, (yield from favor(run, run.others(leader, *lagging)[0], lagging)))
     yield from audit(run, (yield from favor(run, lagging[0], [lagging[1], leader])))
+
+
+def _unsent_hint(run: ScriptedRun, sent: Set[str], since: float) -> str:
+    """A hint if leaders have sent all acknowledged values, but no later one."""
+    puts = run.counters.operations
+    acknowledged = [put for put in puts if put.outcome == "ok"]
+    waiting = [put for put in puts
+               if put.invoked >= since and put.outcome is None and run.leads(str(put.replica))]
+    if (not acknowledged or not waiting or any(put.value not in sent for put in acknowledged)
+            or any(put.value in sent for put in waiting)):
+        return ""
+
+    return ("After %d puts, the leader sent no new value. A leader sends the entries from "
+            "the follower's nextIndex on, and advances it with each confirmation. A limit for one "
+            "append counts from there, not from the start of the log (Raft, 5.3)."
+            % len(acknowledged))
+
+
+def long_log(run: ScriptedRun) -> Steps[None]:
+    # The journal shortens long messages, so it cannot show that a value was never sent.
+    sent: Set[str] = set()
+
+    def note_values(sender: str, _: str, raw: bytes) -> str:
+        if run.leads(sender):
+            sent.update(contents.values_in(raw))
+        return DELIVERED
+
+    run.fate = note_values
+    try:
+        for _ in range(LONG_LOG // LONG_LOG_BURST):
+            leader = yield from fill(run)
+            puts = [run.ask("put", run.new_key(), leader, client=1) for _ in range(LONG_LOG_BURST)]
+            yield from run.wait(ATTEMPT_SECONDS, *puts)
+        leader = yield from write(run)
+    except Stalled as error:
+        stall = error.args[0]
+        raise Stalled(stall._replace(hint=_unsent_hint(run, sent, stall.since))) from None
+
+    # The followers must have the end of the log, too.
+    yield from run.wait(0.6)
+    run.partition(run.others(leader))
+    yield from audit(run, run.others(leader))
 
 
 def _diverge(run: ScriptedRun, uncommitted: int, committed: int) -> Steps[Tuple[str, str, str]]:

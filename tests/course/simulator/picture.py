@@ -15,8 +15,6 @@ from .journal import ARRIVED, fields_of, type_of
 from .simulation import Simulation
 
 PAGE = os.path.join(build.REPOSITORY, "src", "sim", "picture", "page")
-# The values of the scenarios and of the course.
-VALUE = re.compile(rb"v\d+-[0-9a-f]{4}|[0-9a-f]{32}")
 
 
 def html(data: Dict[str, Any]) -> str:
@@ -32,9 +30,7 @@ def html(data: Dict[str, Any]) -> str:
 
 def _values_in(raw: bytes, known: Dict[str, str]) -> List[str]:
     """The values of puts that a message visibly contains."""
-    layers = [raw] if VALUE.search(raw) and b'"key"' in raw else contents.layers(raw)
-    found = (value.decode() for layer in layers for value in VALUE.findall(layer))
-    return [value for value in dict.fromkeys(found) if value in known]
+    return [value for value in dict.fromkeys(contents.values_in(raw)) if value in known]
 
 
 def data_of(simulation: Simulation, title: str, failure: Optional[Explanation]) -> Dict[str, Any]:

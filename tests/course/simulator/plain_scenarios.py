@@ -1,31 +1,46 @@
 """Scenarios with no fault or a simple one, in which little of Raft is needed."""
 
+import time
 from typing import Callable, List
 
 from . import contents
 from .client import Operation, digest
-from .journal import DELIVERED, LOST
-from .scripted import ScriptedRun, Steps
+from .journal import DELIVERED, LEADER, LOST
+from .scripted import ScriptedRun, Stalled, Steps
 from .steps import KEY, audit, begin, fill, read, write
 
 BURST = 6
 # The time for replies, after which the same kind of requests is tried again. It grows each time.
 ATTEMPT_SECONDS = 5.0
 
+# These four hints are given only while single requests keep getting their replies.
+SIMULTANEOUS = ("Single requests get their replies. Each request needs its own, also if several "
+                "arrive at once, need several appends, or are committed together.")
+REDIRECT = ("The leader answers its requests. A replica that is not the leader answers, too: with "
+            "a redirect (Raft, 8).")
+HEARTBEATS = ("A leader stays without requests: it sends heartbeats well within the election "
+              "timeout and starts no election, and each heartbeat restarts the timer of a follower "
+              "(Raft, 5.2).")
+RESEND = ("A leader sends an entry again until the follower has confirmed it, also if no further "
+          "request arrives (Raft, 5.3).")
+
+MAJORITY = ("The leader answered until two followers fell silent. It commits an entry as soon as "
+            "any majority has it, and counts itself (Raft, 5.3).")
+
 
 def _demand_replies(run: ScriptedRun, failure: str,
-                    ask: Callable[[str], List[Operation]]) -> Steps[None]:
+                    ask: Callable[[str], List[Operation]], hint: str) -> Steps[None]:
     """`ask` gets the leader. An election can lose requests, so one good attempt is enough."""
-    for attempt, _ in enumerate(run.attempts(failure, run.identities), 1):
+    for attempt, _ in enumerate(run.attempts(failure, run.identities, hint), 1):
         requests = ask((yield from fill(run)))
         yield from run.wait(attempt * ATTEMPT_SECONDS, *requests)
         if all(request.outcome for request in requests):
             return
 
 
-def ask_everyone(run: ScriptedRun) -> Steps[None]:
+def ask_everyone(run: ScriptedRun, hint: str = "") -> Steps[None]:
     yield from _demand_replies(run, "one of them never replied to a put", lambda _: [
-        run.ask("put", run.new_key(), replica, client=1) for replica in run.identities])
+        run.ask("put", run.new_key(), replica, client=1) for replica in run.identities], hint)
 
 
 def put_and_get(run: ScriptedRun) -> Steps[None]:
@@ -42,11 +57,29 @@ def put_and_get(run: ScriptedRun) -> Steps[None]:
     yield from run.complete("get", key)
     failure = "never replied to all of %d simultaneous " % BURST
     yield from _demand_replies(run, failure + "puts", lambda leader: [
-        run.ask("put", run.new_key(), leader, number % 3) for number in range(BURST)])
+        run.ask("put", run.new_key(), leader, number % 3) for number in range(BURST)], SIMULTANEOUS)
     yield from _demand_replies(run, failure + "gets", lambda leader: [
-        run.ask("get", KEY, leader, number % 3) for number in range(BURST)])
-    yield from ask_everyone(run)
+        run.ask("get", KEY, leader, number % 3) for number in range(BURST)], SIMULTANEOUS)
+    yield from ask_everyone(run, REDIRECT)
     yield from audit(run)
+
+
+def silent_followers(run: ScriptedRun) -> Steps[None]:
+    leader = yield from begin(run)
+    yield from run.wait(0.6)
+    majority = [leader, *run.others(leader)[:2]]
+    run.partition(majority)
+    since = time.monotonic()
+
+    try:
+        yield from write(run, majority)
+    except Stalled as error:
+        # After an election, the cause may be in the start of the new leader.
+        has_election = any(change.kind == LEADER and change.text and change.time > since
+                           for change in run.journal.states)
+        raise Stalled(error.args[0]._replace(hint="" if has_election else MAJORITY)) from None
+
+    yield from read(run, majority)
 
 
 def failover(run: ScriptedRun) -> Steps[None]:
@@ -63,7 +96,8 @@ def failover(run: ScriptedRun) -> Steps[None]:
 def idle_leader(run: ScriptedRun) -> Steps[None]:
     """A busy machine can cause an election, so one pause without any is enough."""
     yield from write(run)
-    for _ in run.attempts("replaced their leader in every pause between requests", run.identities):
+    failure = "replaced their leader in every pause between requests"
+    for _ in run.attempts(failure, run.identities, HEARTBEATS):
         followers = run.others((yield from fill(run)))
         if not (yield from run.new_leader(followers, run.election_wait)):
             break
@@ -84,7 +118,8 @@ def lost_append(run: ScriptedRun) -> Steps[None]:
         return [put]
 
     yield from _demand_replies(
-        run, "never replied without further requests to a put whose appends were lost once", ask)
+        run, "never replied without further requests to a put whose appends were lost once", ask,
+        RESEND)
     yield from read(run)
 
 

@@ -14,7 +14,8 @@ from .linearizability import check_history
 from .results import history
 from .scripted import REPLY_TIMEOUT, ScriptedRun, Steps
 
-# After a failure in a stage up to this one, the later stages would only show it again.
+# After a failure in a stage up to this one, the later stages would only show it again. So even
+# --keep-going stops there.
 LAST_PLAIN_STAGE = 1
 
 
@@ -51,6 +52,7 @@ class Scenario(NamedTuple):
 
 SCENARIOS: Dict[str, Scenario] = {
     "put-and-get": Scenario(0, plain.put_and_get, "puts and gets without any fault"),
+    "silent-followers": Scenario(1, plain.silent_followers, "two followers fail"),
     "failover": Scenario(1, plain.failover, "two leaders fail, one after the other"),
     "rare-requests": Scenario(
         2, plain.rare_requests, "a missing key, an empty value, and a value that returns"),
@@ -64,6 +66,7 @@ SCENARIOS: Dict[str, Scenario] = {
         2, logs.minority_write, "a put at a leader that reaches only one follower"),
     "late-reply": Scenario(
         2, logs.late_reply, "replies to an old append arrive after a new put", rounds=2),
+    "long-log": Scenario(3, logs.long_log, "hundreds of puts, and then a new leader"),
     "first-read": Scenario(
         3, logs.first_read, "a get is the first request of a new leader", rounds=2),
     "minority-election": Scenario(

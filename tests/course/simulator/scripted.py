@@ -258,7 +258,7 @@ class ScriptedRun(Simulation):
     def copy_of(self, put: Operation, replica: str) -> Sent:
         return put.client, replica, json.dumps(put.request(replica, replica)).encode()
 
-    def attempts(self, failure: str, replicas: Sequence[str]) -> Iterator[None]:
+    def attempts(self, failure: str, replicas: Sequence[str], hint: str = "") -> Iterator[None]:
         """Yields once for each attempt, and ends the run when the time for progress is over."""
         patience, since = self._patience, time.monotonic()
         limit = min(PROGRESS_TIMEOUT * max(1.0, self._first_ok), PROGRESS_TIMEOUT_MAX)
@@ -267,7 +267,7 @@ class ScriptedRun(Simulation):
             yield
         text = "%s were connected, but %s in %d s" % (
             " ".join(sorted(replicas)), failure, time.monotonic() - since)
-        raise Stalled(Stall(text, replicas, since, is_busy=patience.calm_seconds < deadline))
+        raise Stalled(Stall(text, replicas, since, patience.calm_seconds < deadline, hint))
 
     def complete(self, kind: str, key: str, replicas: Sequence[str] = (), client: int = 0,
                  value: Optional[str] = None) -> Steps[str]:

@@ -109,6 +109,11 @@ function showFailure() {
   const first = Math.max(0, Math.min(since ?? 0, time - 2000), earlier.at(-count)?.time ?? 0);
   const last = positionOf(time), span = last - positionOf(Math.min(first, time - SPAN_MIN));
   show(timeOf(last - span * 1.05), timeOf(last + span * 0.15));
+  // Nothing was sent shortly before the violation, so the messages around it are shown.
+  const around = view.matching.slice(Math.max(0, earlier.length - count), earlier.length + count);
+  if (!view.visible.length && around.length) {
+    show(Math.min(around[0].time - SPAN_MIN, view.from), Math.max(around.at(-1).time + SPAN_MIN, view.to));
+  }
   select(earlier.findLast(message => message.time === time && message.from === lane) ?? null);
 }
 

@@ -105,6 +105,24 @@ class Page(unittest.TestCase):
         self.click("#whole")
         self.assertIn("0002  long ago", self.text("logs"))
 
+    def test_without_a_leader_it_opens_with_the_requests_for_votes(self):
+        simulation = started()
+        for _ in range(100):
+            send_message(simulation, "0000", "FFFF", kind="vote")
+        exchange(simulation, "0001", "put", "k", "1", outcome=None)
+        data = picture.data_of(simulation, "k", explained(simulation))
+
+        self.open(data)
+        self.assertIn("No leader was elected", self.text("failure"))
+        self.assertGreater(self.evaluate("view.visible.filter(it => it.kind == 'vote').length"), 20)
+
+    def test_it_opens_with_messages_if_none_is_near_the_violation(self):
+        data = failed_run()
+        data["failure"].update(time=9_000_000, since=9_000_000)
+
+        self.open(dict(data, end=30_000_000))
+        self.assertEqual(self.text("count"), "12 of 12")
+
     def test_the_mouse_selects_zooms_and_moves(self):
         self.open(failed_run())
         self.click("#even")

@@ -128,6 +128,23 @@ class Explanations(unittest.TestCase):
             self.assertIn(error, lines[1])
             self.assertIn(hint, lines[-1])
 
+    def test_a_crash_shows_the_last_lines_of_stderr(self):
+        python = ["Traceback (most recent call last):", '  File "kv.py", line 7, in on_append',
+                  "    self.log[index]", "IndexError: list index out of range"]
+        java = ["java.lang.NullPointerException", *("  at Kv.f%d" % depth for depth in range(9))]
+
+        for trace, shown in ((python, ["chatter", *python]),
+                             (java, [*java[:2], "...", *java[-2:]])):
+            simulation = started()
+            exchange(simulation, "0001", "put", "k", "1", outcome=None)
+            replica = simulation.replicas["0001"]
+            replica.process.errors.add("\n".join(["chatter"] * 50 + trace).encode())
+            simulation._lose(replica, "exited with status 1")
+
+            lines = explained(simulation).lines
+            self.assertEqual(lines[-6:-1], ["stderr: " + line for line in shown])
+            self.assertLessEqual(len(lines), 10)
+
     def test_a_kill_without_a_known_leader_is_reported(self):
         simulation = started()
         simulation._kill_leader()

@@ -3,6 +3,8 @@
 The small replica runs in virtual time, so its runs do not depend on the load of the machine.
 """
 
+import contextlib
+import io
 import itertools
 import os
 import shlex
@@ -16,7 +18,7 @@ from functools import partial
 from unittest import mock
 
 from course import small_replica
-from course.simulator import wire
+from course.simulator import scenario_runs, wire
 from course.simulator.campaign import Campaign
 from course.simulator.dialect import names
 from course.simulator.dialect_probe import dialects_of
@@ -57,9 +59,10 @@ def simulate(scenario, bug, seed, failed=None):
     return virtual.simulate(run, partial(small_replica.Replica, bug))
 
 
-def simulate_all(program, seed=0, scenarios=SCENARIOS):
+def simulate_all(program, seed=0, scenarios=SCENARIOS, keeps_going=False):
     runs = [run_of(name, "udp", "", seed, True) for name in scenarios]
-    return in_stages(runs, lambda stage: [virtual.simulate(it, program) for it in stage], True)
+    return in_stages(
+        runs, lambda stage: [virtual.simulate(it, program) for it in stage], True, keeps_going)
 
 
 def varied(traits):
@@ -101,7 +104,8 @@ class Verdicts(unittest.TestCase):
                 "vote-by-commit": "missed-entry", "step-down-clears-store": "returning-leader",
                 "winner-commits": "first-write", "keep-tail": "diverged-log",
                 "apply-on-arrival": "late-reply", "candidate-reads": "deposed-leader",
-                "early-read": "first-read"}.items():
+                "early-read": "first-read", "first-100": "long-log",
+                "wait-for-all": "silent-followers"}.items():
             with self.subTest(bug=bug):
                 self.assertFalse(verdict(*simulate_all(varied(bug), scenarios=[scenario])))
 
@@ -134,6 +138,57 @@ class Verdicts(unittest.TestCase):
         result = simulate_all(varied("one-election"))[-1]
         self.assertFalse(result["too_busy"])
         self.assertIn("No leader was elected", "".join(result["explanation"]))
+
+
+class Command(unittest.TestCase):
+    def output(self, traits, *arguments):
+        """What `run.py scenarios` prints for the varied replica, and the runs that it has begun."""
+        begun = []
+
+        def run_virtually(campaign, runs):
+            begun.extend(runs)
+            results = [virtual.simulate(run, varied(traits)) for run in runs]
+            for run, result in zip(runs, results):
+                campaign.on_finish(run, result)
+            return results
+
+        # Few scenarios keep the test short. They are of the stages 0, 2, 2 and 3.
+        chosen = ("put-and-get", "lost-append", "minority-write", "minority-election")
+        with mock.patch.object(Campaign, "run", run_virtually), \
+                mock.patch.object(scenario_runs, "SCENARIOS", {n: SCENARIOS[n] for n in chosen}), \
+                contextlib.redirect_stdout(io.StringIO()) as printed:
+            status = scenario_runs.main(
+                ["--replica", sys.executable, "--dialect", "udp", "--seed", "0", *arguments])
+
+        self.assertEqual(status, 1)
+        return printed.getvalue(), begun
+
+    def test_the_first_stage_that_fails_is_the_last_and_gets_one_report(self):
+        text, runs = self.output("no-resend,small-quorum")
+
+        self.assertTrue(all(run.silence for run in runs))
+        self.assertIn("FAIL minority-write", text)
+        self.assertIn("Not run (--keep-going runs them): minority-election\n", text)
+        self.assertIn("Repair this first:\nFAIL lost-append", text)
+        self.assertEqual(text.count("Rule:"), 1)
+        self.assertLessEqual(len(text.splitlines()), 24)
+
+    def test_options_show_the_output_and_all_failures(self):
+        text, runs = self.output("no-resend,small-quorum", "--keep-going", "--show-output")
+
+        self.assertEqual([run.silence for run in runs], [False] * 4)
+        self.assertGreaterEqual(text.count("Rule:"), 2)
+        self.assertNotIn("Not run", text)
+
+    def test_a_failure_with_a_hint_is_repaired_first(self):
+        passed = {"passed": True, "linearizable": True, "too_busy": False, "stopped": False}
+        plain = dict(passed, passed=False, explanation=["Rule: a"])
+        busy = dict(plain, too_busy=True)
+        hinted = dict(plain, explanation=["Rule: a", "Hint: b"])
+
+        self.assertIs(scenario_runs.first_to_repair([passed, busy, plain, hinted]), hinted)
+        self.assertIs(scenario_runs.first_to_repair([passed, busy, plain]), plain)
+        self.assertIsNone(scenario_runs.first_to_repair([passed, busy]))
 
 
 class WithPrograms(unittest.TestCase):

@@ -163,8 +163,9 @@ class Replica:
 
     def send_entries(self, peer, limit=30):
         first = min(self.next[peer], len(self.log))
+        end = min(first + limit, 101) if self.has("first-100") else first + limit
         self.send(peer, "append", after=first - 1, after_term=self.log[first - 1]["term"],
-                  entries=self.log[first:first + limit][:4 if self.has("small-batch") else None],
+                  entries=self.log[first:end][:4 if self.has("small-batch") else None],
                   commit=self.commit, round=self.round)
 
     def on_append(self, message):

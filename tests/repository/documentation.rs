@@ -172,7 +172,7 @@ fn the_path_of_a_set_names_functions_that_exist() {
     names.iter().for_each(|name| assert_exists(FILE, name, &code));
 }
 
-/// The names in the second column of the table that maps the paper to the code.
+/// The names and links in the second column of the table that maps the paper to the code.
 #[test]
 fn every_function_that_the_documentation_names_exists() {
     let rules = read("docs/internals/raft.md");
@@ -190,6 +190,20 @@ fn every_function_that_the_documentation_names_exists() {
         assert_exists("docs/internals/raft.md", name, &code);
     }
     assert!(count >= 15, "the table is found");
+
+    let table = rules.split("\n\n").find(|part| part.starts_with("| Figure 2")).expect("the table");
+    let links: Vec<&str> = table.split("[`").skip(1).collect();
+    assert_eq!(links.len(), count, "each name is a link");
+
+    for link in links {
+        let (name, rest) = link.split_once("`](../../").expect("a link to a source file");
+        let (file, _) = rest.split_once(')').expect("the end of the link");
+        let definition = match name.split_once("::") {
+            Some((_, function)) => format!("fn {function}("),
+            None => format!("struct {name} "),
+        };
+        assert!(read(file).contains(&definition), "docs/internals/raft.md: {name} is not in {file}");
+    }
 }
 
 /// Rows of docs/limits.md and docs/internals/memory.md, with the limits in their values, in this order.

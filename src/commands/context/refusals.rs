@@ -2,23 +2,23 @@
 
 use quorate_base::time::{Instant, Span};
 
+use crate::refusal::Refusal;
+
 /// Refusals of one kind last if they have recurred for this time.
 const LASTING: Span = Span::milliseconds(10_000);
 
 /// They have ended after this time without one.
 const PAUSE_MAX: Span = Span::milliseconds(30_000);
 
-pub(super) const TOO_MANY_CLIENTS: &str = "max number of clients reached";
-
-/// The label of each kind, and parts of its errors. The first match counts.
-const KINDS: [(&str, &[&str]); 7] = [
-    ("connections", &[TOO_MANY_CLIENTS, "no memory for another connection"]),
-    ("subscriptions", &["too many subscriptions"]),
-    ("blocked_clients", &["too many clients wait"]),
-    ("once_tokens", &["once-bytes-max"]),
-    ("writes", &["OOM command not allowed"]),
-    ("scripts", &["OOM allow-oom flag"]),
-    ("large_requests", &["OOM "]),
+/// The kinds that are counted, with their labels.
+const KINDS: [(Refusal, &str); 7] = [
+    (Refusal::Connection, "connections"),
+    (Refusal::Subscription, "subscriptions"),
+    (Refusal::BlockedClient, "blocked_clients"),
+    (Refusal::Token, "once_tokens"),
+    (Refusal::Write, "writes"),
+    (Refusal::Script, "scripts"),
+    (Refusal::LargeRequest, "large_requests"),
 ];
 
 /// Refusals of one kind without a long pause.
@@ -44,9 +44,12 @@ pub struct Refusals {
 impl Refusals {
     /// Counts an error reply, if it is a refusal.
     pub fn record(&mut self, error: &str) {
-        let Some(kind) = KINDS.iter().position(|(_, parts)| parts.iter().any(|it| error.contains(it))) else {
-            return;
-        };
+        Refusal::of(error).into_iter().for_each(|refusal| self.count(refusal));
+    }
+
+    pub(super) fn count(&mut self, refusal: Refusal) {
+        let Some(kind) = KINDS.iter().position(|(counted, _)| *counted == refusal) else { return };
+
         self.counts[kind] += 1;
         let first = self.present(kind, self.now).map_or(self.now, |series| series.first);
         self.series[kind] = Some(Series { first, last: self.now });
@@ -58,13 +61,13 @@ impl Refusals {
 
     /// The label of each kind, and how often it has occurred.
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        KINDS.into_iter().map(|(label, _)| label).zip(self.counts)
+        KINDS.into_iter().map(|(_, label)| label).zip(self.counts)
     }
 
     /// The labels of the kinds that last.
     pub(crate) fn lasting(&self, now: Instant) -> Vec<&'static str> {
         let lasts = |kind: &usize| self.present(*kind, now).is_some_and(|it| it.last - it.first >= LASTING);
-        (0..KINDS.len()).filter(lasts).map(|kind| KINDS[kind].0).collect()
+        (0..KINDS.len()).filter(lasts).map(|kind| KINDS[kind].1).collect()
     }
 }
 

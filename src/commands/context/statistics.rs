@@ -18,9 +18,10 @@ use smallvec::SmallVec;
 
 use super::link_failures::LinkFailures;
 use super::node_facts::{NodeFacts, SaveTimes, ServerFacts};
-use super::refusals::{Refusals, TOO_MANY_CLIENTS};
+use super::refusals::Refusals;
 use super::slow_log::{LatencyEvents, SlowLog};
 use super::traffic::Traffic;
+use crate::refusal::Refusal;
 use crate::spec::Command;
 
 /// The statistics of a node, shared by the code that updates and reads them.
@@ -394,7 +395,7 @@ impl Statistics {
     pub fn reject(&mut self, reason: Rejection) {
         self.rejections[reason as usize] += 1;
         if let Rejection::ClientLimit = reason {
-            self.refusals.record(TOO_MANY_CLIENTS);
+            self.refusals.count(Refusal::Connection);
         }
     }
 

@@ -13,26 +13,8 @@ use crate::batch::Batch;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::memory_limit::{OUT_OF_MEMORY, does_not_fit};
+use crate::refusal::LIMIT_ERRORS;
 use crate::spec::{Flags, Run};
-
-/// How the errors for limits begin. New ones should use one of the first two.
-const LIMIT_ERRORS: [&str; 15] = [
-    "ERR nothing was done: ",
-    "OOM nothing was done: ",
-    "ERR answer exceeds maximum allowed size",
-    "ERR command exceeds maximum allowed size",
-    "ERR key exceeds maximum allowed size",
-    "ERR pattern exceeds maximum allowed size",
-    "ERR payload exceeds maximum allowed size",
-    "ERR string exceeds maximum allowed size",
-    "ERR bit offset is not an integer or out of range: ",
-    "ERR too many keys in one command",
-    "ERR a polygon can have at most ",
-    "ERR a script can have at most ",
-    "ERR the reply of the script has too many levels",
-    "ERR Insufficient memory, transient memory for LCS",
-    "ERR FUNCTION LOAD timeout",
-];
 
 /// The size of a reply to a command with [`Flags::SHORT_REPLY`] that succeeds, in bytes. The longest is the
 /// id of a stream entry.

@@ -4,7 +4,7 @@
 //! because all nodes get the same reports.
 
 use quorate_base::time::Instant;
-use quorate_commands::Statistics;
+use quorate_commands::{Refusal, Statistics};
 use quorate_raft::NodeId;
 use quorate_replica::{Bottleneck, Resource};
 use quorate_wire::resp::errors::ErrorKind;
@@ -19,9 +19,6 @@ const FULL: [&str; 2] = [
 
 /// How they say that one request needs too much.
 const TOO_LARGE: &str = "more memory than is left";
-
-/// The errors for blocked clients and tokens, which also have fixed limits.
-const SESSIONS_FULL: [&str; 2] = ["too many clients wait for elements", "(setting once-bytes-max)"];
 
 const MORE_MEMORY: &str = "raise its memory-budget or the memory of its container or machine";
 
@@ -87,11 +84,14 @@ fn cause(resource: Resource) -> String {
 }
 
 fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
+    let kind = Refusal::of(error)?;
     let tightest = bottleneck.tightest.0;
+
     if error.starts_with("OOM nothing was done: this node has memory for a reply") {
         return Some(format!("{error}, or {MORE_MEMORY}"));
     }
-    if SESSIONS_FULL.iter().any(|text| error.contains(text)) && bottleneck.limits_sessions {
+    // Blocked clients and tokens also have fixed limits.
+    if matches!(kind, Refusal::BlockedClient | Refusal::Token) && bottleneck.limits_sessions {
         return Some(format!("{error}; the memory of node {tightest} is full, so {MORE_MEMORY}"));
     }
     if error.starts_with(ErrorKind::ReplyTooLong.text()) && bottleneck.limits_replies {
@@ -99,7 +99,7 @@ fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
             "{error}; node {tightest} has no memory for it, so divide it, or {MORE_MEMORY}"
         ));
     }
-    if !error.contains("OOM ") {
+    if !matches!(kind, Refusal::Write | Refusal::Script | Refusal::LargeRequest) {
         return None;
     }
     if error.contains(TOO_LARGE) {

@@ -77,3 +77,14 @@ fn the_clients_of_a_deleted_user_are_disconnected_even_if_they_are_blocked() {
     server.check(2, "PING", "");
     server.check(4, "PING", "+PONG");
 }
+
+#[test]
+fn the_errors_of_scripts_are_no_refusals() {
+    let mut server = Server::new();
+    let replies = server.ask(1, "EVAL \"return redis.error_reply('ROOM 7 is full')\" 0");
+    assert_eq!(replies, "-ROOM 7 is full");
+
+    let statistics = server.clients.statistics.borrow();
+    assert_eq!(statistics.total_errors, 1);
+    assert_eq!(statistics.refusals.counts().find(|(_, count)| *count > 0), None);
+}

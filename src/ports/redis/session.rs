@@ -339,7 +339,9 @@ impl Session {
             }
             Run::Subscription(run) => return self.subscribe((command, run), words, node, output),
             Run::Special(special) => return self.handle_special(special, request, batch, node, output),
-            Run::Local(_) if sets_password(command, words) => self.set_password(words[3], batch, output),
+            Run::Local(_) if sets_password(command, words) => {
+                self.set_password(words[3], node, batch, output);
+            }
             // CONFIG SET of a setting of the whole cluster becomes a command that changes the store.
             Run::Local(_) if commands::changes_cluster(command, words, node) => {
                 self.change_settings(request, words, node, batch, output);
@@ -352,7 +354,7 @@ impl Session {
                 self.set_user(command, words, node, batch, output);
             }
             Run::Publish { is_sharded } if self.transaction.is_none() => {
-                match self.add_to_batch(None, command, command.arguments(words), batch) {
+                match self.add_to_batch(None, command, command.arguments(words), node, batch) {
                     Ok(()) => {
                         let count = self.count_receivers(node, is_sharded, words[1]);
                         self.queue.push(QueuedReply::Published(count));
@@ -365,7 +367,7 @@ impl Session {
             }
             _ => {
                 let mark = self.caching_mark(command, node);
-                self.add_tracked(mark, command, command.arguments(words), node, batch, output);
+                self.add(mark, command, command.arguments(words), node, batch, output);
             }
         }
         Handled::Done
@@ -400,7 +402,7 @@ impl Session {
             Ok(arguments) => {
                 let command = commands::find_name(b"_config").expect("it is in the table");
                 let arguments: Vec<&[u8]> = arguments.iter().map(Vec::as_slice).collect();
-                self.add(command, &arguments, batch, output);
+                self.add(None, command, &arguments, node, batch, output);
             }
             // As in Redis, EXEC returns this error and executes the other commands.
             Err(_) if self.transaction.is_some() => self.queue_request(request, 0, output),
@@ -441,7 +443,7 @@ impl Session {
             self.reject(&CommandError::new("command exceeds maximum allowed size"), output);
             return Handled::Done;
         }
-        self.add(command, arguments, batch, output);
+        self.add(None, command, arguments, node, batch, output);
         // If `add` has rejected the command, the batch is empty. If the timeout is invalid, the store replies
         // with an error at once.
         if let (false, Ok(timeout)) =
@@ -681,7 +683,7 @@ impl Session {
             self.reject(&CommandError::syntax(), output);
         } else {
             let command = commands::find_name(b"_archive").expect("it is in the table");
-            self.add(command, &arguments, batch, output);
+            self.add(None, command, &arguments, node, batch, output);
         }
     }
 
@@ -743,7 +745,7 @@ impl Session {
         let is_allowed = commands::allows_request(access, self.state.database, command, words);
         match commands::check_rules(&node.users, node.version, command.arguments(words)) {
             Err(error) if is_allowed => self.reject(&error, output),
-            _ => self.add(command, command.arguments(words), batch, output),
+            _ => self.add(None, command, command.arguments(words), node, batch, output),
         }
         // A change of another user does not affect the next commands of this client, so one log entry can
         // create many users. With shards, each change is a request of its own.
@@ -755,11 +757,17 @@ impl Session {
     }
 
     /// `CONFIG SET requirepass password`, which is executed as ACL SETUSER.
-    fn set_password(&mut self, password: &[u8], batch: &mut ClientBatch, output: &mut Vec<u8>) {
+    fn set_password(
+        &mut self,
+        password: &[u8],
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) {
         let command = commands::find_name(b"acl|setuser").expect("it is in the table");
         let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() };
         self.last_command = Some(command);
-        self.add(command, &[DEFAULT_USER.as_bytes(), b"resetpass", &rule], batch, output);
+        self.add(None, command, &[DEFAULT_USER.as_bytes(), b"resetpass", &rule], node, batch, output);
     }
 
     /// Handles WAIT and WAITAOF. Replies at once if the majority that has stored each write is enough.
@@ -894,10 +902,10 @@ impl Session {
                 let arguments = command.arguments(&words);
                 let fingerprint = commands::fingerprint(self.state.database, command, arguments);
                 let mark = Mark::Token(token.as_bytes(), fingerprint);
-                self.add_tracked(Some(mark), command, arguments, node, batch, output);
+                self.add(Some(mark), command, arguments, node, batch, output);
             }
             Ok(command) if command.uses_store() => {
-                self.add_tracked(None, command, command.arguments(&words), node, batch, output);
+                self.add(None, command, command.arguments(&words), node, batch, output);
                 batch.request.once =
                     Some(RequestId { client: self.state.token_owner(), token: Token(token.into()) });
             }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, Reply};
-use crate::helpers::lines::{both_roles, cluster, run};
+use crate::helpers::lines::{both_roles, cluster, run, send};
 use crate::nodes::{Nodes, wait_until};
 
 #[test]
@@ -65,6 +65,34 @@ fn a_client_of_a_follower_is_told_at_once_that_its_value_is_outdated() {
     }
     println!("told after {fastest:?}");
     assert!(fastest < Duration::from_millis(100), "{fastest:?}: it does not wait for a heartbeat");
+}
+
+#[test]
+fn a_read_that_may_block_is_tracked() {
+    let nodes = cluster("caches-blocking", &[]);
+    let mut writer = nodes.client(nodes.leader());
+    let outdated = invalidation(Reply::Array(vec![Reply::bulk("events")]));
+    run(&mut writer, "XADD events * a 1");
+
+    for id in both_roles(&nodes) {
+        // The first read finds an entry, and the second one times out.
+        for line in ["XREAD BLOCK 10 STREAMS events 0", "XREAD BLOCK 10 STREAMS events $"] {
+            let mut client = caching_client(&nodes, id);
+            assert!(!run(&mut client, line).is_error(""));
+
+            run(&mut writer, "XADD events * a 1");
+            assert_eq!(run(&mut client, "PING"), outdated, "{line}");
+        }
+
+        let mut client = caching_client(&nodes, id);
+        send(&mut client, "XREAD BLOCK 0 STREAMS events $");
+        wait_until("it waits", || nodes.info(id, "blocked_clients") == "1");
+        run(&mut writer, "XADD events * a 1");
+        assert!(matches!(client.read_reply(), Ok(Reply::Map(_))));
+
+        run(&mut writer, "XADD events * a 1");
+        assert_eq!(run(&mut client, "PING"), outdated, "after a wait");
+    }
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! The result of a log entry is only a text, so the beginning of an error identifies its kind. The rest can
 //! contain names and messages of a client.
 
-use quorate_wire::resp::errors::DISCARDED;
+use quorate_wire::resp::errors::{AFTER_REFUSAL, DISCARDED};
 
 /// What a node has refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,10 +24,13 @@ pub enum Refusal {
     LargeRequest,
     /// A request or a reply beyond another limit.
     OtherLimit,
+    /// A write behind a command that has reached a limit.
+    LaterWrite,
 }
 
 /// How the errors of each kind begin. The first match counts, and [`LIMIT_ERRORS`] follow.
 const BEGINNINGS: &[(Refusal, &str)] = &[
+    (Refusal::LaterWrite, AFTER_REFUSAL),
     (Refusal::Connection, "OOM nothing was done: this node has no memory for another connection"),
     (Refusal::Subscription, "ERR the clients of this node have too many subscriptions"),
     (Refusal::BlockedClient, "ERR nothing was done: too many clients wait"),
@@ -70,6 +73,11 @@ impl Refusal {
 
         let mut all = BEGINNINGS.iter().copied().chain(others);
         all.find(|(_, beginning)| error.starts_with(beginning)).map(|(kind, _)| kind)
+    }
+
+    /// Whether the command has reached a limit that Redis lacks, so that no application expects the error.
+    pub fn is_at_own_limit(self) -> bool {
+        !matches!(self, Refusal::Write | Refusal::Script | Refusal::LaterWrite)
     }
 }
 

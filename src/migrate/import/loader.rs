@@ -277,7 +277,9 @@ impl Loader {
         for _ in 0..ATTEMPTS_MAX {
             match self.target.exchange(self.key.database, &requests, commands.len()) {
                 // Commands that were executed return their first replies again.
-                Ok(replies) if replies.iter().any(may_repeat) => thread::sleep(RETRY_INTERVAL),
+                Ok(replies) if replies.iter().find(|it| it.is_error()).is_some_and(may_repeat) => {
+                    thread::sleep(RETRY_INTERVAL);
+                }
                 Ok(mut replies) => {
                     let error = replies.iter().find_map(Reply::error);
                     self.key.error = error.map(|error| String::from_utf8_lossy(error).into_owned());

@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use quorate_client::Reply;
 use quorate_console::Failure;
 use quorate_net::Address;
-use quorate_wire::resp::errors::{ErrorKind, UndoneTransaction};
+use quorate_wire::resp::errors::{AFTER_REFUSAL, ErrorKind, UndoneTransaction};
 use quorate_wire::resp::hash_slot::{SLOTS, hash_slot};
 use ring::digest;
 
@@ -128,10 +128,11 @@ pub(super) fn may_repeat(reply: &Reply) -> bool {
 
 pub(super) fn is_temporary(error: &[u8]) -> bool {
     // Repeating the writes of a key is safe, because they replace the whole key.
-    ErrorKind::of(error).is_some_and(|kind| {
-        kind.is_temporary()
-            || matches!(kind, ErrorKind::DiskFull | ErrorKind::Uncertain | ErrorKind::NoSuchKey)
-    })
+    error.ends_with(AFTER_REFUSAL.as_bytes())
+        || ErrorKind::of(error).is_some_and(|kind| {
+            kind.is_temporary()
+                || matches!(kind, ErrorKind::DiskFull | ErrorKind::Uncertain | ErrorKind::NoSuchKey)
+        })
 }
 
 /// The failure after too many attempts to write a group of keys.

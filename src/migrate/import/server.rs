@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::thread;
 
 use quorate_client::{Access, AccessOptions, Reply, parse_database};
+use quorate_commands::Refusal;
 use quorate_console::{Failure, show_progress};
 use quorate_net::Address;
 use quorate_rdb::read_payload;
@@ -500,7 +501,9 @@ fn write(
     report: &mut Report,
 ) -> Result<(), Failure> {
     let mut last_error = Vec::new();
-    for _ in 0..ATTEMPTS_MAX {
+    let mut attempts = 0..ATTEMPTS_MAX;
+    while attempts.next().is_some() {
+        let mut deletions = Vec::new();
         let written = target.run_for_keys(keys.iter().map(|key| key.commands.clone()).collect())?;
         let last_commands = keys.iter().zip(&written).map(|(key, result)| key.last_commands(result.is_ok()));
         let last_results = target.run_for_keys(last_commands.collect())?;
@@ -518,10 +521,23 @@ fn write(
                     last_error = error;
                     return true;
                 }
-                Err(error) => report.skip(&String::from_utf8_lossy(&error), 1, Some(write.key)),
+                Err(error) => {
+                    let error = String::from_utf8_lossy(&error);
+                    report.skip(&error, 1, Some(write.key));
+
+                    // The target has also refused the writes behind this one, such as the last DEL.
+                    if Refusal::of(&error).is_some_and(Refusal::is_at_own_limit) {
+                        deletions.extend(write.last_commands(false));
+                        attempts = 0..ATTEMPTS_MAX;
+                    }
+                }
             }
             false
         });
+
+        if !deletions.is_empty() {
+            target.run_with_retries(&deletions)?;
+        }
         if keys.is_empty() {
             return Ok(());
         }

@@ -11,6 +11,7 @@
 //! [`ClientBatch`]: quorate_group::ClientBatch
 
 mod batches;
+mod fencing;
 mod input;
 mod listing;
 mod memory;

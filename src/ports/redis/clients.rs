@@ -365,9 +365,16 @@ impl Clients {
         }
     }
 
-    /// The connections of this turn that have output to send.
-    pub(super) fn with_output(&self) -> impl Iterator<Item = ConnectionId> {
-        self.busy.iter().copied().filter(|id| self.get(*id).is_some_and(|client| client.output.is_ready()))
+    /// Adds the connections of this turn that have output to send to `unsent`.
+    pub(super) fn prepare_output(&mut self, unsent: &mut Vec<ConnectionId>) {
+        for connection in &self.busy {
+            let Some(client) = self.connections.get_mut(connection) else { continue };
+
+            client.advance_fence();
+            if client.output.is_ready() {
+                unsent.push(*connection);
+            }
+        }
     }
 
     /// Ends a turn after its output was sent. So a reply and its sending are accounted for together.
@@ -417,7 +424,7 @@ impl Clients {
         };
         record_output(&mut self.statistics.borrow_mut(), count, client.output.bytes());
         client.totals.output_bytes += count as u64;
-        client.output.mark_sent(count);
+        client.mark_sent(count);
         if count > 0 {
             client.stall.since = None;
         }

@@ -32,6 +32,7 @@ mod shared_replies;
 mod subscriber_reports;
 mod subscribers;
 pub mod up_to_date;
+mod write_fence;
 
 pub use encoding::write_value;
 pub use port::{Limits, RedisPort};

@@ -402,7 +402,7 @@ impl ClientPort for RedisPort {
         self.report_subscribers(now, cluster);
         self.inform_other_nodes(now, cluster);
         cluster.count_clients(self.counts());
-        cluster.sockets().1.extend(self.clients.with_output());
+        self.clients.prepare_output(cluster.sockets().1);
     }
 
     fn awaits_changes(&self) -> bool {

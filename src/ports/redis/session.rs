@@ -26,7 +26,7 @@ use quorate_group::{AdminRequest, Administration, Barrier, ClientBatch};
 use quorate_raft::NodeId;
 use quorate_store::shards::SlotSet;
 use quorate_store::{Bytes, DEFAULT_USER, Key, RequestId, Rule, Token, Users, Value};
-use quorate_wire::resp::errors::ErrorKind;
+use quorate_wire::resp::errors::{AFTER_REFUSAL, ErrorKind};
 use quorate_wire::resp::{ReplyWriter, Request};
 
 use crate::client_commands::ClientsRequest;
@@ -700,6 +700,10 @@ impl Session {
 
     /// `MIGRATE host port key database timeout [option ...]`
     fn migrate(&mut self, request: Request<'_>, batch: &mut ClientBatch, output: &mut Vec<u8>) {
+        if self.errors.fence.is_up() {
+            return self.reject(&CommandError(AFTER_REFUSAL.into()), output);
+        }
+
         let mut migration = match Migration::new(&Words::new(request.iter()), &self.state) {
             Ok(migration) => migration,
             Err(error) => return self.reject(&error, output),

@@ -19,6 +19,10 @@ pub const EMPTY_SHARD: &str =
 pub const NO_LEADER: &str =
     "CLUSTERDOWN nothing was done: no leader is known; an election is in progress, or a majority is down";
 
+/// The reply to a write that was sent behind a command which has reached a limit.
+pub const AFTER_REFUSAL: &str =
+    "ERR nothing was done: an earlier command of this connection was refused at a limit";
+
 /// What precedes an error for which a whole transaction is discarded.
 pub const DISCARDED: &str = "EXECABORT Transaction discarded because of: ";
 

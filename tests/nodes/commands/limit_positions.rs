@@ -9,8 +9,10 @@ use quorate_base::limits::{
     KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, PATTERN_BYTES_MAX, RESP_ARGUMENTS_MAX, SCRIPT_BYTES_MAX,
     TOKEN_BYTES_MAX, TRANSACTION_COMMANDS_MAX, VALUE_BYTES_MAX,
 };
+use quorate_wire::resp::errors::AFTER_REFUSAL;
 
 use crate::client::{Client, Reply, command};
+use crate::helpers::lines::{both_roles, cluster, run, run_all};
 use crate::nodes::{Nodes, heavy_test, wait_until};
 
 type Words = Vec<String>;
@@ -123,6 +125,18 @@ fn check_data(client: &mut Client, count: i64, case: &str) {
     assert_eq!(pipeline(client, &lines.map(words)), expected, "{case}");
 }
 
+/// Checks the replies to the increments around a refused command, and that the data agrees with them. Those
+/// behind it run if they share its log entry, or arrive after its error.
+#[track_caller]
+fn check_increments(client: &mut Client, replies: &[Reply], position: usize, case: &str) {
+    for (at, (reply, counter)) in replies.iter().zip(COUNTERS).enumerate() {
+        let is_refused = at >= position && reply.is_error(AFTER_REFUSAL);
+        assert!(is_refused || *reply == Reply::Integer(1), "{case}: {reply:?}");
+        assert_eq!(client.run(&["incrby", counter, &u8::from(is_refused).to_string()]), Reply::Integer(1));
+    }
+    check_data(client, 1, case);
+}
+
 /// A cluster with this memory in each node, and its leader and a follower.
 fn start(name: &str, budget: &str) -> (Nodes, [u16; 2]) {
     let options = ["--memory-budget", budget, "--value-bytes-max", "3m"];
@@ -157,8 +171,7 @@ fn try_all_positions(name: &str, is_small: bool) {
             }
             let mut replies = pipeline(client, &commands);
             assert!(replies.remove(position).is_error(""), "pipeline, {case}");
-            assert_eq!(replies, [1, 1].map(Reply::Integer), "pipeline, {case}");
-            check_data(client, 1, &format!("pipeline, {case}"));
+            check_increments(client, &replies, position, &format!("pipeline, {case}"));
         }
     }
     let state = |id| [nodes.info(id, "applied"), nodes.info(id, "used_memory")];
@@ -242,6 +255,54 @@ fn nothing_runs_after_a_request_that_disconnects_its_client() {
             assert_eq!(nodes.client(1).run(&["incrby", "count", "0"]), Reply::Integer(executed));
         }
     }
+}
+
+/// Tries to take a queue that is too large for one reply. It gets `count` times the elements in `push`.
+fn try_pipelines_for_queue(name: &str, push: &str, count: usize) {
+    let nodes = cluster(name, &["--memory-budget", "64m"]);
+    let mut client = nodes.client(nodes.leader());
+    let lengths = (0..count).map(|_| run(&mut client, push));
+    let Some(Reply::Integer(length)) = lengths.last() else { panic!("the queue does not fit") };
+
+    // This pipeline needs several batches.
+    let long = format!("lrange queue 0 -1{}", "|lpop queue".repeat(2_000));
+    for id in both_roles(&nodes) {
+        let mut client = nodes.client(id);
+        for lines in ["lrange queue 0 -1|ltrim queue 500000 -1", "lpop queue 500000|del queue", &long] {
+            let replies = run_all(&mut client, lines);
+            assert!(replies[0].is_error("OOM") || replies[0].is_error("ERR answer"), "{lines:.40}");
+            assert_eq!(replies[1..].iter().find(|it| !it.is_error(AFTER_REFUSAL)), None, "{lines:.40}");
+        }
+
+        let replies = run_all(&mut client, "del other|lrange queue 0 -1|del queue|llen queue|del queue");
+        assert_eq!([&replies[0], &replies[3]], [0, length].map(Reply::Integer).each_ref());
+        assert!(replies[2].is_error(AFTER_REFUSAL) && replies[4].is_error(AFTER_REFUSAL));
+
+        // The connection can write again at once.
+        let replies = run_all(&mut client, "rpush queue x|rpop queue");
+        assert_eq!(replies, [Reply::Integer(length + 1), Reply::bulk("x")]);
+    }
+}
+
+#[test]
+fn a_refused_read_of_long_jobs_is_not_followed_by_their_deletion() {
+    try_pipelines_for_queue("limits-long-jobs", &format!("rpush queue {}", "x".repeat(500_000)), 44);
+}
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_refused_read_of_500_000_jobs_is_not_followed_by_their_deletion() {
+    try_pipelines_for_queue("limits-many-jobs", &format!("rpush queue{}", " 12345678".repeat(10_000)), 50);
+}
+
+#[test]
+fn a_refused_value_is_not_followed_by_the_deletion_of_its_source() {
+    let nodes = Nodes::for_clients("limits-refused-value").with(&["--value-bytes-max", "64k"]).started();
+    let mut client = nodes.client(1);
+    let replies = run_all(&mut client, &format!("set old 1|set new {}|del old", "x".repeat(70_000)));
+
+    assert!(replies[0] == Reply::ok() && replies[2].is_error(AFTER_REFUSAL), "{replies:?}");
+    assert_eq!(run(&mut client, "del old"), Reply::Integer(1));
 }
 
 /// A job of 10 kB.

@@ -91,6 +91,26 @@ fn a_collection_that_cannot_be_copied_completely_does_not_replace_a_key() {
     assert_eq!(target.run(&["DBSIZE"]), Reply::Integer(2), "no temporary key is left");
 }
 
+/// The target also refuses the writes behind each of these keys.
+#[test]
+fn keys_beyond_a_limit_do_not_keep_others_from_being_copied() {
+    let nodes = Nodes::for_clients("import-limits").with(&["--value-bytes-max", "64k"]).started();
+    let Some(redis) = Redis::start(&nodes, &[]) else { return };
+    let mut source = redis.client();
+    let too_long = "x".repeat(70_000);
+
+    for number in 0..100 {
+        let value = if number % 20 == 0 { &too_long } else { "short" };
+        assert_eq!(source.run(&["SET", &format!("string{number}"), value]), Reply::ok());
+        assert_eq!(source.run(&["RPUSH", &format!("list{number}"), "a", value]), Reply::Integer(2));
+    }
+    assert_eq!(source.run(&["RPUSH", &too_long, "a"]), Reply::Integer(1));
+
+    let (code, text) = program(&nodes, &["import", "--from", "unix:redis", "--connect", "unix:c1"]);
+    assert!(code == Some(1) && text.contains("copied: 190 keys"), "{text}");
+    assert_eq!(nodes.client(1).run(&["DBSIZE"]), Reply::Integer(190), "no temporary key is left");
+}
+
 /// The server sends its replies for one key, and then closes the connection.
 #[test]
 fn an_import_from_a_server_that_dies_reports_what_was_copied() {

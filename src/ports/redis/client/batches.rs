@@ -137,7 +137,7 @@ impl Client {
     pub(crate) fn end_attempt(&mut self, outcome: Outcome) -> NextStep {
         let number = self.state.request().expect("an outcome ends a request");
         let attempt = self.state.end_attempt();
-        let step = next_step(&attempt, self.room.reply_bytes, self.pipeline.take_after_reads(), outcome);
+        let step = next_step(&attempt, self.room.reply_bytes, self.pipeline.take_later(), outcome);
 
         if let NextStep::Block = step {
             self.state = State::Blocked(BlockReason::Element(number, attempt.room));
@@ -155,10 +155,10 @@ impl Client {
             NextStep::Reply(values) => {
                 self.session.write_wanted(output, |session, output| session.write_all(values, output));
             }
-            NextStep::Repeat(values, Repetition { batch, room, after_reads }) => {
+            NextStep::Repeat(values, Repetition { batch, room, later }) => {
                 self.session.write_wanted(output, |session, output| session.write_some(values, output));
-                if let Some(after_reads) = after_reads {
-                    self.pipeline.put_after_reads(after_reads);
+                if let Some(later) = later {
+                    self.pipeline.put_later(later);
                 }
                 self.pipeline.put_next_batch(batch, room);
             }

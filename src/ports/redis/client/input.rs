@@ -126,6 +126,11 @@ impl Input {
         self.backlog().map_or(0, Backlog::len)
     }
 
+    /// The size of the requests that were received and not parsed, in bytes.
+    pub(super) fn unparsed_bytes(&self) -> usize {
+        self.buffer.unparsed().len() + self.backlog_bytes()
+    }
+
     /// Receives further requests although the buffer takes none.
     pub(crate) fn begin_backlog(&mut self) {
         self.backlog.get_or_insert_default().is_growing = true;

@@ -3,13 +3,15 @@
 use std::borrow::Cow;
 
 use quorate_base::limits::READ_REPLY_BYTES;
-use quorate_commands::leading_reads;
+use quorate_commands::{Invocation, Run, leading_reads};
 use quorate_group::{ClientBatch, Outcome};
 use quorate_store::Value;
-use quorate_wire::resp::errors::ErrorKind;
+use quorate_wire::resp::errors::{AFTER_REFUSAL, DISCARDED, ErrorKind};
 
+use super::pipeline::LaterCommands;
 use super::state::Attempt;
 use crate::reservations::ReplySize;
+use crate::write_fence::stops_writes;
 
 /// What a connection does after an outcome.
 #[derive(Debug)]
@@ -30,47 +32,102 @@ pub(crate) struct Repetition {
     pub(super) batch: Box<ClientBatch>,
     /// The room that the reply to `batch` needs, if the share of the connection is too small.
     pub(super) room: Option<ReplySize>,
-    /// The commands after `batch`, if that consists of reads which are executed alone.
-    pub(super) after_reads: Option<Box<ClientBatch>>,
+    /// The commands after `batch`, if that is executed alone.
+    pub(super) later: Option<LaterCommands>,
 }
 
-/// The step after an attempt. `reserved`: the limit for its reply, if it had a reservation. `after_reads`:
-/// the commands that follow it, if it had only the first reads of a batch.
+impl Repetition {
+    /// Lets the first `count` commands run alone, if there are any, and others follow.
+    fn separate(&mut self, count: usize, follows_refusal: bool) {
+        let commands = &self.batch.request.batch;
+        // A part that runs alone is one command, or has no writes. Only a false reply needs another division.
+        if count == 0 || count >= commands.len() || self.later.is_some() {
+            return;
+        }
+
+        let batch = Box::new(ClientBatch::new(commands.without_first(count)));
+        self.later = Some(LaterCommands { batch, follows_refusal });
+        *self.batch = ClientBatch::new(commands.first(count));
+    }
+}
+
+/// The step after an attempt. `reserved`: the limit for its reply, if it had a reservation. `later`: the
+/// commands that follow it, if it had only the first ones of a batch.
 #[inline]
 pub(super) fn next_step(
     attempt: &Attempt,
     reserved: Option<usize>,
-    after_reads: Option<Box<ClientBatch>>,
+    later: Option<LaterCommands>,
     mut outcome: Outcome,
 ) -> NextStep {
     if let Some(reads) = &attempt.reads {
         outcome = without_refused_reads(reads, outcome);
     }
 
-    let (values, rest, after_reads) = match (outcome, after_reads) {
+    let (values, batch, later, follows_refusal) = match (outcome, later) {
         (Outcome::Done(values), None) => return NextStep::Reply(values),
-        (Outcome::Done(values), Some(rest)) => (values, rest, None),
-        (Outcome::Partial(values, rest), after_reads) => (values, rest, after_reads),
-        // If the first reads have failed, the commands after them get the same error.
+        (Outcome::Done(values), Some(later)) => (values, later.batch, None, later.follows_refusal),
+        (Outcome::Partial(values, rest), later) => (values, rest, later, false),
+        // If the first commands have failed, those after them get the same error.
         (Outcome::Failed(error), _) => return NextStep::Refuse(error),
         (Outcome::Blocked, _) => return NextStep::Block,
     };
 
-    let mut repetition = Repetition { batch: rest, room: None, after_reads };
-    if repetition.batch.has_large_reply && reserved.is_none_or(|bytes| bytes < READ_REPLY_BYTES) {
-        repetition.room = Some(ReplySize::Long);
-        return NextStep::Repeat(values, repetition);
+    let mut repetition = Repetition { batch, room: None, later };
+    if follows_refusal || values.iter().any(|it| matches!(it, Value::Error(error) if stops_writes(error))) {
+        match &mut repetition.later {
+            Some(later) => later.follows_refusal = true,
+            None if repetition.batch.is_write() => return without_writes(values, repetition),
+            None => {}
+        }
     }
 
-    let has_progressed = !values.is_empty();
-    if !has_progressed && repetition.batch.is_write() {
-        separate_leading_reads(&mut repetition);
-    }
-    // A write only has to be sent again.
-    if !repetition.batch.is_write() {
-        repetition.room = room_for_reads(attempt.room, has_progressed);
-    }
+    choose_room(attempt, reserved, !values.is_empty(), &mut repetition);
     NextStep::Repeat(values, repetition)
+}
+
+/// Sets the room for the next attempt. Commands with a large reply run without the writes behind them, which
+/// could not be refused in the same log entry.
+fn choose_room(attempt: &Attempt, reserved: Option<usize>, has_progressed: bool, rest: &mut Repetition) {
+    let is_stuck = !has_progressed && rest.batch.is_write();
+    let reads = if is_stuck { leading_reads(&rest.batch.request.batch) } else { 0 };
+
+    if rest.batch.has_large_reply && reserved.is_none_or(|bytes| bytes < READ_REPLY_BYTES) {
+        rest.room = Some(ReplySize::Long);
+        return rest.separate(usize::from(is_stuck && reads == 0), false);
+    }
+
+    // The reply to these reads was too large for a log entry.
+    rest.separate(reads, false);
+    // A write only has to be sent again.
+    if !rest.batch.is_write() {
+        rest.room = room_for_reads(attempt.room, has_progressed);
+    }
+}
+
+/// Refuses the writes at the start of the commands that follow a refusal. The reads behind them run alone.
+#[cold]
+fn without_writes(mut values: Vec<Value>, mut rest: Repetition) -> NextStep {
+    let commands = &rest.batch.request.batch;
+    let count_before = values.len();
+    for write in commands.commands().take_while(|it| it.command.is_write()) {
+        let prefix = if let Run::Transaction = write.command.run { DISCARDED } else { "" };
+        values.push(Value::Error(format!("{prefix}{AFTER_REFUSAL}").into()));
+    }
+
+    *rest.batch = ClientBatch::new(commands.without_first(values.len() - count_before));
+    if rest.batch.is_empty() {
+        return NextStep::Reply(values);
+    }
+
+    if rest.batch.is_write() {
+        // A script that only reads can still need a log entry, so it gets a part of its own.
+        let is_plain_read =
+            |it: &Invocation<'_>| !it.command.is_write() && !matches!(it.command.run, Run::Script { .. });
+        let reads = rest.batch.request.batch.commands().take_while(is_plain_read).count();
+        rest.separate(reads.max(1), true);
+    }
+    NextStep::Repeat(values, rest)
 }
 
 /// If one of these reads has exceeded a limit that can be higher, treats it and the later ones as not
@@ -89,17 +146,6 @@ fn is_refusal(value: &Value) -> bool {
     let Value::Error(error) = value else { return false };
     // The node may have added the cause.
     ErrorKind::OutOfMemory.matches(&**error) || error.starts_with(ErrorKind::ReplyTooLong.text())
-}
-
-/// Lets the first reads of a write run alone, because their reply was too large for a log entry.
-fn separate_leading_reads(repetition: &mut Repetition) {
-    let commands = &repetition.batch.request.batch;
-    let count = leading_reads(commands);
-
-    if count > 0 {
-        repetition.after_reads = Some(Box::new(ClientBatch::new(commands.without_first(count))));
-        *repetition.batch = ClientBatch::new(commands.first(count));
-    }
 }
 
 /// The room for the next attempt of reads whose replies did not all fit into the room `tried`.
@@ -158,12 +204,12 @@ mod tests {
         assert_eq!((reads.batch.request.batch.len(), reads.room), (2, Some(Short)));
 
         let failed = Outcome::Failed("CLUSTERDOWN".into());
-        assert!(matches!(next_step(&attempt, None, reads.after_reads.clone(), failed), NextStep::Refuse(_)));
+        assert!(matches!(next_step(&attempt, None, reads.later.clone(), failed), NextStep::Refuse(_)));
 
         let done = Outcome::Done(vec![Value::Nil; 2]);
-        let (count, write) = repeated(next_step(&attempt, None, reads.after_reads, done));
+        let (count, write) = repeated(next_step(&attempt, None, reads.later, done));
         assert_eq!((count, write.batch.request.batch.len(), write.room), (2, 1, None));
-        assert!(write.batch.is_write() && write.after_reads.is_none());
+        assert!(write.batch.is_write() && write.later.is_none());
     }
 
     #[test]
@@ -178,5 +224,47 @@ mod tests {
 
         let last = Attempt { room: Some(Longest), ..Attempt::default() };
         assert!(matches!(next_step(&last, None, None, outcome()), NextStep::Reply(all) if all.len() == 3));
+    }
+
+    /// The names of the commands that are submitted next.
+    fn names(repetition: &Repetition) -> Vec<&'static str> {
+        repetition.batch.request.batch.commands().map(|it| it.command.name).collect()
+    }
+
+    #[test]
+    fn the_writes_behind_a_refusal_get_errors_and_the_reads_between_them_run() {
+        let attempt = Attempt::default();
+        let refusal = Value::Error(ErrorKind::ReplyTooLong.text().into());
+        let rest = batch(&["del a", "del b", "get a", "get b", "del c"]);
+
+        let outcome = Outcome::Partial(vec![refusal], rest);
+        let (count, reads) = repeated(next_step(&attempt, None, None, outcome));
+        assert_eq!((count, names(&reads)), (3, vec!["get", "get"]));
+
+        let outcome = Outcome::Partial(vec![Value::Nil], batch(&["get b"]));
+        let (_, read) = repeated(next_step(&attempt, None, reads.later, outcome));
+        let step = next_step(&attempt, None, read.later, Outcome::Done(vec![Value::Nil]));
+        let wanted = [Value::Nil, Value::Error(AFTER_REFUSAL.into())];
+        assert!(matches!(&step, NextStep::Reply(values) if *values == wanted), "{step:?}");
+    }
+
+    #[test]
+    fn the_errors_of_redis_stop_no_write() {
+        for error in ["OOM command not allowed when used memory > 'maxmemory'.", "ERR no such key"] {
+            let outcome = Outcome::Partial(vec![Value::Error(error.into())], batch(&["del a", "get a"]));
+            let (count, rest) = repeated(next_step(&Attempt::default(), None, None, outcome));
+
+            assert_eq!((count, names(&rest)), (1, vec!["del", "get"]));
+        }
+    }
+
+    #[test]
+    fn a_write_with_a_large_reply_runs_alone() {
+        let rest = ClientBatch { has_large_reply: true, ..*batch(&["lpop a 9", "del b"]) };
+        let outcome = Outcome::Partial(Vec::new(), Box::new(rest));
+        let (_, first) = repeated(next_step(&Attempt::default(), None, None, outcome));
+
+        assert_eq!((names(&first), first.room), (vec!["lpop"], Some(Long)));
+        assert!(first.later.is_some_and(|later| !later.follows_refusal));
     }
 }

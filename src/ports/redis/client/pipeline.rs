@@ -19,10 +19,18 @@ enum Item {
     AfterScripts(Box<ClientBatch>),
     /// The batch that is submitted next, and the room that its reply needs.
     Next(Box<ClientBatch>, Option<ReplySize>),
-    /// The rest of a batch whose first reads are executed alone.
-    AfterReads(Box<ClientBatch>),
+    /// The rest of a batch whose first commands are executed alone.
+    Later(LaterCommands),
     /// A request that the session could not handle yet.
     Deferred(OwnedRequest),
+}
+
+/// The rest of a batch whose first commands are executed alone.
+#[derive(Clone, Debug)]
+pub(super) struct LaterCommands {
+    pub(super) batch: Box<ClientBatch>,
+    /// Whether an earlier command of the batch has reached a limit, so that the writes must not run.
+    pub(super) follows_refusal: bool,
 }
 
 impl Pipeline {
@@ -45,14 +53,14 @@ impl Pipeline {
         self.0.push_front(Item::Next(batch, room));
     }
 
-    pub(super) fn take_after_reads(&mut self) -> Option<Box<ClientBatch>> {
-        let item = self.0.pop_front_if(|item| matches!(item, Item::AfterReads(_)));
-        if let Some(Item::AfterReads(batch)) = item { Some(batch) } else { None }
+    pub(super) fn take_later(&mut self) -> Option<LaterCommands> {
+        let item = self.0.pop_front_if(|item| matches!(item, Item::Later(_)));
+        if let Some(Item::Later(later)) = item { Some(later) } else { None }
     }
 
-    pub(super) fn put_after_reads(&mut self, batch: Box<ClientBatch>) {
-        assert!(matches!(self.0.front(), None | Some(Item::Deferred(_))), "its reads are put in later");
-        self.0.push_front(Item::AfterReads(batch));
+    pub(super) fn put_later(&mut self, later: LaterCommands) {
+        assert!(matches!(self.0.front(), None | Some(Item::Deferred(_))), "the first commands follow");
+        self.0.push_front(Item::Later(later));
     }
 
     /// Whether the request in progress only stores scripts for the client's reads.
@@ -105,7 +113,7 @@ impl Pipeline {
             return 0;
         }
 
-        let bytes = |item: &Item| if let Item::AfterReads(batch) = item { batch.bytes() } else { 0 };
+        let bytes = |item: &Item| if let Item::Later(later) = item { later.batch.bytes() } else { 0 };
         self.0.iter().map(bytes).sum::<usize>() + self.deferred_bytes()
     }
 }

@@ -12,8 +12,8 @@ use crate::login::PROTECTED;
 use crate::reservations::ReplySize;
 use crate::session::Handled;
 
-/// How much input is received behind a command such as BLPOP, in bytes. It is more than the socket buffers
-/// hold.
+/// How much input is received behind a command such as BLPOP, or before an error is sent, in bytes. It is
+/// more than the socket buffers hold.
 const BLOCKED_BACKLOG_BYTES_MAX: usize = 16 << 20;
 
 /// The input of a batch with at least this size is freed before the batch is executed.
@@ -59,7 +59,7 @@ impl Client {
         let Some(backlog) = self.input.backlog() else { return budget };
 
         let awaits_element = self.blocking_request().is_some();
-        let has_room = if awaits_element {
+        let has_room = if awaits_element || self.session.errors.fence.is_receiving() {
             *room > reserve && backlog.len() < BLOCKED_BACKLOG_BYTES_MAX
         } else {
             backlog.is_growing && *room > 0 && self.is_stalled()
@@ -228,6 +228,8 @@ impl Client {
 
         // The parser does not need these bytes again, even if the request is incomplete.
         let used = step.used;
+        self.session.errors.fence.note_parsed(used);
+
         let mut parsed = Parsed::Request;
         if let Some(oversized) = step.oversized {
             self.session.reject_oversized(oversized, bounds, output);

@@ -3,6 +3,7 @@
 mod connections;
 mod modes;
 mod pipelines;
+mod refusals;
 mod server;
 
 use quorate_base::limits::{CLIENT_SHARE_BYTES_MIN, CLIENTS_OPERATIONS_PER_TURN};

@@ -1,10 +1,12 @@
-//! Collects the error replies to a client, for the statistics.
+//! Collects the error replies to a client, for the statistics and for its [`WriteFence`].
 
 use std::collections::VecDeque;
 use std::ptr;
 
 use quorate_commands::{Command, Special};
 use quorate_store::Value;
+
+use crate::write_fence::WriteFence;
 
 /// The error replies since they were last added to the statistics.
 #[derive(Debug, Default)]
@@ -13,6 +15,7 @@ pub(crate) struct Errors {
     awaited: VecDeque<(&'static Command, usize)>,
     /// The error replies, each with its command. It is `None` if there is no such command.
     pub(crate) replies: Vec<(Option<&'static Command>, Box<str>)>,
+    pub(crate) fence: WriteFence,
 }
 
 impl Errors {
@@ -40,7 +43,7 @@ impl Errors {
     /// without a command.
     pub(super) fn note(&mut self, command: Option<&'static Command>, value: &Value) {
         match value {
-            Value::Error(error) => self.replies.push((command, error.clone())),
+            Value::Error(error) => self.add(command, error.clone()),
             Value::Array(values) if command.is_some_and(|command| command.is(Special::Exec)) => {
                 values.iter().for_each(|value| self.note(None, value));
             }
@@ -52,7 +55,13 @@ impl Errors {
     /// minus sign.
     pub(super) fn note_encoded(&mut self, command: Option<&'static Command>, reply: &[u8]) {
         if let Some(error) = reply.strip_prefix(b"-") {
-            self.replies.push((command, String::from_utf8_lossy(error).trim_end().into()));
+            self.add(command, String::from_utf8_lossy(error).trim_end().into());
         }
+    }
+
+    #[cold]
+    fn add(&mut self, command: Option<&'static Command>, error: Box<str>) {
+        self.fence.note_error(&error);
+        self.replies.push((command, error));
     }
 }

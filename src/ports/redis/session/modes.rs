@@ -70,7 +70,7 @@ impl Session {
     }
 
     /// Whether the reply to a command comes from the store, or from the other connections of this node.
-    pub(super) fn awaits_reply(&self) -> bool {
+    pub(crate) fn awaits_reply(&self) -> bool {
         !self.queue.is_empty() || self.clients_request.is_some()
     }
 

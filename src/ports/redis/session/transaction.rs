@@ -9,6 +9,7 @@ use quorate_commands as commands;
 use quorate_commands::{Command, CommandError, Mark, NodeInfo, Run, Special, WatchedKey, Words};
 use quorate_group::ClientBatch;
 use quorate_store::{Database, Key, Revision, Value};
+use quorate_wire::resp::errors::{AFTER_REFUSAL, DISCARDED};
 use quorate_wire::resp::number::parse_i64;
 use quorate_wire::resp::{OwnedRequest, ReplyWriter, Request};
 
@@ -199,6 +200,9 @@ impl Session {
         if transaction.has_error {
             let error = "EXECABORT Transaction discarded because of previous errors.";
             return self.reply(output, |writer| writer.error(error));
+        }
+        if self.errors.fence.is_up() {
+            return self.reply(output, |writer| writer.error(&format!("{DISCARDED}{AFTER_REFUSAL}")));
         }
         // The limit may have fallen since MULTI, and the commands are copied next.
         if let Some(limit) = node.modes.request_bytes_max.get().filter(|limit| transaction.bytes > *limit) {

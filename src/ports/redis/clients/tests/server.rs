@@ -11,6 +11,8 @@ use super::*;
 pub(super) struct Server {
     pub(super) clients: Clients,
     pub(super) node: NodeInfo,
+    /// What the next read from a socket finds.
+    pub(super) in_socket: Vec<u8>,
     store: Store,
 }
 
@@ -28,7 +30,7 @@ impl Server {
             version: SupportedVersions::default().latest,
             ..NodeInfo::default()
         };
-        Server { clients, node, store: Store::latest() }
+        Server { clients, node, in_socket: Vec::new(), store: Store::latest() }
     }
 
     /// Sends commands, separated by `; `, in one packet. Returns what the client reads then.
@@ -80,7 +82,11 @@ impl Server {
         let now = Now { monotonic: self.node.now, ..NOW };
         let mut batches = Vec::new();
         self.clients.resume(now.monotonic);
-        self.clients.reads(now.monotonic, &mut Vec::new());
+        let mut reads = Vec::new();
+        self.clients.reads(now.monotonic, &mut reads);
+        for Read { connection, .. } in reads {
+            self.clients.receive(connection, &std::mem::take(&mut self.in_socket), Received::All);
+        }
         self.clients.handle_requests(now, &self.node, &mut |connection, batch, _| {
             batches.push((connection, batch));
             RequestNumber(connection.0 as u64)
@@ -95,6 +101,7 @@ impl Server {
         }
 
         self.node.users = Arc::clone(self.store.users());
+        self.clients.prepare_output(&mut Vec::new());
         self.clients.end_turn(&mut Vec::new());
     }
 

@@ -1,0 +1,58 @@
+//! Finds the requests that have arrived before an error is sent; see [`WriteFence`].
+
+use super::Client;
+use crate::write_fence::WriteFence;
+
+impl Client {
+    /// To be called once in a turn, after the replies are written and before they are sent.
+    #[inline]
+    pub(crate) fn advance_fence(&mut self) {
+        match self.session.errors.fence {
+            WriteFence::Raised if !self.session.awaits_reply() => self.begin_receiving(),
+            WriteFence::Receiving { backlog_bytes } => self.continue_receiving(backlog_bytes),
+            _ => {}
+        }
+    }
+
+    /// The first `count` bytes of the output were sent.
+    #[inline]
+    pub(crate) fn mark_sent(&mut self, count: usize) {
+        self.output.mark_sent(count);
+        self.session.errors.fence.note_sent(count, || self.input.unparsed_bytes());
+    }
+
+    #[cold]
+    fn begin_receiving(&mut self) {
+        // Requests may have arrived during this turn, which can have been long.
+        self.input.mark_readable();
+        if !self.input.has_more_requests() {
+            return self.begin_sending();
+        }
+
+        self.output.hold();
+        self.input.begin_backlog();
+        self.session.errors.fence = WriteFence::Receiving { backlog_bytes: self.input.backlog_bytes() };
+    }
+
+    /// Releases the output when the socket is empty, or the last turn had no room for its requests.
+    #[cold]
+    fn continue_receiving(&mut self, bytes_before: usize) {
+        let backlog_bytes = self.input.backlog_bytes();
+        if backlog_bytes > bytes_before && self.input.fills_backlog() {
+            self.session.errors.fence = WriteFence::Receiving { backlog_bytes };
+            return;
+        }
+
+        self.input.let_backlog_grow(false);
+        self.output.release();
+        self.begin_sending();
+    }
+
+    fn begin_sending(&mut self) {
+        // After CLIENT REPLY OFF, there is nothing to send.
+        self.session.errors.fence = match self.output.unsent_bytes() {
+            0 => WriteFence::Sent { input_bytes: self.input.unparsed_bytes() },
+            output_bytes => WriteFence::Sending { output_bytes },
+        };
+    }
+}

@@ -358,8 +358,11 @@ pub const FORWARDED_COMMANDS_MAX: usize = CLIENT_BATCH_OPERATIONS_MAX + KEYS_PER
 /// Maximum number of bytes read from one connection before the others are served.
 pub const READ_BYTES_PER_TURN: usize = 256 << 10;
 
-/// Maximum number of client connections. Further ones are closed.
+/// Default for the maximum number of client connections. Further ones are closed.
 pub const CLIENT_CONNECTIONS_MAX: usize = 10_000;
+
+/// The highest value of the setting `clients-max`, which changes that limit.
+pub const CLIENT_CONNECTIONS_SETTING_MAX: usize = 65_536;
 
 /// Maximum number of HTTP connections. A new connection replaces the connection that has sent no request for
 /// longest.
@@ -458,7 +461,7 @@ pub const TRACKED_BYTES_MAX: usize = 128 << 20;
 pub const SCRIPT_READS_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of requests that a node queues while no leader is known. Further ones are rejected. There
-/// is room for every connection of both ports for clients, and for more calls on those of etcd.
+/// is room for the default number of connections of both ports, and for more calls on those of etcd.
 pub const QUEUED_REQUESTS_MAX: usize = 4 * CLIENT_CONNECTIONS_MAX;
 
 /// Maximum size of the requests that a node queues while no leader is known, in bytes. Only the last

@@ -112,17 +112,27 @@ impl Listeners {
     }
 }
 
-/// Maximum number of clients of the Redis port. The etcd port can have as many. The connections of the HTTP
-/// port and of other nodes need file descriptors, too. `nodes` is the number of nodes in the settings.
-pub(super) fn clients_max(nodes: usize, io_threads: usize, has_http: bool, has_etcd: bool) -> usize {
-    let Some(descriptors) = quorate_system::process::descriptors_max() else { return CLIENT_CONNECTIONS_MAX };
+/// Raises the limit for open files, and returns for how many clients of the Redis port it has room: at most
+/// `wanted`, or the default. The etcd port can have as many. The connections of the HTTP port and of other
+/// nodes need file descriptors, too. `nodes` is the number of nodes in the settings.
+pub(super) fn make_room_for_clients(
+    wanted: usize,
+    nodes: usize,
+    io_threads: usize,
+    listeners: &Listeners,
+) -> usize {
     // Every cluster can grow to `MEMBERS_MAX` nodes. The setting `peers` can contain more.
     let nodes = nodes.max(MEMBERS_MAX);
-    let http = if has_http { HTTP_CONNECTIONS_MAX } else { 0 };
+    let http = if listeners.http.is_empty() { 0 } else { HTTP_CONNECTIONS_MAX };
     let reserved = RESERVED_DESCRIPTORS
         + RESERVED_DESCRIPTORS_PER_NODE * nodes
         + http
         + RESERVED_DESCRIPTORS_PER_IO_THREAD * io_threads;
-    let ports = 1 + usize::from(has_etcd);
-    (descriptors.saturating_sub(reserved) / ports).clamp(1, CLIENT_CONNECTIONS_MAX)
+    let ports = 1 + usize::from(!listeners.etcd.is_empty());
+    // Rejected clients keep their descriptors for a moment, also with a low `clients-max`.
+    let wanted = wanted.max(CLIENT_CONNECTIONS_MAX);
+
+    quorate_system::process::raise_descriptors_max(reserved + ports * wanted);
+    let descriptors = quorate_system::process::descriptors_max().unwrap_or(usize::MAX);
+    (descriptors.saturating_sub(reserved) / ports).clamp(1, wanted)
 }

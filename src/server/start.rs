@@ -37,7 +37,7 @@ use super::host::Host;
 use super::host_names::{self, HostNames};
 use super::io_threads::IoThreads;
 use super::job_threads::JobThreads;
-use super::listeners::{Listeners, clients_max};
+use super::listeners::{Listeners, make_room_for_clients};
 use super::log_handle::LogHandle;
 use super::log_thread::LogThread;
 use super::process_info;
@@ -319,9 +319,8 @@ fn limit_clients(
     io_threads: usize,
     wanted: usize,
 ) -> (usize, usize) {
-    let (has_http, has_etcd) = (!listeners.http.is_empty(), !listeners.etcd.is_empty());
-    quorate_system::process::raise_descriptors_max();
-    let possible = clients_max(peers.addresses.len(), io_threads, has_http, has_etcd);
+    let has_etcd = !listeners.etcd.is_empty();
+    let possible = make_room_for_clients(wanted, peers.addresses.len(), io_threads, listeners);
     log_addresses(listeners, possible.min(wanted));
     (possible.min(wanted), possible * (1 + usize::from(has_etcd)))
 }

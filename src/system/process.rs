@@ -32,12 +32,14 @@ pub fn thread_cpu_time() -> Option<Duration> {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).ok().map(Duration::from)
 }
 
-/// Raises the soft limit for open files, except on Linux. The default of macOS is 256, which leaves room for
-/// only a few dozen clients. If this fails, the old limit applies.
-pub fn raise_descriptors_max() {
+/// Raises the soft limit for open files to `wanted`, as far as the hard limit allows. The usual defaults are
+/// 1,024 on Linux and 256 on macOS. If this fails, the old limit applies.
+pub fn raise_descriptors_max(wanted: usize) {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let wanted = PORTABLE_DESCRIPTORS.min(maximum.unwrap_or(u64::MAX));
-    if !is_linux() && current.is_some_and(|current| current < wanted) {
+    let possible = if is_linux() { u64::MAX } else { PORTABLE_DESCRIPTORS };
+    let wanted = (wanted as u64).min(possible).min(maximum.unwrap_or(u64::MAX));
+
+    if current.is_some_and(|current| current < wanted) {
         let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum });
     }
 }

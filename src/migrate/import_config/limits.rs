@@ -1,6 +1,6 @@
 //! Converts the limits for memory and clients, and the keyspace notifications.
 
-use quorate_base::limits::{CLIENT_CONNECTIONS_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_base::limits::{CLIENT_CONNECTIONS_SETTING_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_base::units::{ShortSuffix, parse_size};
 use quorate_console::Failure;
 use quorate_store::stream::BLOCK_ENTRIES;
@@ -25,8 +25,9 @@ pub(super) fn convert(source: &mut Source, output: &mut Output) -> Result<(), Fa
         output.set("maxmemory-policy", policy, "");
     }
     if let Some(clients) = source.take("maxclients", "a number", |text| text.parse::<usize>().ok())? {
-        let comment = if clients > CLIENT_CONNECTIONS_MAX { "the highest possible value" } else { "" };
-        output.set("clients-max", clients.clamp(1, CLIENT_CONNECTIONS_MAX), comment);
+        let comment =
+            if clients > CLIENT_CONNECTIONS_SETTING_MAX { "the highest possible value" } else { "" };
+        output.set("clients-max", clients.clamp(1, CLIENT_CONNECTIONS_SETTING_MAX), comment);
     }
     if let Some(bytes) = source.take("proto-max-bulk-len", SIZE, size)? {
         let limit = bytes.clamp(KEY_BYTES_MAX as u64, VALUE_BYTES_MAX as u64);

@@ -25,7 +25,7 @@ pub use for_redis::read_for_redis;
 use log::warn;
 use quorate_base::budget::Budget;
 use quorate_base::limits::{
-    CLIENT_ADDRESS_BYTES_MAX, CLIENT_CONNECTIONS_MAX, IO_THREADS_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX,
+    CLIENT_ADDRESS_BYTES_MAX, CLIENT_CONNECTIONS_SETTING_MAX, IO_THREADS_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX,
 };
 use quorate_base::time::Span;
 use quorate_console::arguments::{self, value};
@@ -282,11 +282,11 @@ static SETTINGS: &[Setting] = &[
     },
     Setting {
         name: "clients-max",
-        value: Value::Number(Unit::One, 1..=CLIENT_CONNECTIONS_MAX as u64, |settings| {
+        value: Value::Number(Unit::One, 1..=CLIENT_CONNECTIONS_SETTING_MAX as u64, |settings| {
             &mut settings.clients_max
         }),
         default: DefaultValue::Text("10000"),
-        help: "maximum number of client connections; reduced if ulimit -n is too low",
+        help: "maximum number of client connections; reduced if ulimit -Hn is too low",
     },
     Setting {
         name: "subscriber-bytes-max",

@@ -3,6 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 use crate::client::{Client, Reply, command};
 use crate::helpers::figures;
 use crate::nodes::{Nodes, wait_until};
@@ -29,6 +31,27 @@ fn idle_connections_need_little_memory() {
     await_idle(process);
     drop(clients);
     wait_until("all are gone", || nodes.info(1, "connected_clients") == "1");
+}
+
+#[test]
+fn the_soft_limit_for_open_files_does_not_limit_the_clients() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if maximum.is_some_and(|hard| hard < 13_000) {
+        return eprintln!("skipped: this test needs ulimit -Hn 13000");
+    }
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("the hard limit allows it");
+
+    for (options, limit) in [(&[][..], "10000"), (&["--clients-max", "12000"], "12000")] {
+        let mut nodes = Nodes::new("soft-limit", 1).with(options);
+        nodes.set_prelude("ulimit -S -n 1024");
+        nodes.start_all();
+
+        let mut clients: Vec<Client> = (0..1_500).map(|_| nodes.client(1)).collect();
+        for client in &mut clients {
+            assert_eq!(client.run(&["PING"]), Reply::Status("PONG".to_owned()));
+        }
+        assert_eq!(nodes.info(1, "maxclients"), limit);
+    }
 }
 
 /// Waits until a process hardly works for a second. One with a busy loop never does.

@@ -11,7 +11,7 @@ settings:
   memory-budget: 0 to 1048576g bytes
   maxmemory: 0 to 1048576g bytes
   maxmemory-policy: noeviction, allkeys-lru, allkeys-random, volatile-ttl, allkeys-lfu, allkeys-lrm, volatile-lru, volatile-lfu, volatile-lrm or volatile-random
-  clients-max: 1 to 10000
+  clients-max: 1 to 65536
   subscriber-bytes-max: 64k to 1g bytes
   tcp-keepalive: 0 to 2147483647
   unixsocketperm: any

@@ -29,7 +29,7 @@ impl RedisPort {
             self.send_monitored(&lines, cluster);
         }
         let room =
-            if self.clients.modes.monitors.borrow().is_empty() { 0 } else { self.clients.modes.bytes_max };
+            if self.clients.modes.monitors.borrow().is_empty() { 0 } else { self.clients.lines_bytes_max() };
         for (database, words) in cluster.store().interpreter().calls.take(room) {
             let microseconds = cluster.wall_clocks(now).time().0 * 1_000;
             write_line(microseconds, database, "lua", words.iter().map(Vec::as_slice), &mut lines);
@@ -50,7 +50,7 @@ impl RedisPort {
             monitors.filter(|monitor| clients.get(*monitor).is_some_and(is_wanted)).collect::<Vec<_>>()
         };
         // In both cases, lines are missing.
-        let slow = if lines.is_empty() || lines.len() > self.clients.modes.bytes_max {
+        let slow = if lines.is_empty() || lines.len() > self.clients.lines_bytes_max() {
             receivers(&self.clients)
         } else {
             self.clients.slow_subscribers()
@@ -85,6 +85,11 @@ pub(super) fn write_line<'a>(
 }
 
 impl Clients {
+    /// The limit for the lines of one turn, in bytes.
+    fn lines_bytes_max(&self) -> usize {
+        self.modes.bytes_max.min(self.messages_bytes_max())
+    }
+
     /// The clients that have sent MONITOR.
     fn monitors(&self) -> Vec<ConnectionId> {
         self.modes.monitors.borrow().iter().copied().map(connection).collect()

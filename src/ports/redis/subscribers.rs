@@ -17,10 +17,6 @@ use super::clients::Clients;
 use super::push_queue::Frame;
 use crate::port::RedisPort;
 
-/// Limit for the unread messages of all subscribers together, as a multiple of the limit for one subscriber.
-/// Beyond it, the subscribers with the most unread messages are disconnected.
-const TOTAL_FACTOR: usize = 8;
-
 impl RedisPort {
     /// Passes the messages of this turn to the subscribers, after the replies. All subscribers are
     /// disconnected if earlier messages may be missing (`has_gap`), or if the next ones may never arrive
@@ -121,12 +117,10 @@ impl Clients {
     }
 
     /// Returns the connections that have more unread messages than allowed. If the unread messages of all
-    /// subscribers exceed the total limit, it also returns those with the most.
+    /// subscribers exceed the memory for them, it also returns those with the most.
     pub(super) fn slow_subscribers(&mut self) -> Vec<ConnectionId> {
-        let limit = self.subscriber_limit();
-        let total_limit =
-            limit.max(self.subscriber_bytes_max).saturating_mul(TOTAL_FACTOR).min(self.messages_bytes_max());
-        let limit = limit.min(total_limit);
+        let total_limit = self.messages_bytes_max();
+        let limit = self.subscriber_limit().min(total_limit);
         // If the messages for all subscribers together do not exceed the limit, those for one subscriber do
         // not either.
         if self.waiting.get() <= limit {
@@ -291,12 +285,12 @@ mod tests {
     #[test]
     fn messages_for_all_subscribers_together_have_a_limit() {
         let mut clients = clients(&["SUBSCRIBE a", "SUBSCRIBE b"]);
-        clients.subscriber_bytes_max = 50_000;
+        clients.fit_into(&quorate_base::pool::Pool::new(32 << 20));
         publish(&mut clients, "a", &"x".repeat(40_000));
         publish(&mut clients, "b", &"x".repeat(30_000));
         assert_eq!(clients.slow_subscribers(), []);
         let total = &clients.waiting;
-        let others = Frame::new(vec![0; 50_000 * TOTAL_FACTOR - 50_000], total);
+        let others = Frame::new(vec![0; clients.messages_bytes_max() - 50_000], total);
         assert_eq!(clients.slow_subscribers(), [ConnectionId(0)], "the one with the most");
         drop(others);
     }

@@ -291,7 +291,7 @@ static SETTINGS: &[Setting] = &[
     Setting {
         name: "subscriber-bytes-max",
         value: Value::Number(Unit::Bytes, 64 << 10..=1 << 30, |settings| &mut settings.subscriber_bytes_max),
-        default: DefaultValue::Text("8m"),
+        default: DefaultValue::Text("32m"),
         help: "disconnect subscribers with more than this size of unread messages",
     },
     Setting {

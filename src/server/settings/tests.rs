@@ -83,7 +83,7 @@ fn only_the_data_directory_is_required() {
         memory_budget: 0,
         maxmemory: 0,
         maxmemory_policy: EvictionPolicy::NoEviction,
-        subscriber_bytes_max: 8 << 20,
+        subscriber_bytes_max: 32 << 20,
         clients_max: 10_000,
         tcp_keepalive: 300,
         unixsocketperm: 0,

@@ -99,6 +99,20 @@ fn a_subscriber_that_does_not_read_is_disconnected_and_others_miss_nothing() {
     nodes.await_log(1, "disconnected 1 subscribers: their unread messages exceeded the limit");
 }
 
+#[test]
+fn a_short_message_behind_a_long_one_does_not_disconnect_the_subscriber() {
+    let nodes = Nodes::for_clients("messages-long").with(&["--value-bytes-max", "16m"]).started();
+    let (mut reader, mut publisher) = (subscriber(&nodes, 1), nodes.client(1));
+    let messages = ["x".repeat(9_000_000), "y".repeat(9_000_000), "short".to_owned()];
+
+    for message in &messages {
+        assert_eq!(publisher.run(&["PUBLISH", "news", message]), Reply::Integer(1));
+    }
+    for message in &messages {
+        assert!(next_message(&mut reader) == message.as_bytes());
+    }
+}
+
 /// The node may have been removed from its cluster, and would never learn it.
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.

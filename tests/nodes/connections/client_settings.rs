@@ -64,7 +64,7 @@ fn clients_with_too_much_output_are_disconnected() {
     let name = "client-output-buffer-limit";
     assert_eq!(
         setting(&mut admin, name),
-        Reply::bulk("normal 0 0 0 slave 268435456 67108864 60 pubsub 8388608 0 0")
+        Reply::bulk("normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 0 0")
     );
     assert_eq!(admin.run(&["SET", "k", &value]), Reply::ok());
     assert_eq!(admin.run(&["CONFIG", "SET", name, "normal 100kb 0 0"]), Reply::ok());

@@ -18,7 +18,6 @@
 //!   [`subscriber_counts`](crate::subscriber_counts).
 //! * Subscriptions cannot be changed in a transaction.
 
-use quorate_base::limits::KEYS_PER_COMMAND_MAX;
 use quorate_store::Message;
 use quorate_store::shards::{SlotSet, SlotState};
 use quorate_wire::resp::number::matches;
@@ -247,11 +246,8 @@ fn unsubscribe(call: &mut Call<'_, '_>, kind: Kind) {
     }
 }
 
-/// Checks the number and the length of channels or patterns.
+/// Checks the length of channels or patterns.
 fn check_names(names: &[&[u8]], kind: Kind) -> Result<(), CommandError> {
-    if names.len() > KEYS_PER_COMMAND_MAX {
-        return Err(CommandError::new("too many channels in one command"));
-    }
     let check =
         |name| if kind == Kind::Pattern { to_pattern(name).map(drop) } else { to_key(name).map(drop) };
     names.iter().copied().try_for_each(check)

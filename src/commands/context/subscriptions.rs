@@ -84,6 +84,12 @@ const UNREPORTED_MEMORY: usize = 64;
 /// and their copies in the store, those of two reports then need about half of it.
 const REPORT_DIVISOR: usize = 16;
 
+/// Up to this size of the subscriptions of one command, their copies need no room of their own, in bytes.
+const SHORT_COMMAND_BYTES: usize = 2 << 20;
+
+/// The confirmations and reports of a command need about this many times the size of its subscriptions.
+const COMMAND_COPIES: usize = 2;
+
 /// The memory for a name with this number of subscribers, in bytes. The nodes of the trees are half full.
 fn name_memory(name: &[u8], subscribers: usize) -> usize {
     match subscribers {
@@ -113,8 +119,10 @@ impl Subscriptions {
     /// Whether the size limit permits subscriptions to these channels or patterns.
     pub(crate) fn has_room_for(&self, names: &[&[u8]]) -> bool {
         let added: usize = names.iter().map(|name| name.len() + SUBSCRIPTION_BYTES).sum();
+        let copies = COMMAND_COPIES * added.saturating_sub(SHORT_COMMAND_BYTES);
+
         self.bytes + added <= SUBSCRIPTIONS_BYTES_MAX
-            && self.memory_max.is_none_or(|bytes| self.memory() + added <= bytes)
+            && self.memory_max.is_none_or(|bytes| self.memory() + added + copies <= bytes)
     }
 
     /// Lets a client wait for the next report before it subscribes, if that is full. Returns whether it is.

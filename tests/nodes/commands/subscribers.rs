@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::thread;
 
 use crate::client::{Client, Reply, command};
+use crate::helpers::lines::cluster;
 use crate::nodes::{Nodes, wait_until};
 
 /// A client that has subscribed to the channel `news` on this node.
@@ -110,6 +111,29 @@ fn a_short_message_behind_a_long_one_does_not_disconnect_the_subscriber() {
     }
     for message in &messages {
         assert!(next_message(&mut reader) == message.as_bytes());
+    }
+}
+
+/// After a reconnect, libraries send all their channels together.
+#[test]
+fn one_command_subscribes_to_20_000_channels() {
+    let nodes = cluster("messages-many-channels", &["--memory-budget", "64m"]);
+    let (mut subscriber, mut publisher) = (nodes.client(nodes.followers()[0]), nodes.client(nodes.leader()));
+    let channels: Vec<String> = (1..20_000).map(|it| format!("room:{it}")).chain(["news".into()]).collect();
+
+    for (name, counts) in [("subscribe", [1, 20_000]), ("unsubscribe", [19_999, 0])] {
+        subscriber.send(&command(&[&[name.to_owned()], &channels[..]].concat())).expect("the node reads");
+        let confirmation = |at: usize, count| {
+            Reply::Array(vec![Reply::bulk(name), Reply::bulk(&channels[at]), Reply::Integer(count)])
+        };
+        assert_eq!(subscriber.read_reply().expect("a reply"), confirmation(0, counts[0]));
+        let last = (1..channels.len()).map(|_| subscriber.read_reply().expect("a reply")).last();
+        assert_eq!(last, Some(confirmation(19_999, counts[1])));
+
+        if name == "subscribe" {
+            publisher.run(&["PUBLISH", "news", "hello"]);
+            assert_eq!(next_message(&mut subscriber), b"hello");
+        }
     }
 }
 

@@ -176,6 +176,7 @@ fn serve(name: &str, mut server: RedisServer, files: Files) -> Result<ExitCode, 
         saves_at_sigterm: server.saves_at_sigterm,
         saves_at_sigint: server.saves_at_sigint,
         renamed: std::mem::take(&mut server.renamed),
+        databases: server.databases,
         process,
     };
 

@@ -111,8 +111,8 @@ pub use context::{
     OutputLimit, OutputLimits, Pause, PersistenceInfo, ProcessInfo, RecentLatencies, Rejection, ReplyMode,
     SaveFiles, SavePoint, SavedFile, Scope, SentinelAddresses, ShardCounts, SharedModes, SharedStatistics,
     SharedSubscriptions, SharedTracking, SlowCommand, StandIn, Statistics, SubscriptionCounts,
-    SubscriptionKind, Subscriptions, SyncOptions, Tracking, id_in_cluster, node_and_connection, redirect_of,
-    share_pool, show_empty_shard,
+    SubscriptionKind, Subscriptions, SyncOptions, Tracking, declares_database, id_in_cluster,
+    node_and_connection, redirect_of, share_pool, show_empty_shard, stand_in_with_databases,
 };
 pub use context::{
     SaveTimes, ServerFacts, record_input, record_output, show_group, show_server, update_rdb_saves,

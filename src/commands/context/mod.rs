@@ -49,7 +49,7 @@ pub use node_info::{
 pub use output_limits::{OutputLimit, OutputLimits};
 pub use shard_counts::ShardCounts;
 pub use slow_log::SlowCommand;
-pub use stand_in::{SavePoint, StandIn};
+pub use stand_in::{SavePoint, StandIn, declares_database, stand_in_with_databases};
 pub use statistics::{
     CommandCounts, FileHealth, KeyCounts, LeaderChange, LeaseStatistics, MemberHealth, RecentLatencies,
     Rejection, SharedStatistics, Statistics, record_input, record_output, show_empty_shard, show_group,

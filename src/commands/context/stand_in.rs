@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use quorate_base::time::WallClock;
+use quorate_wire::resp::number::parse_i64;
 
 /// What the commands and the server share.
 #[derive(Debug, Default)]
@@ -32,6 +33,19 @@ pub struct StandIn {
     pub saves_at_stop: Cell<Option<bool>>,
     /// Unused. Programs that were written for release 0.6.0 can reach it.
     pub transfers: Arc<()>,
+    /// The directive `databases`, which can exceed those that the node has.
+    declared_databases: usize,
+}
+
+/// The state of a node whose configuration declares this number of databases.
+pub fn stand_in_with_databases(declared_databases: usize) -> StandIn {
+    StandIn { declared_databases, ..StandIn::default() }
+}
+
+/// Whether the configuration declares the database in the argument of a SELECT.
+pub fn declares_database(stand_in: &StandIn, word: &[u8]) -> bool {
+    let number = parse_i64(word).and_then(|number| usize::try_from(number).ok());
+    number.is_some_and(|number| number < stand_in.declared_databases)
 }
 
 impl StandIn {

@@ -87,6 +87,8 @@ pub struct RedisServer {
     pub saves_at_sigint: Option<bool>,
     /// The commands that have another name, each with that name.
     pub renamed: Vec<[Vec<u8>; 2]>,
+    /// The number of databases that Redis would have.
+    pub databases: usize,
     /// How the process runs.
     pub process: Process,
     /// The directives that have no effect, with the reasons.
@@ -165,7 +167,8 @@ pub(super) fn convert(
     let has_save_directive = has(&"save");
     let has_addresses = ["bind", "port", "tls-port", "unixsocket"].iter().any(has);
     let (files, process) = (take_files(&mut source)?, take_process(&mut source)?);
-    let warnings = take_databases(&mut source)?.into_iter().collect();
+    let databases =
+        source.take("databases", "a number", |text| text.parse().ok())?.unwrap_or(Database::COUNT);
     let (save_points, renamed) = (take_save_points(&mut source), new_names(&source)?);
     if !machine.is_simulated() {
         keep_existing_addresses(&mut source)?;
@@ -207,9 +210,10 @@ pub(super) fn convert(
         saves_at_sigterm,
         saves_at_sigint,
         renamed,
+        databases,
         process,
         notes: output.notes,
-        warnings,
+        warnings: warning_about_databases(databases).into_iter().collect(),
     })
 }
 
@@ -307,10 +311,9 @@ fn take_process(source: &mut Source) -> Result<Process, Failure> {
 }
 
 /// Returns a warning if Redis would have another number of databases.
-fn take_databases(source: &mut Source) -> Result<Option<String>, Failure> {
-    let wanted = source.take("databases", "a number", |text| text.parse::<usize>().ok())?;
-    let warning = |wanted| format!("databases is {wanted}, but a node always has {}", Database::COUNT);
-    Ok(wanted.filter(|wanted| *wanted != Database::COUNT).map(warning))
+fn warning_about_databases(wanted: usize) -> Option<String> {
+    let count = Database::COUNT;
+    (wanted != count).then(|| format!("databases is {wanted}, but a node always has {count}"))
 }
 
 /// Removes the optional addresses in `bind` that this machine does not have, and makes the others required.

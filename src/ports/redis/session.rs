@@ -4,6 +4,7 @@
 //! later commands wait in a queue.
 
 mod catch_up;
+mod databases;
 mod errors;
 mod local_login;
 mod modes;
@@ -38,7 +39,7 @@ use crate::replica_wait::ReplicaWait;
 use crate::restriction;
 use crate::session::errors::Errors;
 use crate::session::local_login::LocalLogin;
-use crate::session::replies::{QueuedReply, write_selected};
+use crate::session::replies::QueuedReply;
 use crate::session::roles::execution;
 use crate::session::transaction::{LOCAL_REPLY_BYTES, Transaction, certain_replicas};
 use crate::{login, membership_commands};
@@ -51,6 +52,8 @@ pub(super) struct Session {
     is_closing: bool,
     /// See [`restricted`].
     pub(super) is_restricted: bool,
+    /// See [`databases`].
+    lacks_database: bool,
     /// Whether many clients may get the reply to the batch in progress at once.
     pub(super) expects_equal_replies: bool,
     last_command: Option<&'static Command>,
@@ -117,6 +120,7 @@ impl Session {
             local_login: None,
             is_closing: false,
             is_restricted: false,
+            lacks_database: false,
             expects_equal_replies: false,
             last_command: None,
             counts: CommandCounts::default(),
@@ -509,6 +513,9 @@ impl Session {
         if self.is_restricted && !restriction::is_for_administrators(command) {
             return Err(CommandError(restriction::NO_MEMORY.into()));
         }
+        if self.lacks_database {
+            databases::check_without_database(command)?;
+        }
         self.state.role.check(command, node)?;
         self.state.check_subscriptions(command)?;
         // The usual case, in which no permission is needed.
@@ -806,22 +813,6 @@ impl Session {
         self.operation = Some(Operation::Wait(Box::new(wait)));
         self.await_value();
         Handled::Done
-    }
-
-    /// SELECT. In a transaction, it changes the database of the connection only if EXEC executes the
-    /// transaction.
-    fn select(&mut self, request: Request<'_>, node: &NodeInfo, output: &mut Vec<u8>) {
-        let selected = self.to_selected(request.get(1).expect("SELECT has an argument"), node);
-        match &mut self.transaction {
-            Some(transaction) => {
-                transaction.database = selected.unwrap_or(transaction.database);
-                self.queue_request(request, 0, output);
-            }
-            None => {
-                self.state.database = *selected.as_ref().unwrap_or(&self.state.database);
-                self.reply(output, |writer| write_selected(writer, selected));
-            }
-        }
     }
 
     /// Stores a command about client connections, such as CLIENT LIST. A session only knows its own

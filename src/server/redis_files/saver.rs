@@ -66,6 +66,8 @@ pub struct Replacement {
     pub saves_at_sigint: Option<bool>,
     /// See [`StandIn::renamed`].
     pub renamed: Vec<[Vec<u8>; 2]>,
+    /// The directive `databases`.
+    pub databases: usize,
     /// For CONFIG GET and INFO.
     pub process: ProcessFiles,
 }
@@ -138,16 +140,16 @@ impl RdbSaver {
     /// Called before the first turn of the node.
     pub(crate) fn start(setup: Replacement, node: &Node, now: Now) -> io::Result<RdbSaver> {
         let (volume, modes) = (&setup.volume, node.ports.redis.state().modes);
-        modes.stand_in.get_or_init(|| StandIn {
-            directory: volume.directory.display().to_string(),
-            file_name: volume.name(&volume.dump),
-            is_valkey: setup.server.is_valkey,
-            renamed: setup.renamed.clone(),
-            save_points: setup.save_points.clone().into(),
-            saved_at: now.wall.into(),
-            changes: u64::from(volume.last_stop() != Some(Stop::Saved)).into(),
-            ..StandIn::default()
-        });
+        let mut stand_in = quorate_commands::stand_in_with_databases(setup.databases);
+        stand_in.directory = volume.directory.display().to_string();
+        stand_in.file_name = volume.name(&volume.dump);
+        stand_in.is_valkey = setup.server.is_valkey;
+        stand_in.renamed.clone_from(&setup.renamed);
+        stand_in.save_points = setup.save_points.clone().into();
+        stand_in.saved_at = now.wall.into();
+        stand_in.changes = u64::from(volume.last_stop() != Some(Stop::Saved)).into();
+        modes.stand_in.get_or_init(|| stand_in);
+
         volume.begin()?;
         Ok(RdbSaver {
             setup,

@@ -54,6 +54,37 @@ fn config_get_and_info_have_the_values_of_the_configuration_without_passwords() 
 }
 
 #[test]
+fn a_client_of_a_missing_database_cannot_use_another_one_by_mistake() {
+    let volume = Volume::new("redis-databases");
+    let (_server, mut client) = volume.start("--databases 32");
+    assert_eq!(run(&mut client, "SET a 1"), Reply::ok());
+
+    // Redis refuses these, too, and keeps the database.
+    for line in ["SELECT 32", "SELECT -1", "SELECT x"] {
+        assert!(run(&mut client, line).is_error("ERR"), "{line}");
+        assert_eq!(run(&mut client, "GET a"), Reply::bulk("1"));
+    }
+
+    for (line, reply) in [("SELECT 0", "OK"), ("RESET", "RESET")] {
+        assert!(run(&mut client, "SELECT 17").is_error("ERR DB index is out of range"));
+        assert!(run(&mut client, "SELECT 32").is_error("ERR DB index is out of range"));
+        for line in ["GET a", "FLUSHDB", "SCAN 0", "DBSIZE", "WATCH a", "EVAL return 0", "ONCE t DEL a"] {
+            assert!(run(&mut client, line).is_error("ERR this connection has no database"), "{line}");
+        }
+        assert_eq!(run(&mut client, "PUBLISH news 1"), Reply::Integer(0));
+
+        assert_eq!(run(&mut client, line), Reply::Status(reply.to_owned()));
+        assert_eq!(run(&mut client, "GET a"), Reply::bulk("1"));
+    }
+
+    for line in ["MULTI", "SELECT 17", "FLUSHDB"] {
+        run(&mut client, line);
+    }
+    assert!(run(&mut client, "EXEC").is_error("EXECABORT"));
+    assert_eq!(volume.cli("get a").1, "1\n");
+}
+
+#[test]
 fn scripts_know_only_the_new_name_of_a_command() {
     let volume = Volume::new("redis-renamed-scripts");
     let (_server, mut client) = volume.start("--rename-command INCR up --rename-command strlen SIZE");

@@ -29,6 +29,8 @@ pub enum Refusal {
 }
 
 /// How the errors of each kind begin. The first match counts, and [`LIMIT_ERRORS`] follow.
+///
+/// Some kinds end a log entry, so a change for the errors of entries needs a new rule.
 const BEGINNINGS: &[(Refusal, &str)] = &[
     (Refusal::LaterWrite, AFTER_REFUSAL),
     (Refusal::Connection, "OOM nothing was done: this node has no memory for another connection"),

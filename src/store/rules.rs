@@ -294,5 +294,7 @@ rules! {
         ShortestListpackLengths,
         /// DUMP writes the pending entries of a group in the order of their ids.
         SortedPendingEntries,
+        /// No command of an entry runs after one that was refused at a limit which Redis lacks.
+        RefusalEndsEntry,
     }
 }

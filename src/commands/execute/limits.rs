@@ -9,11 +9,11 @@ use quorate_base::limits::{KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX};
 use quorate_store::{Rule, Store, Value};
 
 use super::is_too_long;
-use crate::batch::Batch;
+use crate::batch::{Batch, Update};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::memory_limit::{OUT_OF_MEMORY, does_not_fit};
-use crate::refusal::LIMIT_ERRORS;
+use crate::refusal::{LIMIT_ERRORS, Refusal};
 use crate::spec::{Command, Flags, Run};
 
 /// The size of a reply to a command with [`Flags::SHORT_REPLY`] that succeeds, in bytes. The longest is the
@@ -29,6 +29,15 @@ pub(crate) fn is_limit(error: &CommandError) -> bool {
 /// that could not write because the memory is full. As in Redis, the script itself may catch this error.
 pub(super) fn aborts_transaction(error: &CommandError) -> bool {
     is_limit(error) || [OUT_OF_MEMORY, "OOM allow-oom flag"].iter().any(|start| error.0.starts_with(start))
+}
+
+/// Whether the commands behind one with this reply return to their client's node, which refuses the writes
+/// among them. A request with an id has one result for all its commands.
+#[inline]
+pub(super) fn ends_entry(store: &Store, update: &Update<'_>, reply: &Value) -> bool {
+    matches!(reply, Value::Error(error) if Refusal::of(error).is_some_and(Refusal::is_at_own_limit))
+        && update.once.is_none()
+        && store.version().has(Rule::RefusalEndsEntry)
 }
 
 /// Whether a command may fail at a limit, with any data.

@@ -107,14 +107,14 @@ fn apply_in_room<'a>(store: &mut Store, update: &Update<'a>) -> (Vec<Value>, Com
         && store.version().has(Rule::TimedTokens)
         && update.commands.count() == 1
     {
-        return execute_some(store, update.commands, Some(id));
+        return execute_some(store, update, Some(id));
     }
     // Build b60ec73, which wrote the converted entries, executed all their commands, even if the replies were
     // too large.
     let (mut replies, rest) = if update.is_converted {
         (execute_all(store, update.commands, 0), Commands::default())
     } else {
-        execute_some(store, update.commands, None)
+        execute_some(store, update, None)
     };
     if store.version().has(Rule::Scripts) && !store.version().has(Rule::StorableReplies) {
         replace_unstorable(&mut replies);
@@ -141,13 +141,14 @@ fn replace_unstorable(replies: &mut [Value]) {
     }
 }
 
-/// Executes commands in order until the replies might exceed their limit. Returns the replies, and the
-/// commands that were not executed. `request` has the token of a single command.
+/// Executes commands in order until the replies might exceed their limit, or a command is refused at a limit.
+/// Returns the replies, and the commands that were not executed. `request` has the token of a single command.
 fn execute_some<'a>(
     store: &mut Store,
-    mut commands: Commands<'a>,
+    update: &Update<'a>,
     request: Option<&RequestId>,
 ) -> (Vec<Value>, Commands<'a>) {
+    let mut commands = update.commands;
     let (version, memory_for_replies) = (store.version(), store.room().reply_bytes_max());
     let (mut replies, mut room) = (Vec::new(), version.reply_bytes_max());
     // The maximum size of a reply with one value.
@@ -201,7 +202,11 @@ fn execute_some<'a>(
         }
         once.iter().for_each(|once| once.record(store, &invocation, &reply));
         (room, rest) = (room.saturating_sub(size), commands);
+        let ends_entry = limits::ends_entry(store, update, &reply);
         replies.push(reply);
+        if ends_entry {
+            return (replies, rest);
+        }
     }
     // All commands were executed. Malformed bytes after them are ignored: no correct leader writes them (rule
     // R27 in docs/internals/raft.md).

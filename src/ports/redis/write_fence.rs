@@ -8,7 +8,7 @@
 //!
 //! # Known limitations
 //!
-//! * A write in the same log entry as the refused command is executed, and gets its usual reply.
+//! * Before cluster version 9, a write in the same log entry as the refused command is executed.
 //! * The protocol does not mark the end of a pipeline, so its later writes run if they arrive later.
 
 use quorate_commands::Refusal;

@@ -126,7 +126,7 @@ fn check_data(client: &mut Client, count: i64, case: &str) {
 }
 
 /// Checks the replies to the increments around a refused command, and that the data agrees with them. Those
-/// behind it run if they share its log entry, or arrive after its error.
+/// behind it run if they arrive after its error.
 #[track_caller]
 fn check_increments(client: &mut Client, replies: &[Reply], position: usize, case: &str) {
     for (at, (reply, counter)) in replies.iter().zip(COUNTERS).enumerate() {
@@ -303,6 +303,27 @@ fn a_refused_value_is_not_followed_by_the_deletion_of_its_source() {
 
     assert!(replies[0] == Reply::ok() && replies[2].is_error(AFTER_REFUSAL), "{replies:?}");
     assert_eq!(run(&mut client, "del old"), Reply::Integer(1));
+}
+
+#[test]
+fn a_refused_command_stops_the_writes_in_its_own_log_entry() {
+    let nodes = cluster("limits-same-entry", &[]);
+    wait_until("the version is active", || (1..=3).all(|id| nodes.has_latest_version(id)));
+
+    let long_string = ["setrange", "new", "500000000", "x"];
+    let endless_script = ["eval", "redis.call('set', 'new', 1) while true do end", "0"];
+    for id in both_roles(&nodes) {
+        for refused in [&long_string[..], &endless_script] {
+            let mut client = nodes.client(id);
+            let requests = [&["set", "old", "1"], refused, &["del", "old"], &["exists", "old", "new"]];
+            client.send(&requests.map(command).concat()).unwrap();
+
+            let [set, error, deletion, count] = requests.map(|_| client.read_reply().unwrap());
+            assert!(set == Reply::ok() && error.is_error("ERR"), "{set:?}, {error:?}");
+            assert!(deletion.is_error(AFTER_REFUSAL), "{deletion:?} after {error:?}");
+            assert_eq!([count, run(&mut client, "del old")], [1, 1].map(Reply::Integer));
+        }
+    }
 }
 
 /// A job of 10 kB.

@@ -163,12 +163,16 @@ fn a_write_with_a_large_reply_has_no_effect_without_a_permit() {
 #[test]
 fn the_commands_of_a_pipeline_are_refused_once_the_memory_is_full() {
     for command in ["copy a k#", "bitop not k# a", "setrange k# 999999 x", "setbit k# 7999999 1"] {
-        let mut machine = SmallMachine::new();
-        machine.prepare(&of_words(&["setrange", "a", "999999", "x"]));
-        let replies = machine.apply(&repeated(8, command));
-        replies[3..].iter().for_each(|reply| assert_oom(&format_reply(reply)));
-        assert_eq!((replies.len(), machine.keys()), (8, 4), "{command}");
-        assert_eq!(machine.run(&["setbit", "a", "7", "1"]), "0");
+        // From version 9 on, the first refusal ends the entry.
+        for (version, count) in [(ClusterVersion::V8, 8), (ClusterVersion::V9, 4)] {
+            let mut machine = SmallMachine { store: Store::with_version(version), ..SmallMachine::new() };
+            machine.prepare(&of_words(&["setrange", "a", "999999", "x"]));
+
+            let replies = machine.apply(&repeated(8, command));
+            replies[3..].iter().for_each(|reply| assert_oom(&format_reply(reply)));
+            assert_eq!((replies.len(), machine.keys()), (count, 4), "{command}");
+            assert_eq!(machine.run(&["setbit", "a", "7", "1"]), "0");
+        }
     }
 }
 
@@ -268,8 +272,8 @@ fn the_state_of_clients_stays_within_its_share() {
         waiting
             .append(&blocking(BlockedId { node: 1, request: number }, &of_words(&["blpop", &comment, "0"])));
     }
-    assert_oom(&format_reply(&machine.apply(&libraries)[29]));
-    assert!(format_reply(&machine.apply(&waiting)[29]).contains("too many clients wait"));
+    assert_oom(&format_reply(machine.apply(&libraries).last().unwrap()));
+    assert!(format_reply(machine.apply(&waiting).last().unwrap()).contains("too many clients wait"));
     assert!(machine.apply(&scripts).iter().all(|reply| matches!(reply, Value::Bytes(_))));
     assert!(machine.store.scripts().usage().1 < 1_100_000);
 }

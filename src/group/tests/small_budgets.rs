@@ -77,8 +77,12 @@ fn a_command_that_is_too_large_for_the_smallest_voter_is_refused_alone() {
         let mut batch = Batch::one(&["set", "b", "1"]);
         batch.append(&set(9 << 20));
         batch.add(&["exists", "a", "b"]);
-        let Outcome::Done(values) = cluster.execute(node, batch) else { panic!("it has failed") };
-        let [Value::Okay, Value::Error(error), Value::Integer(1)] = &values[..] else { panic!("{values:?}") };
+        let Outcome::Partial(values, rest) = cluster.execute(node, batch) else { panic!("it has failed") };
+        let [Value::Okay, Value::Error(error)] = &values[..] else { panic!("{values:?}") };
         assert!(error.starts_with("OOM "), "{error}");
+
+        // The port decides which of the later commands still run.
+        let outcome = cluster.execute(node, rest.request.batch);
+        assert!(matches!(&outcome, Outcome::Done(values) if *values == [Value::Integer(1)]), "{outcome:?}");
     }
 }

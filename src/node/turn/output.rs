@@ -63,7 +63,10 @@ impl Node {
         self.note_leader(now);
         self.group.end_turn(now.monotonic, &mut self.peers, &self.shared);
         self.report_state(now);
+
         self.peers.end_turn(now.monotonic, &mut self.shared.unsent);
+        let (ports, mut cluster) = self.parts();
+        quorate_redis::prepare_output(&mut ports.redis, &mut cluster);
 
         // New identities of other nodes must be on disk before this turn's output is sent.
         if !self.peers.storing.is_empty() {

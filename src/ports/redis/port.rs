@@ -226,6 +226,11 @@ impl RedisPort {
     }
 }
 
+/// Reports which connections of the port have output to send. Nothing may add output after this in a turn.
+pub fn prepare_output(port: &mut RedisPort, cluster: &mut ClusterView<'_>) {
+    port.clients.prepare_output(cluster.sockets().1);
+}
+
 /// Replaces the address in `MOVED` by that for clients with TLS.
 fn redirect_to_tls(shard: &Shard, reply: &mut Value) {
     if let Value::Error(error) = reply
@@ -402,7 +407,6 @@ impl ClientPort for RedisPort {
         self.report_subscribers(now, cluster);
         self.inform_other_nodes(now, cluster);
         cluster.count_clients(self.counts());
-        self.clients.prepare_output(cluster.sockets().1);
     }
 
     fn awaits_changes(&self) -> bool {

@@ -92,3 +92,15 @@ fn a_node_without_a_majority_still_answers_them() {
     assert!(run(&mut client, "INFO keyspace").contains("keys=1,"));
     assert_eq!(run(&mut client, "SUBSCRIBE +switch-master"), "subscribe +switch-master 1");
 }
+
+#[test]
+fn a_new_leader_is_announced_to_a_subscriber_that_sends_nothing() {
+    let nodes = Nodes::new("switch-master", 3).for_shard().with_long_timeouts().started();
+    let (leader, followers) = nodes.roles();
+    let mut subscriber = nodes.client(followers[0]);
+    assert_eq!(run(&mut subscriber, "SUBSCRIBE +switch-master"), "subscribe +switch-master 1");
+
+    assert_eq!(run(&mut nodes.client(leader), "RAFT.TRANSFER"), "OK");
+    let message = next(&mut subscriber);
+    assert!(message.starts_with("message +switch-master quorate "), "{message}");
+}

@@ -41,7 +41,7 @@ impl Group {
         }
     }
 
-    /// Sends the report on a new connection, or when this node was superseded.
+    /// Sends the report on a new connection, after an invalid message, or when this node was superseded.
     pub(crate) fn report_commit(&self, to: NodeId, peers: &mut Peers) {
         let Some(known) = peers.identities.known(to) else { return };
         // A learner has stored its own entry before it became a voter. Earlier entries may have been

@@ -506,7 +506,9 @@ impl Group {
         self.update_records(now.monotonic, peers);
         // A node that was down when it was removed does not know it.
         self.removed_candidates.drain(..).for_each(|(node, index)| peers.report_removal(node, index));
-        for (from, reason) in self.output.invalid.drain(..) {
+        for (from, reason) in std::mem::take(&mut self.output.invalid) {
+            // The sender may have another history, which only a later commit can show to it.
+            self.report_commit(from, peers);
             peers.reject_sender(from, &format!("invalid message: {reason}"));
         }
         self.send_messages(peers);

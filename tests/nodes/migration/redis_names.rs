@@ -63,7 +63,7 @@ impl Volume {
         command.arg0(name).current_dir(&self.0.0).env("QUORATE_ELECTION_TIMEOUT", "2000");
         command.env_remove("QUORATE_PROGRAM");
         for word in line.split_whitespace() {
-            match word.split_once('=').filter(|_| word.starts_with("QUORATE_")) {
+            match word.split_once('=').filter(|_| word.starts_with("QUORATE_") || word.starts_with("TEST_")) {
                 Some((variable, value)) => command.env(variable, value),
                 None => command.arg(word),
             };

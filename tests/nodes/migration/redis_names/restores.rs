@@ -303,8 +303,10 @@ mod last_release {
         }
 
         for options in BOTH_MODES {
+            // Release 0.6.0 can return only before cluster version 9 is active.
+            let before_version_9 = format!("{options} TEST_CLUSTER_VERSION=8");
             let volume = Volume::new("redis-release-turns");
-            let mut server = volume.start(options).0;
+            let mut server = volume.start(&before_version_9).0;
             for how in ["", "nosave", "kill"] {
                 set(&volume, "new");
                 end(&volume, server, "");
@@ -314,7 +316,7 @@ mod last_release {
                 assert_eq!(volume.cli("save").1, "OK\n");
                 set(&volume, "old");
                 end(&volume, old, how);
-                server = start_with(&volume, options, "old");
+                server = start_with(&volume, &before_version_9, "old");
             }
             assert!(!volume.path("quorate.previous").exists());
         }

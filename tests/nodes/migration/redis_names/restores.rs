@@ -306,6 +306,8 @@ mod last_release {
             // Release 0.6.0 can return only before cluster version 9 is active.
             let before_version_9 = format!("{options} TEST_CLUSTER_VERSION=8");
             let volume = Volume::new("redis-release-turns");
+            end(&volume, start_old(&volume, RELEASE_6, options), "");
+
             let mut server = volume.start(&before_version_9).0;
             for how in ["", "nosave", "kill"] {
                 set(&volume, "new");

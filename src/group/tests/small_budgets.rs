@@ -81,8 +81,8 @@ fn a_command_that_is_too_large_for_the_smallest_voter_is_refused_alone() {
         let [Value::Okay, Value::Error(error)] = &values[..] else { panic!("{values:?}") };
         assert!(error.starts_with("OOM "), "{error}");
 
-        // The port decides which of the later commands still run.
-        let outcome = cluster.execute(node, rest.request.batch);
+        // The port decides which of the later commands still run. In this cluster, only the leader reads.
+        let outcome = cluster.execute(LEADER, rest.request.batch);
         assert!(matches!(&outcome, Outcome::Done(values) if *values == [Value::Integer(1)]), "{outcome:?}");
     }
 }

@@ -22,6 +22,7 @@ use quorate_store::ClientId;
 use super::envelope::{
     DecodeError, Incoming, {self},
 };
+use super::losses::Losses;
 
 /// The longest delay of a redirect. With this delay, a client is redirected about three times during an
 /// election.
@@ -41,6 +42,7 @@ pub struct Adapter {
     delayed: VecDeque<(Instant, Reply)>,
     /// Kinds of malformed messages that have been logged. Each kind is logged only once.
     reported: BTreeSet<DecodeError>,
+    losses: Losses,
 }
 
 /// Whether a message may be dropped when the socket is full.
@@ -62,6 +64,7 @@ impl Adapter {
             is_leader_suspected: false,
             delayed: VecDeque::new(),
             reported: BTreeSet::new(),
+            losses: Losses::default(),
         }
     }
 
@@ -75,16 +78,18 @@ impl Adapter {
         envelope::encode_hello(self.id)
     }
 
-    /// Decodes a message. Malformed ones are dropped; the first of each kind is logged.
+    /// Decodes a message. Malformed ones are dropped; the first of each kind is logged. The copy of a message
+    /// that has arrived is dropped, too.
     pub fn read(&mut self, bytes: &[u8]) -> Option<Event> {
-        match envelope::decode(self.id, bytes) {
-            Ok(Incoming::Peer(envelope)) => {
+        match envelope::decode_with_sequence(self.id, bytes) {
+            Ok((Incoming::Peer(envelope), sequence)) => {
                 if Some(envelope.from) == self.leader {
                     self.trust_leader();
                 }
-                Some(Event::Peer(envelope))
+                let is_new = sequence.is_none_or(|sequence| self.losses.receive(envelope.from, sequence));
+                is_new.then_some(Event::Peer(envelope))
             }
-            Ok(Incoming::Client(reply_to, request)) => {
+            Ok((Incoming::Client(reply_to, request), _)) => {
                 // A client that was redirected to the leader repeats its request only if it got no reply
                 // there.
                 self.is_leader_suspected |= self.was_redirected(&reply_to, &request);
@@ -114,7 +119,9 @@ impl Adapter {
             }
         }
         for peer in output.peers.drain(..) {
-            send(envelope::encode_peer(self.trusted_leader(), &peer), Urgency::Peer);
+            for sequence in self.losses.number(&peer) {
+                send(envelope::encode_peer(self.trusted_leader(), &peer, sequence), Urgency::Peer);
+            }
         }
         for reply in self.take_due(now) {
             send(self.encode(&reply), Urgency::Response);
@@ -187,6 +194,7 @@ mod tests {
     use quorate_store::{RequestId, Token};
 
     use super::*;
+    use crate::losses::Sequence;
 
     const LEADER: Option<NodeId> = Some(NodeId(2));
 
@@ -258,7 +266,8 @@ mod tests {
         assert!(ask(&mut adapter, Instant(1), "a third", LEADER).is_empty());
         let message = Message::HeartbeatReply { stamp: MessageStamp::default() };
         let envelope = Envelope { from: NodeId(2), to: NodeId(1), term: Term(1), message };
-        adapter.read(&envelope::encode_peer(None, &envelope)).expect("a message of the leader");
+        let first = Sequence { number: 1, is_copy: false };
+        adapter.read(&envelope::encode_peer(None, &envelope, first)).expect("a message of the leader");
         let nothing_new = Output { leader: LEADER, ..Output::default() };
         assert_eq!(sent(&mut adapter, Instant(2), nothing_new).len(), 2);
     }

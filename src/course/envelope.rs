@@ -2,7 +2,8 @@
 //!
 //! The simulator uses the fields `src`, `dst`, `leader` and `type` of every message, and `MID`, `key` and
 //! `value` of requests and replies. Messages between replicas can have other fields: `raft` contains a Raft
-//! message in bincode and base64, and `type` its kind in readable form.
+//! message in bincode and base64, `type` its kind in readable form, and `sequence` and `copy` its place
+//! among the messages to the same replica.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -18,6 +19,8 @@ use quorate_raft::{Envelope, NodeId};
 use quorate_replica::{Reply, ReplyTo, Request, Response};
 use quorate_store::{ClientId, RequestId, Token, Value};
 use serde::{Deserialize, Serialize};
+
+use super::losses::Sequence;
 
 /// The id FFFF. As a destination, it means all replicas; as a leader, it means that no leader is known.
 const BROADCAST: u16 = 0xFFFF;
@@ -84,6 +87,9 @@ struct Fields<'a> {
     value: Option<Cow<'a, str>>,
     #[serde(borrow)]
     raft: Option<Cow<'a, str>>,
+    sequence: Option<u64>,
+    #[serde(default)]
+    copy: bool,
 }
 
 /// The JSON fields of a message to send.
@@ -100,6 +106,27 @@ struct Outgoing<'a> {
     value: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     raft: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    copy: bool,
+}
+
+impl Outgoing<'_> {
+    /// A message with only the fields that all have.
+    fn new(src: NodeId, dst: Option<NodeId>, leader: Option<NodeId>, kind: &'static str) -> Self {
+        Outgoing {
+            src: HexId(Some(src)),
+            dst: HexId(dst),
+            leader: HexId(leader),
+            kind,
+            mid: None,
+            value: None,
+            raft: None,
+            sequence: None,
+            copy: false,
+        }
+    }
 }
 
 /// Parses four hexadecimal digits. Returns `Some(None)` for FFFF, and `None` for an invalid id.
@@ -119,6 +146,14 @@ impl Serialize for HexId {
 
 /// Decodes a message for the replica `me`.
 pub fn decode(me: NodeId, bytes: &[u8]) -> Result<Incoming, DecodeError> {
+    decode_with_sequence(me, bytes).map(|(incoming, _)| incoming)
+}
+
+/// Like [`decode`], with the number that another replica has given to the message.
+pub(super) fn decode_with_sequence(
+    me: NodeId,
+    bytes: &[u8],
+) -> Result<(Incoming, Option<Sequence>), DecodeError> {
     if bytes.is_empty() {
         return Err(DecodeError::Empty);
     }
@@ -131,13 +166,15 @@ pub fn decode(me: NodeId, bytes: &[u8]) -> Result<Incoming, DecodeError> {
         return Err(DecodeError::Id);
     }
     if let Some(raft) = &fields.raft {
-        return decode_raft(me, src, raft).map(Incoming::Peer).ok_or(DecodeError::Raft);
+        let envelope = decode_raft(me, src, raft).ok_or(DecodeError::Raft)?;
+        let sequence = fields.sequence.map(|number| Sequence { number, is_copy: fields.copy });
+        return Ok((Incoming::Peer(envelope), sequence));
     }
     let batch = decode_batch(&fields)?;
     let token = limited(fields.mid, TOKEN_BYTES_MAX).ok_or(DecodeError::Request)?;
     let id = RequestId { client: ClientId(u64::from(src.0)), token: Token(token) };
     let reply_to = ReplyTo::ByRequestId(id.clone());
-    Ok(Incoming::Client(reply_to, Request { once: Some(id), ..Request::new(batch) }))
+    Ok((Incoming::Client(reply_to, Request { once: Some(id), ..Request::new(batch) }), None))
 }
 
 /// Converts a request of a client to a command of the store.
@@ -168,11 +205,10 @@ fn decode_raft(me: NodeId, src: NodeId, text: &str) -> Option<Envelope> {
 }
 
 /// Encodes a Raft message.
-pub(super) fn encode_peer(leader: Option<NodeId>, envelope: &Envelope) -> Vec<u8> {
+pub(super) fn encode_peer(leader: Option<NodeId>, envelope: &Envelope, sequence: Sequence) -> Vec<u8> {
     let raft = STANDARD_NO_PAD.encode(codec::encode(envelope));
-    let kind = envelope.message.kind();
-    let (src, dst) = (HexId(Some(envelope.from)), HexId(Some(envelope.to)));
-    json(&Outgoing { src, dst, leader: HexId(leader), kind, mid: None, value: None, raft: Some(&raft) })
+    let head = Outgoing::new(envelope.from, Some(envelope.to), leader, envelope.message.kind());
+    json(&Outgoing { raft: Some(&raft), sequence: Some(sequence.number), copy: sequence.is_copy, ..head })
 }
 
 /// Encodes a reply to a client: the result of the request or, if there is none, a redirect to `leader`.
@@ -183,8 +219,7 @@ pub(super) fn encode_reply(me: NodeId, leader: Option<NodeId>, reply: &Reply) ->
         Response::Done(values) => ("ok", values.first().and_then(text_of)),
         _ => ("redirect", None),
     };
-    let (src, dst) = (HexId(Some(me)), HexId(Some(NodeId(client))));
-    json(&Outgoing { src, dst, leader: HexId(leader), kind, mid: Some(&id.token.0), value, raft: None })
+    json(&Outgoing { mid: Some(&id.token.0), value, ..Outgoing::new(me, Some(NodeId(client)), leader, kind) })
 }
 
 /// The id of the request. Course clients have no connections, so all their requests have ids.
@@ -206,8 +241,7 @@ fn text_of(value: &Value) -> Option<&str> {
 
 /// Encodes the first message over UDP, from which the simulator learns this replica's port.
 pub(super) fn encode_hello(me: NodeId) -> Vec<u8> {
-    let (src, unknown) = (HexId(Some(me)), HexId(None));
-    json(&Outgoing { src, dst: unknown, leader: unknown, kind: "hello", mid: None, value: None, raft: None })
+    json(&Outgoing::new(me, None, None, "hello"))
 }
 
 fn json(message: &Outgoing<'_>) -> Vec<u8> {
@@ -221,6 +255,7 @@ mod tests {
     use super::*;
 
     const ME: NodeId = NodeId(1);
+    const COPY: Sequence = Sequence { number: 7, is_copy: true };
 
     fn error_of(text: &str) -> DecodeError {
         decode(ME, text.as_bytes()).unwrap_err()
@@ -244,9 +279,11 @@ mod tests {
     #[test]
     fn a_raft_message_is_unchanged_after_decoding() {
         let sent = heartbeat(NodeId(2));
-        let json = encode_peer(None, &sent);
-        let Ok(Incoming::Peer(received)) = decode(ME, &json) else { panic!("a peer's message") };
-        assert_eq!(received, sent);
+        let json = encode_peer(None, &sent, COPY);
+        let Ok((Incoming::Peer(received), sequence)) = decode_with_sequence(ME, &json) else {
+            panic!("a peer's message")
+        };
+        assert_eq!((received, sequence), (sent, Some(COPY)));
     }
 
     #[test]
@@ -272,7 +309,7 @@ mod tests {
         assert_eq!(error_of(&raft("!!")), DecodeError::Raft);
         assert_eq!(error_of(&raft("AAAA")), DecodeError::Raft);
         assert_eq!(error_of(&raft(&"A".repeat(10_000))), DecodeError::Raft);
-        let stolen = String::from_utf8(encode_peer(None, &heartbeat(NodeId(3)))).unwrap();
+        let stolen = String::from_utf8(encode_peer(None, &heartbeat(NodeId(3)), COPY)).unwrap();
         assert_eq!(error_of(&stolen.replacen("0003", "0002", 1)), DecodeError::Raft);
     }
 }

@@ -3,8 +3,8 @@
 //! The simulators start several replicas, connect each one by a socket, and forward all messages. They drop
 //! messages, partition the network and kill replicas, and they count messages and measure latencies. This
 //! module adds to a [`Replica`](quorate_replica::Replica) the socket with its three transports ([`Link`]),
-//! the JSON envelope of requests and Raft messages (`envelope`), and the redirection of clients
-//! ([`Adapter`]).
+//! the JSON envelope of requests and Raft messages (`envelope`), copies against frequent losses (`losses`),
+//! and the redirection of clients ([`Adapter`]).
 //!
 //! There is no disk. Killed replicas are not restarted, so a write counts as durable as soon as it is in
 //! memory (see [`turn_in_memory`]).
@@ -13,6 +13,7 @@ mod adapter;
 mod arguments;
 mod envelope;
 mod link;
+mod losses;
 mod run;
 
 pub use adapter::{Adapter, Urgency};
@@ -35,7 +36,7 @@ pub fn raft_config(id: NodeId, voters: &[NodeId]) -> Config {
         // The simulator accepts the connections after it has started all replicas. If a replica sends a
         // message earlier, the simulator considers the receiver dead. The first request arrives after 2 s.
         initial_election_timeout: Span::milliseconds(500 + 20 * replicas),
-        // With 30% packet loss, the median request needs a retry. A reply usually takes 0.3 to 0.5 ms.
+        // With lost messages, many requests need a retry. A reply usually takes 0.3 to 0.5 ms.
         reply_timeout_min: Span::milliseconds(1),
         vote_retry_interval: Span::milliseconds(40),
         replication: Replication::Majority,

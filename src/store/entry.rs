@@ -152,7 +152,7 @@ impl Entry {
     pub(super) fn update_digest(&mut self, key: KeyRef<'_>) {
         let (expires_at, revision) = (self.expires_at(), self.revision);
         if let Object::String(bytes) = &mut self.value {
-            bytes.update_digest(|bytes| xxh3_64_with_seed(bytes, digest_seed(key, expires_at, revision)));
+            bytes.update_digest(|bytes| digest_of_string(key, bytes, expires_at, revision));
         }
     }
 }
@@ -322,7 +322,7 @@ impl<'a> EntryRef<'a> {
     /// to check their snapshots.
     pub(super) fn old_digest(self, key: KeyRef<'_>) -> u64 {
         match self.string() {
-            Some(bytes) => xxh3_64_with_seed(bytes, digest_seed(key, self.expires_at(), self.revision())),
+            Some(bytes) => digest_of_string(key, bytes, self.expires_at(), self.revision()),
             None => self.digest(key),
         }
     }
@@ -390,6 +390,17 @@ impl<'a> EntryRef<'a> {
     pub fn counted_bytes(self, key: &Key) -> usize {
         self.sizes(key.view()).counted
     }
+}
+
+/// The digest of an entry with a string that is hashed as a whole.
+#[inline]
+pub(super) fn digest_of_string(
+    key: KeyRef<'_>,
+    string: &[u8],
+    expires_at: Option<ClusterTime>,
+    revision: Revision,
+) -> u64 {
+    xxh3_64_with_seed(string, digest_seed(key, expires_at, revision))
 }
 
 /// Compares the content, however it is stored.

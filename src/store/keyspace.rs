@@ -790,6 +790,16 @@ impl Keyspace {
         let old_expiry = found.and_then(EntryRef::expires_at);
         // If the old value has expired, the key counts as new and does not keep the old expiry time.
         let expires_at = expiry.expires_at(old_expiry.filter(|expires_at| *expires_at > clock));
+        if let (Some(slot), Object::String(string), None) = (slot, &value, &self.snapshot)
+            && let Some(difference) =
+                self.entries.slots.overwrite_string(slot, view, string, expires_at, revision)
+        {
+            // The sizes are the same.
+            self.digest = self.digest.wrapping_add(difference);
+            return self.expirations.update(&key, old_expiry, expires_at, &self.entries);
+        }
+
+        let found = slot.map(|slot| self.entries.at(slot));
         let entry = Entry::new(&key, value, expires_at, revision);
         let field_expiries = (found.and_then(EntryRef::next_field_expiry), entry.view().next_field_expiry());
         update_expirations(&mut self.field_expirations, &key, field_expiries.0, field_expiries.1);

@@ -151,6 +151,26 @@ impl<'a> NewRecord<'a> {
     }
 }
 
+/// Replaces the string and the numbers of a record for which [`Record::string_like`] has returned a string.
+#[inline]
+pub(super) fn overwrite_string(
+    record: &mut [u8],
+    string: &[u8],
+    expires_at: Option<ClusterTime>,
+    revision: Revision,
+) {
+    let flags = record[0];
+    let revision = revision.0.to_le_bytes();
+    record[2..][..SHORT_REVISION_BYTES].copy_from_slice(&revision[..SHORT_REVISION_BYTES]);
+
+    if let Some(time) = expires_at {
+        record[revision_end(flags)..][..8].copy_from_slice(&time.0.to_le_bytes());
+    }
+
+    let start = key_start(flags) + usize::from(record[1]);
+    record[start..][..string.len()].copy_from_slice(string);
+}
+
 /// The bytes of a record, with its padding.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Record<'a>(pub(super) &'a [u8]);
@@ -175,6 +195,25 @@ impl<'a> Record<'a> {
     #[inline]
     pub(super) fn key(self) -> &'a [u8] {
         &self.0[key_start(self.0[0])..][..usize::from(self.0[1])]
+    }
+
+    /// The value, if it is a string whose place this one can take without a change of the layout.
+    #[inline]
+    pub(super) fn string_like(
+        self,
+        string: &[u8],
+        expires_at: Option<ClusterTime>,
+        revision: Revision,
+    ) -> Option<&'a [u8]> {
+        let flags = flags_of(expires_at, revision);
+        let has_layout = self.0[0] & (EXPIRES | LONG_REVISION) == flags && flags & LONG_REVISION == 0;
+
+        match self.value() {
+            StoredValue::Object(ObjectRef::String(old)) if has_layout && old.len() == string.len() => {
+                Some(old)
+            }
+            _ => None,
+        }
     }
 
     #[inline(always)]

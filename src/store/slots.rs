@@ -8,11 +8,13 @@
 
 use std::mem;
 
-use super::entry::{Entry, EntryRef};
+use super::bytes::Bytes;
+use super::entry::{Entry, EntryRef, Revision, digest_of_string};
 use super::key::{Key, KeyRef};
 use super::lent_lists::LentLists;
 use super::object::Removed;
-use super::record::{NewRecord, RECORD_BYTES_MIN, Record, class_of};
+use super::record::{NewRecord, RECORD_BYTES_MIN, Record, class_of, overwrite_string};
+use super::types::ClusterTime;
 
 /// The size of a chunk of records, in bytes. The allocator puts nine of them into 512 KiB, but only seven of
 /// 64 KiB.
@@ -179,6 +181,26 @@ impl Slots {
             _ => return Some(entry),
         }
         None
+    }
+
+    /// Replaces a string in a record by one of the same length, if the record keeps its layout. Returns the
+    /// difference of their digests.
+    #[inline]
+    pub(super) fn overwrite_string(
+        &mut self,
+        slot: Slot,
+        key: KeyRef<'_>,
+        string: &Bytes,
+        expires_at: Option<ClusterTime>,
+        revision: Revision,
+    ) -> Option<u64> {
+        let Location::Record(chunk, at) = slot.location() else { return None };
+        let old = self.record(chunk, at);
+        let old_string = old.string_like(string, expires_at, revision).filter(|_| !string.is_shared())?;
+        let old_digest = digest_of_string(key, old_string, old.expires_at(), old.revision());
+
+        overwrite_string(self.record_mut(chunk, at), string, expires_at, revision);
+        Some(digest_of_string(key, string, expires_at, revision).wrapping_sub(old_digest))
     }
 
     /// Adds an entry.

@@ -18,6 +18,7 @@ use std::io::{
     ErrorKind, {self},
 };
 use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_system::file::set_direct;
 
@@ -27,6 +28,38 @@ const BLOCK_BYTES: usize = 4096;
 /// Maximum size of a direct write. For larger ones the page cache is faster, because it writes several parts
 /// at the same time.
 const BUFFER_BYTES: usize = 64 << 10;
+
+/// A file that switches between direct I/O and the page cache. A switch is a system call, so the file stays as
+/// it is until the other way is needed.
+#[derive(Debug)]
+pub(super) struct SwitchedFile {
+    file: File,
+    is_direct: AtomicBool,
+}
+
+impl SwitchedFile {
+    pub(super) fn new(file: File) -> SwitchedFile {
+        SwitchedFile { file, is_direct: AtomicBool::new(false) }
+    }
+
+    /// The file, for reads and writes through the page cache.
+    pub(super) fn cached(&self) -> io::Result<&File> {
+        self.switched(false)
+    }
+
+    /// The file, for calls that neither read nor write its content.
+    pub(super) fn either(&self) -> &File {
+        &self.file
+    }
+
+    fn switched(&self, is_direct: bool) -> io::Result<&File> {
+        if self.is_direct.load(Ordering::Relaxed) != is_direct {
+            set_direct(&self.file, is_direct)?;
+            self.is_direct.store(is_direct, Ordering::Relaxed);
+        }
+        Ok(&self.file)
+    }
+}
 
 /// A copy of the end of a file to which data is appended with direct I/O.
 pub(super) struct AppendBuffer {
@@ -79,7 +112,7 @@ impl AppendBuffer {
     /// Appends the pieces consecutively from `offset` on. [`AppendBuffer::fits`] must be true for them.
     pub(super) fn append<'a>(
         &mut self,
-        file: &File,
+        file: &SwitchedFile,
         offset: u64,
         pieces: impl Iterator<Item = &'a [u8]>,
     ) -> io::Result<()> {
@@ -95,22 +128,22 @@ impl AppendBuffer {
 
     /// Prepares an append at `offset`: puts the bytes of its block that precede `offset` at the start of the
     /// buffer, because a direct write must repeat them. Reads them from the file if they are not buffered.
-    fn move_to(&mut self, file: &File, offset: u64) -> io::Result<()> {
+    fn move_to(&mut self, file: &SwitchedFile, offset: u64) -> io::Result<()> {
         let bytes_before = usize::try_from(offset % BLOCK_BYTES as u64).expect("less than a block");
         let file_offset = offset - bytes_before as u64;
         let is_buffered = self.file_offset <= file_offset && offset <= self.file_offset + self.length as u64;
         if is_buffered && bytes_before > 0 {
             let start = usize::try_from(file_offset - self.file_offset).expect("the block is in the buffer");
             self.bytes().copy_within(start..start + bytes_before, 0);
-        } else {
-            file.read_exact_at(&mut self.bytes()[..bytes_before], file_offset)?;
+        } else if bytes_before > 0 {
+            file.cached()?.read_exact_at(&mut self.bytes()[..bytes_before], file_offset)?;
         }
         (self.file_offset, self.length) = (file_offset, bytes_before);
         Ok(())
     }
 
     /// Writes the content of the buffer to the file, with zeros up to the end of the last block.
-    fn write(&mut self, file: &File) -> io::Result<()> {
+    fn write(&mut self, file: &SwitchedFile) -> io::Result<()> {
         let (file_offset, length) = (self.file_offset, self.length);
         let end_of_block = length.next_multiple_of(BLOCK_BYTES);
         self.bytes()[length..end_of_block].fill(0);
@@ -118,20 +151,16 @@ impl AppendBuffer {
             // Direct I/O is not possible here. Write everything again normally.
             Err(error) if error.kind() == ErrorKind::InvalidInput => {
                 self.is_direct = false;
-                file.write_all_at(&self.bytes()[..length], file_offset)
+                file.cached()?.write_all_at(&self.bytes()[..length], file_offset)
             }
             result => result,
         }
     }
 }
 
-/// Writes whole blocks with direct I/O. It is enabled only for this write, because readers use the same open
-/// file.
-fn write_directly(file: &File, blocks: &[u8], offset: u64) -> io::Result<()> {
-    set_direct(file, true)?;
-    let written = file.write_all_at(blocks, offset);
-    set_direct(file, false)?;
-    written
+/// Writes whole blocks with direct I/O.
+fn write_directly(file: &SwitchedFile, blocks: &[u8], offset: u64) -> io::Result<()> {
+    file.switched(true)?.write_all_at(blocks, offset)
 }
 
 impl fmt::Debug for AppendBuffer {
@@ -159,9 +188,9 @@ mod tests {
         let name = format!("quorate-direct-{}-{file_length}-{shift}", std::process::id());
         let path = std::env::temp_dir().join(name);
         let options = OpenOptions::new().create(true).truncate(true).read(true).write(true).open(&path);
-        let file = options.unwrap();
-        file.write_all_at(&vec![0x55; file_length], 0).unwrap();
-        let (mut append_buffer, mut prng) = (AppendBuffer::new(&file).unwrap(), Prng::new(7));
+        let file = SwitchedFile::new(options.unwrap());
+        file.cached().unwrap().write_all_at(&vec![0x55; file_length], 0).unwrap();
+        let (mut append_buffer, mut prng) = (AppendBuffer::new(file.either()).unwrap(), Prng::new(7));
         let is_supported = write_directly(&file, &append_buffer.bytes()[..BLOCK_BYTES], 0).is_ok();
         append_buffer.start += shift;
         let (mut expected, mut direct, mut count) = (Vec::new(), 0, 0);
@@ -183,12 +212,12 @@ mod tests {
             count += 1;
             direct += usize::from(append_buffer.is_direct);
             let mut found = vec![0; expected.len() + 24];
-            file.read_exact_at(&mut found, 0).unwrap();
+            file.cached().unwrap().read_exact_at(&mut found, 0).unwrap();
             assert!(found.starts_with(&expected), "append {count} of {size} at {offset}");
             assert_eq!(found[expected.len()..], [0; 24], "append {count} of {size} at {offset}");
         }
         assert!(count > 5, "only {count} appends");
-        assert_eq!(file.metadata().unwrap().len(), file_length as u64, "the file has not grown");
+        assert_eq!(file.either().metadata().unwrap().len(), file_length as u64, "the file has not grown");
         remove_file(&path).unwrap();
         (direct, if is_supported { count } else { 0 })
     }
@@ -205,15 +234,15 @@ mod tests {
     fn normal_writes_in_between_are_not_overwritten() {
         let path = std::env::temp_dir().join(format!("quorate-direct-between-{}", std::process::id()));
         let options = OpenOptions::new().create(true).truncate(true).read(true).write(true).open(&path);
-        let file = options.unwrap();
-        file.write_all_at(&[0x55; 100_000], 0).unwrap();
-        let mut append_buffer = AppendBuffer::new(&file).unwrap();
+        let file = SwitchedFile::new(options.unwrap());
+        file.cached().unwrap().write_all_at(&[0x55; 100_000], 0).unwrap();
+        let mut append_buffer = AppendBuffer::new(file.either()).unwrap();
         append_buffer.append(&file, 0, [&[1; 5_000][..]].into_iter()).unwrap();
-        file.write_all_at(&[2; 70_000], 100).unwrap();
+        file.cached().unwrap().write_all_at(&[2; 70_000], 100).unwrap();
         append_buffer.invalidate();
         append_buffer.append(&file, 4_200, [&[3; 50][..]].into_iter()).unwrap();
         let mut found = [0; 4_250];
-        file.read_exact_at(&mut found, 0).unwrap();
+        file.cached().unwrap().read_exact_at(&mut found, 0).unwrap();
         assert_eq!((&found[..100], &found[4_200..]), (&[1; 100][..], &[3; 50][..]));
         assert!(found[100..4_200].iter().all(|byte| *byte == 2));
         remove_file(&path).unwrap();

@@ -11,7 +11,7 @@ use std::io::{
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use super::direct::AppendBuffer;
+use super::direct::{AppendBuffer, SwitchedFile};
 use super::permissions::file_mode;
 use super::removal::{Removal, remove_file, remove_files};
 use super::{Disk, DiskFailure, During, write_pieces};
@@ -99,14 +99,14 @@ fn directories_above(path: &Path) -> io::Result<Vec<PathBuf>> {
 /// An open file.
 #[derive(Debug)]
 pub struct OpenFile {
-    file: File,
+    file: SwitchedFile,
     /// For direct I/O. Created by the first append.
     append_buffer: Option<AppendBuffer>,
 }
 
 impl From<File> for OpenFile {
     fn from(file: File) -> OpenFile {
-        OpenFile { file, append_buffer: None }
+        OpenFile { file: SwitchedFile::new(file), append_buffer: None }
     }
 }
 
@@ -140,27 +140,27 @@ impl Disk for Directory {
     }
 
     fn length(&mut self, file: &OpenFile) -> io::Result<u64> {
-        file.file.metadata().map(|metadata| metadata.len())
+        file.file.either().metadata().map(|metadata| metadata.len())
     }
 
     fn read(&mut self, file: &OpenFile, buffer: &mut Vec<u8>) -> io::Result<()> {
         buffer.clear();
-        let mut file = &file.file;
+        let mut file = file.file.cached()?;
         file.seek(SeekFrom::Start(0))?;
         file.read_to_end(buffer).map(|_| ())
     }
 
     fn read_at(&mut self, file: &OpenFile, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        file.file.read_exact_at(buffer, offset)
+        file.file.cached()?.read_exact_at(buffer, offset)
     }
 
     fn read_uncached(&mut self, file: &OpenFile, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        quorate_system::file::drop_cached(&file.file, offset, buffer.len());
+        quorate_system::file::drop_cached(file.file.either(), offset, buffer.len());
         self.read_at(file, offset, buffer)
     }
 
     fn write(&mut self, file: &OpenFile, offset: u64, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
-        let mut file = &file.file;
+        let mut file = file.file.cached()?;
         if let [slice] = slices {
             // This saves a system call for each sync mark.
             return file.write_all_at(slice, offset);
@@ -178,7 +178,7 @@ impl Disk for Directory {
         let bytes = pieces.clone().map(<[u8]>::len).sum();
         let append_buffer = match &mut file.append_buffer {
             Some(append_buffer) => append_buffer,
-            none => none.insert(AppendBuffer::new(&file.file)?),
+            none => none.insert(AppendBuffer::new(file.file.either())?),
         };
         if append_buffer.fits(offset, bytes) {
             return append_buffer.append(&file.file, offset, pieces);
@@ -188,11 +188,11 @@ impl Disk for Directory {
     }
 
     fn allocate(&mut self, file: &OpenFile, length: u64) -> io::Result<bool> {
-        quorate_system::file::allocate(&file.file, length)
+        quorate_system::file::allocate(file.file.either(), length)
     }
 
     fn sync(&mut self, file: &OpenFile) -> io::Result<()> {
-        file.file.sync_data()
+        file.file.either().sync_data()
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {

@@ -140,7 +140,7 @@ impl Client {
     /// Whether requests are handled now. After QUIT or a protocol error, only the rest of a batch that was
     /// executed in part is handled.
     #[inline]
-    fn takes_requests(&self) -> bool {
+    pub(super) fn takes_requests(&self) -> bool {
         self.state.is_reading()
             && !self.output.is_held()
             && !self.output.is_full(self.room.share.memory_bytes)

@@ -17,6 +17,10 @@ const SAVE_PAUSE: Span = Span::milliseconds(5);
 /// How often HTTP requests to the Redis port are reported at most.
 const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);
 
+/// A turn takes commands from this many connections that their clients have closed. Their sockets can hold
+/// work for minutes, behind which the other clients must not wait.
+const CLOSED_PER_TURN: usize = 16;
+
 /// Requests.
 impl Clients {
     /// Handles the requests that were received, and passes those that need the store to `submit`, which
@@ -35,6 +39,7 @@ impl Clients {
         let count = self.memory.connections_per_turn().min(self.busy.len());
         self.busy.rotate_left(count);
 
+        self.closed_served = 0;
         for position in self.busy.len() - count..self.busy.len() {
             let connection = self.busy[position];
             if self.serve(now, connection, node, &mut node_for_tls, submit) {
@@ -64,6 +69,12 @@ impl Clients {
         if client.has_left() {
             self.killed.push(connection);
             return false;
+        }
+        if client.input.has_closed() && client.takes_requests() {
+            if self.closed_served == CLOSED_PER_TURN {
+                return false;
+            }
+            self.closed_served += 1;
         }
 
         let had_protocol_error = client.input.is_discarded();

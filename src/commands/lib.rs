@@ -48,6 +48,7 @@ mod cluster_settings;
 mod connection;
 mod context;
 mod cross_slot;
+mod encoded_replies;
 mod error;
 pub mod etcd;
 mod execute;
@@ -118,13 +119,14 @@ pub use context::{
     SaveTimes, ServerFacts, record_input, record_output, show_group, show_server, update_rdb_saves,
 };
 pub use cross_slot::record_cross_slot;
+pub use encoded_replies::{Encoding, accept_encoded_replies};
 pub use error::CommandError;
 pub use execute::idle_waits::{unblocked_by, with_fixed_ids, would_wait};
 pub use execute::{
     Conflicts, KeyListing, Slots, apply, apply_some, change_nothing, common_slot, exceeds_key_limits,
-    fingerprint, is_remembered, keeping_scripts, large, leading_reads, may_only_read, must_wait, next_claim,
-    prefetch, read, read_within, redirection, replies_without_change, slots_of, stored_replies,
-    with_logged_scripts,
+    fingerprint, is_remembered, keeping_scripts, known_replies, large, leading_reads, may_only_read,
+    must_wait, next_claim, prefetch, read, read_within, redirection, replies_without_change, slots_of,
+    stored_replies, with_logged_scripts,
 };
 pub use fullness::{Fullness, refuse_growth, without_growth, without_growth_of, without_growth_on_disk};
 pub use growth::{Growth, copied_bytes, padding_of};

@@ -210,6 +210,7 @@ impl Replica {
         self.store.blocked_mut().keep_replies_of(self.raft.id().0);
         let had_job = !self.store.precomputed().is_empty();
         let memory_before = self.resources.window.is_active().then(|| self.store.databases().memory());
+        self.executed_entries += 1;
         let (mut values, rest) = execute_entry(&mut self.store, update)?;
         self.checkpoints.record(index, clock_before, &self.store);
         let (reply_to, whole) = self.recipient(at, update);

@@ -277,3 +277,41 @@ fn a_pipeline_of_reads_is_interrupted_when_the_turn_has_exceeded_its_steps() {
         assert_eq!(matches!(response, Response::Partial(..)), is_interrupted, "{response:?}");
     }
 }
+
+#[test]
+fn a_write_that_changed_nothing_on_arrival_is_checked_again_after_an_entry_or_an_expiry() {
+    let mut leader = Leader::new();
+    let lock = ["set", "lock", "mine", "nx"];
+    // Returns the response to `lock`, if `meanwhile` happens between its arrival and its execution.
+    let mut take_lock = |meanwhile: fn(&mut Leader)| {
+        leader.execute(&["set", "lock", "other", "px", "100"]);
+        leader.send(&lock);
+        let waiting = leader.replica.pending_reads.pop_back().expect("it needs no entry");
+        assert!(waiting.known.is_some());
+
+        // The consensus core confirms this one instead.
+        let id = waiting.id;
+        leader.replica.pending_reads.push_back(PendingRead {
+            id,
+            known: None,
+            request: Request::default(),
+            reply_to: CLIENT,
+            time: None,
+            is_local: false,
+        });
+        leader.work(1);
+        meanwhile(&mut leader);
+
+        leader.replica.pending_reads.push_back(waiting);
+        leader.replica.execute_read(leader.now.monotonic, id);
+        leader.work(5).pop().expect("a response")
+    };
+
+    assert_eq!(take_lock(|_| ()), Response::Done(vec![Value::Nil]));
+    let is_sent_again = |response| matches!(response, Response::Partial(values, _) if values.is_empty());
+    assert!(is_sent_again(take_lock(|leader| _ = leader.execute(&["del", "lock"]))));
+    assert!(is_sent_again(take_lock(|leader| leader.now = Now {
+        monotonic: leader.now.monotonic + Span::milliseconds(200),
+        wall: WallClock(leader.now.wall.0 + 200)
+    })));
+}

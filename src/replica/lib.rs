@@ -113,6 +113,8 @@ pub struct Replica {
     pub reads_after_entries: VecDeque<(Index, ReadId)>,
     /// The reads that are ready. If there are many, some wait for the next turn.
     pub postponed_reads: VecDeque<ReadId>,
+    /// The number of log entries that this process has executed.
+    executed_entries: u64,
     /// Reads on a follower that wait for an entry.
     pub awaited_reads: VecDeque<AwaitedRead>,
     last_read: ReadId,
@@ -198,6 +200,7 @@ impl Replica {
             outdated: Vec::new(),
             pending_reads: VecDeque::new(),
             postponed_reads: VecDeque::new(),
+            executed_entries: 0,
             awaited_reads: VecDeque::new(),
             last_read: ReadId(0),
             local_reads: None,

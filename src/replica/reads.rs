@@ -4,13 +4,16 @@ use quorate_base::contain::contain;
 use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_MAX, REPLY_BYTES_PER_TURN, STEPS_PER_TURN};
 use quorate_base::time::{Instant, Now};
 use quorate_commands as commands;
-use quorate_commands::{Batch, Invocation, Run, large};
+use quorate_commands::{Batch, Encoding, Invocation, Run, large};
 use quorate_raft::{Index, ReadId};
 use quorate_store::{ClusterTime, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use crate::events::{ReplyTo, Request, Response};
 use crate::{Replica, test_faults};
+
+/// The keys of this many reads stay in the CPU caches until they are needed.
+const PREFETCHED_READS_MAX: usize = 256;
 
 /// A read that waits for the confirmation that this replica still leads.
 #[derive(Debug)]
@@ -22,6 +25,18 @@ pub struct PendingRead {
     pub time: Option<ClusterTime>,
     /// Whether it uses a follower's lease. Then `time` can be ahead, so it does not wait for an expiry.
     pub is_local: bool,
+    /// The replies, if these are writes that changed nothing when they arrived.
+    pub(super) known: Option<KnownReplies>,
+}
+
+/// The replies to writes that change nothing, from the look at their keys that has found this out.
+#[derive(Debug)]
+pub(super) struct KnownReplies {
+    pub(super) values: Vec<Value>,
+    /// The value of `Replica::executed_entries` then.
+    pub(super) executed_entries: u64,
+    /// When the first of the keys expires.
+    pub(super) expiry: Option<ClusterTime>,
 }
 
 /// The limit for a single reply to a request with this `reply_bytes_max`, in bytes.
@@ -40,6 +55,7 @@ impl Replica {
             request,
             time: None,
             is_local: false,
+            known: None,
         });
         self.last_read
     }
@@ -56,12 +72,27 @@ impl Replica {
         self.store.set_now(self.clock.time(now.monotonic));
         let (mut reply_bytes, bytes_max) =
             (0, REPLY_BYTES_PER_TURN.min(self.store.room().reply_bytes_max() / 2));
+        self.prefetch_single_reads();
+
         while !self.is_turn_long(steps_before)
             && reply_bytes < bytes_max
             && let Some(read) = self.postponed_reads.pop_front()
         {
             reply_bytes += self.execute_read(now.monotonic, read);
         }
+    }
+
+    /// Loads the keys of different clients into the CPU caches together. A pipeline does that for itself.
+    fn prefetch_single_reads(&self) {
+        let count = self.postponed_reads.len().min(PREFETCHED_READS_MAX);
+        if count < 2 {
+            return;
+        }
+
+        // The reads that are ready are usually the oldest ones.
+        let reads = self.pending_reads.iter().take(count).filter(|read| read.known.is_none());
+        let single = reads.map(|read| &read.request.batch).filter(|batch| batch.len() == 1);
+        commands::prefetch(&self.store, single.map(Batch::commands));
     }
 
     /// Replies `NotLeader` to the reads that have failed.
@@ -103,6 +134,11 @@ impl Replica {
             return 0;
         }
         read.time = read.time.or_else(|| self.time_for_reads(now));
+        if let Some(known) = read.known.take().filter(|known| self.is_current(known, now, read.time)) {
+            let bytes = known.values.len() * Value::OWN_BYTES;
+            self.reply(read.reply_to, Response::Done(known.values));
+            return bytes;
+        }
         if cannot_wait {
             // If cluster time is still unknown after a restart, this is its lower bound.
             let time = *read.time.get_or_insert(self.clock.time(now));
@@ -120,6 +156,12 @@ impl Replica {
             Err(cause) => self.reply_with_failure(read.reply_to, &read.request.batch, cause),
         }
         0
+    }
+
+    /// Whether a second look would give the same replies, to a read with this time.
+    fn is_current(&self, known: &KnownReplies, now: Instant, time: Option<ClusterTime>) -> bool {
+        let has_expired = |expiry| time.is_none_or(|time| expiry <= time.max(self.clock.time(now)));
+        known.executed_entries == self.executed_entries && !known.expiry.is_some_and(has_expired)
     }
 
     /// Executes and answers a read. Returns the size of its values, or `None` if it has found an overdue key
@@ -196,6 +238,7 @@ impl Replica {
                 break;
             }
             self.large.turn_steps += steps;
+            let _encoding = Encoding::begin(batch, &invocation);
             let value = match invocation.command.run {
                 Run::CountReplicas => {
                     self.followers_need_commit = true;

@@ -12,6 +12,7 @@ use quorate_store::ClusterVersion;
 use crate::Replica;
 use crate::events::{ReplyTo, Request, Response};
 use crate::pending_writes::PendingWrite;
+use crate::reads::KnownReplies;
 use crate::resources::{Admission, WaitReason};
 
 impl Replica {
@@ -79,16 +80,18 @@ impl Replica {
             self.return_cancelled(&request.batch);
         }
         let Request { once, batch, .. } = &request;
+        let mut known = None;
         // With a request id, a write goes through the log even if the memory limit has turned it into an
         // error: if an earlier attempt is in the log, the client must get the reply to that attempt.
         let is_read = !is_write || once.is_none() && admission == Some(Admission::Refuse)
             // After a panic here, the entry shows whether the other nodes can execute the command.
-            || once.is_none() && contain(|| self.changes_nothing(now, batch)) == Ok(true);
+            || once.is_none() && contain(|| self.changes_nothing(now, batch, &mut known)) == Ok(true);
         let time = self.clock.time(now.monotonic);
         let is_stale =
             is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
         if batch.is_empty() || is_read && !is_stale {
             let id = self.add_read(reply_to.without_entry(), request);
+            self.pending_reads.back_mut().expect("it was just added").known = known;
             self.raft.read(id);
         } else if let Admission::Wait(reason) =
             admission.unwrap_or_else(|| self.admit(&mut request.batch, waited))
@@ -105,17 +108,31 @@ impl Replica {
 
     /// Whether writes can be answered like reads, because they are scripts that only read, or change nothing.
     /// Not if this leader confirms reads with a lease: after a pause of this process, another node may lead
-    /// already, and the reply to a write must not depend on outdated state.
-    fn changes_nothing(&mut self, now: Now, batch: &Batch) -> bool {
+    /// already, and the reply to a write must not depend on outdated state. Sets `known` if that gives
+    /// all replies.
+    fn changes_nothing(&mut self, now: Now, batch: &Batch, known: &mut Option<KnownReplies>) -> bool {
         // A key, such as a lock, may have expired since the latest log entry.
         self.store.set_now(self.clock.time(now.monotonic));
         if batch.usually_changes_data() {
             return false;
         }
-        let changes_nothing = || !self.raft.uses_leases() && commands::change_nothing(&self.store, batch);
         // Reads between writes are only executed by another thread if they are in the log.
         let is_small = || large::first_part(&self.store, batch) == large::FirstPart::whole(batch);
-        commands::may_only_read(&self.store, batch) && is_small() || changes_nothing()
+        if commands::may_only_read(&self.store, batch) && is_small() {
+            return true;
+        }
+        if self.raft.uses_leases() {
+            return false;
+        }
+
+        self.store.databases_mut().take_seen_expiry();
+        let Some(values) = commands::known_replies(&self.store, batch) else { return false };
+
+        if values.len() == batch.len() {
+            let expiry = self.store.databases_mut().take_seen_expiry();
+            *known = Some(KnownReplies { values, executed_entries: self.executed_entries, expiry });
+        }
+        true
     }
 
     /// Proposes the commands of a client, unless the first one needs a job before.

@@ -211,8 +211,14 @@ fn a_write_that_needs_a_log_entry_after_all_is_sent_again() {
     batch.append(&Batch::one(&["set", "free", "b", "nx"]));
     batch.append(&Batch::one(&["set", "held", "b", "nx"]));
     let reply_to = ReplyTo::Local(RequestNumber(1));
-    let request =
-        PendingRead { is_local: false, id: ReadId(1), reply_to, request: Request::new(batch), time: None };
+    let request = PendingRead {
+        is_local: false,
+        known: None,
+        id: ReadId(1),
+        reply_to,
+        request: Request::new(batch),
+        time: None,
+    };
     replica.pending_reads.push_back(request);
     replica.execute_read(Instant(0), ReadId(1));
     let response = replica.replies.pop().expect("a reply").response;
@@ -231,6 +237,7 @@ fn reads_that_exceed_the_limit_of_the_reply_are_returned() {
     for (reply_bytes_max, answered) in [(500, 0), (1_500, 1), (5_000, 2), (READ_REPLY_BYTES, 2)] {
         let reply_to = ReplyTo::Local(RequestNumber(1));
         let read = PendingRead {
+            known: None,
             id: ReadId(1),
             reply_to,
             request: Request { reply_bytes_max, ..Request::new(batch.clone()) },
@@ -268,7 +275,14 @@ fn assert_spread_over_turns(words: &[&str]) {
     }
     for id in (1..6).map(ReadId) {
         let (reply_to, batch) = (ReplyTo::Local(RequestNumber(id.0)), Batch::one(words));
-        let read = PendingRead { is_local: false, id, reply_to, request: Request::new(batch), time: None };
+        let read = PendingRead {
+            is_local: false,
+            known: None,
+            id,
+            reply_to,
+            request: Request::new(batch),
+            time: None,
+        };
         replica.pending_reads.push_back(read);
         replica.postponed_reads.push_back(id);
     }

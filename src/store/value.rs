@@ -37,7 +37,7 @@ pub enum Value {
     NilArray,
     /// Keys and values in turn. In RESP2, each pair is an array.
     PairedMap(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>),
-    /// A long reply in the protocol of its client. It only exists on the node of that client.
+    /// A reply in the protocol of its client. It only exists on the node of that client.
     #[serde(skip)]
     Encoded(Vec<u8>),
     /// A reply that several blocked clients may get. It only exists on the node of these clients.

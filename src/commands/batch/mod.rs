@@ -49,6 +49,7 @@ use quorate_base::limits::{
     VALUE_BYTES_MAX_V3,
 };
 use quorate_store::{ClusterVersion, Database, Origin, Room, Rule, UserId};
+use quorate_wire::resp::Protocol;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use update::{Attempt, Update};
@@ -64,7 +65,7 @@ use super::keyspace::transactions;
 use super::mark::Mark;
 use super::properties::ScriptSource;
 use super::shortage::Shortage;
-use super::spec::{Command, Flags, Run};
+use super::spec::{Command, Flags, Keys, Run};
 use super::table::find_name;
 
 /// Precedes the user of a batch. No command has this number of words.
@@ -80,7 +81,7 @@ const MEMORY_FULL: &[u8] = &[0, 1];
 const ARGUMENTS_MAX_V5: usize = 4 * KEYS_PER_COMMAND_MAX + 16;
 
 /// Commands that are executed together, in this order.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, Eq)]
 pub struct Batch {
     bytes: Vec<u8>,
     /// The database that the next command will use.
@@ -105,6 +106,14 @@ pub struct Batch {
     needs_room: bool,
     /// The cluster version that the commands need.
     version: ClusterVersion,
+    /// See `encoded_replies`. It is not sent to other nodes.
+    pub(crate) reply_protocol: Option<Protocol>,
+}
+
+impl PartialEq for Batch {
+    fn eq(&self, other: &Batch) -> bool {
+        self.bytes == other.bytes
+    }
 }
 
 /// The commands of a batch, in order.
@@ -508,22 +517,26 @@ impl<'a> Commands<'a> {
         self.last
     }
 
-    /// Calls `visit` with the database of each command and the argument that is usually its first key, which
-    /// can then be loaded into the CPU caches. Skips transactions and commands without arguments.
-    /// Returns whether one of the commands can be large.
-    pub(super) fn visit_first_keys(mut self, visit: &mut impl FnMut(Database, &[u8])) -> bool {
+    /// Calls `visit` with the database of each command and the arguments that are usually its keys, which can
+    /// then be loaded into the CPU caches. Skips transactions. Returns whether one of the commands can be large.
+    pub(super) fn visit_keys(mut self, visit: &mut impl FnMut(Database, &[u8])) -> bool {
         let mut may_be_large = false;
+
         while let Ok(Some((command, count))) = self.read_command() {
             may_be_large |= command.may_be_large_with(count);
-            let key_at = match command.run {
-                Run::Transaction => usize::MAX,
-                Run::Script { .. } => 2,
-                _ => 0,
+            let (mut key_at, step) = match (command.run, command.keys) {
+                (Run::Transaction, _) => (count, count),
+                (Run::Script { .. }, _) => (2, count),
+                (_, Keys::All(_)) => (0, 1),
+                (_, Keys::Pairs(_)) => (0, 2),
+                _ => (0, count),
             };
+
             for position in 0..count {
                 let Ok(word) = read_word(&mut self.bytes) else { return may_be_large };
                 if position == key_at {
                     visit(self.database, word);
+                    key_at += step;
                 }
             }
         }

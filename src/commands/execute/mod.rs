@@ -60,7 +60,7 @@ pub(crate) use room::script_reply_bytes_max;
 pub(crate) use routing::uses_sealed_slot;
 pub use routing::{Slots, common_slot, must_wait, redirection, slots_of};
 pub use scripts::keeping_scripts;
-pub use unchanged::{change_nothing, may_only_read, replies_without_change};
+pub use unchanged::{change_nothing, known_replies, may_only_read, replies_without_change};
 
 use super::batch::{Commands, Update};
 use super::error::CommandError;
@@ -287,13 +287,16 @@ pub fn read_within(store: &Store, invocation: &mut Invocation<'_>, bytes_max: us
     crate::reply_room::within(bytes_max, || read(store, invocation))
 }
 
-/// Loads the entries for the first keys of these commands into the CPU caches. Otherwise the CPU would wait
+/// Loads the entries for the keys of these commands into the CPU caches. Otherwise the CPU would wait
 /// for the memory of one key after the other. Returns whether one of the commands can be large, which saves
 /// another pass over them.
 pub fn prefetch<'a>(store: &Store, batches: impl Iterator<Item = Commands<'a>>) -> bool {
-    let (mut hashes, mut current, mut may_be_large) = (Vec::with_capacity(128), Database::default(), false);
+    let mut hashes = Vec::with_capacity(PREFETCHED_KEYS_MAX);
+    let mut current = Database::default();
+    let mut may_be_large = false;
+
     let mut add = |database, key: &[u8]| {
-        if database != current {
+        if database != current || hashes.len() == PREFETCHED_KEYS_MAX {
             store.databases().get(current).prefetch(&hashes);
             hashes.clear();
             current = database;
@@ -301,11 +304,14 @@ pub fn prefetch<'a>(store: &Store, batches: impl Iterator<Item = Commands<'a>>) 
         hashes.push(Key::hash_of(key));
     };
     for commands in batches {
-        may_be_large |= commands.visit_first_keys(&mut add);
+        may_be_large |= commands.visit_keys(&mut add);
     }
     store.databases().get(current).prefetch(&hashes);
     may_be_large
 }
+
+/// The number of keys whose buckets are loaded before their entries.
+const PREFETCHED_KEYS_MAX: usize = 128;
 
 /// Upper limit for the size of a reply without its elements, in bytes: the name of their key, and arrays.
 const REPLY_HEAD_BYTES: usize = KEY_BYTES_MAX + 8 * Value::OWN_BYTES;

@@ -46,7 +46,20 @@ fn is_read(invocation: &Invocation<'_>) -> bool {
 /// Whether none of these commands would change anything now. That can be different when the leadership is
 /// confirmed, so [`replies_without_change`] checks it again.
 pub fn change_nothing(store: &Store, batch: &Batch) -> bool {
-    batch.commands().all(|invocation| find_reason(store, &invocation).is_some())
+    known_replies(store, batch).is_some()
+}
+
+/// Like [`change_nothing`], with the replies that the look at their keys has already given. If there is one
+/// for each command, they hold until the next log entry or expiry.
+pub fn known_replies(store: &Store, batch: &Batch) -> Option<Vec<Value>> {
+    let mut replies = Vec::new();
+
+    for invocation in batch.commands() {
+        if let Reason::ExistingValue(reply) = find_reason(store, &invocation)? {
+            replies.push(reply);
+        }
+    }
+    Some(replies)
 }
 
 /// The replies of the first commands, up to the first one that needs a log entry, or until they have reached

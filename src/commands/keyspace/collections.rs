@@ -20,7 +20,7 @@ use crate::spec::Outcome;
 pub(super) const SCANNED_AT_ONCE_MAX: usize = 128;
 
 /// Collects the elements of a reply. Fails if they exceed the size limit.
-pub(super) fn reply(elements: impl Iterator<Item = Value>) -> Result<Vec<Value>, CommandError> {
+pub(crate) fn reply(elements: impl Iterator<Item = Value>) -> Result<Vec<Value>, CommandError> {
     reply_within(reply_room::bytes_max(), elements)
 }
 

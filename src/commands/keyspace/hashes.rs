@@ -10,6 +10,7 @@ use super::decimal::Number;
 use super::live_fields::LiveFields;
 use super::{events, field_expiry, work};
 use crate::arguments::Arguments;
+use crate::encoded_replies::{Shape, reply_strings};
 use crate::error::CommandError;
 use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
@@ -45,21 +46,21 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all fields and values of a hash."
         syntax "key"
-        => Run::Read(|store, args| all(store, args, |field, value| [field, value.into()]).map(Value::Map)),
+        => Run::Read(|store, args| all(store, args, Shape::Map, |field, value| [field, value.into()])),
         work: |store, args| work::of_all(store, args, 2 * work::COPY),
         tips: &[tips::VARYING_ORDER];
     "hkeys" 2 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all fields of a hash."
         syntax "key"
-        => Run::Read(|store, args| all(store, args, |field, _| [field]).map(Value::Array)),
+        => Run::Read(|store, args| all(store, args, Shape::Array, |field, _| [field])),
         work: |store, args| work::of_all(store, args, work::COPY),
         tips: &[tips::VARYING_ORDER];
     "hvals" 2 [READONLY VERSION_4] [HASH] Keys::One(usage::RO_ACCESS),
         "hash" "2.0.0" "O(N) with N fields"
         "Returns all values of a hash."
         syntax "key"
-        => Run::Read(|store, args| all(store, args, |_, value| [value.into()]).map(Value::Array)),
+        => Run::Read(|store, args| all(store, args, Shape::Array, |_, value| [value.into()])),
         work: |store, args| work::of_all(store, args, work::COPY),
         tips: &[tips::VARYING_ORDER];
     "hlen" 2 [READONLY FAST VERSION_4 SHORT_REPLY] [HASH] Keys::One(usage::RO),
@@ -166,10 +167,11 @@ fn mget(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 fn all<'a, const N: usize>(
     store: &'a Keyspace,
     args: &Arguments<'_>,
+    shape: Shape,
     choose: impl Fn(Name<'a>, &'a [u8]) -> [Name<'a>; N],
-) -> Result<Vec<Value>, CommandError> {
-    let Some(hash) = LiveFields::of(store, &args.key(0)?)? else { return Ok(vec![]) };
-    reply(hash.iter().flat_map(|(field, value)| choose(field, value)).map(|bytes| Value::bytes(&bytes)))
+) -> Outcome {
+    let Some(hash) = LiveFields::of(store, &args.key(0)?)? else { return Ok(shape.of(Vec::new())) };
+    reply_strings(shape, || N * hash.len(), hash.iter().flat_map(|(field, value)| choose(field, value)))
 }
 
 /// `HDEL key field ...`

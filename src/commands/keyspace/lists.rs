@@ -6,6 +6,7 @@ use quorate_store::{Key, Keyspace, List, ListRef, Removed, Value};
 use super::collections::{check_size, numbered_keys, positions, reply, reply_within, to_count};
 use super::{copies, events, searches, work};
 use crate::arguments::{Arguments, to_integer, to_option};
+use crate::encoded_replies::{Shape, reply_strings};
 use crate::error::CommandError;
 use crate::properties::{ScriptWork, WhenFull};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
@@ -302,7 +303,8 @@ fn index(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 fn range(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let (start, end) = (args.integer(1)?, args.integer(2)?);
     let Some(list) = list_of(store, args)? else { return Ok(Value::Array(vec![])) };
-    reply(list.range(positions(list.len(), start, end)).map(|value| Value::bytes(&value))).map(Value::Array)
+    let positions = positions(list.len(), start, end);
+    reply_strings(Shape::Array, || positions.len(), list.range(positions.clone()))
 }
 
 /// Parses the option `RANK` of LPOS: 2 is the second match, -2 the second one from the end.

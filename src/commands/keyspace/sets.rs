@@ -19,6 +19,7 @@ use super::set_operations::{difference, intersection, to_set, union};
 use super::{copies, events, work};
 use crate::allowance;
 use crate::arguments::{Arguments, to_integer, to_option};
+use crate::encoded_replies::{Shape, reply_strings};
 use crate::error::CommandError;
 use crate::properties::{ScriptWork, Temporary, WhenFull};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
@@ -362,7 +363,8 @@ fn combine_short(how: Combination, sets: &[Option<MapRef<'_>>], version: Cluster
 
 /// Returns the members of a set.
 fn reply_members(set: Option<MapRef<'_>>, store: &Keyspace) -> Outcome {
-    set.map_or(Ok(Vec::new()), |set| reply(all_members(set, store))).map(Value::Set)
+    let Some(set) = set else { return Ok(Value::Set(Vec::new())) };
+    reply_strings(Shape::Set, || set.len(), members(set, store.version()))
 }
 
 /// Returns the members of a combination of sets.

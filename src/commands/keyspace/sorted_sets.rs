@@ -13,6 +13,7 @@ use super::sets::replace;
 use super::weighted_sets::{Combination, Combined, Output, combine};
 use super::{copies, events, work};
 use crate::arguments::{Arguments, to_option};
+use crate::encoded_replies::{Shape, reply_strings};
 use crate::error::CommandError;
 use crate::properties::{ScriptWork, Temporary};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};
@@ -433,7 +434,10 @@ fn range(store: &Keyspace, args: &Arguments<'_>, query: &Query<'_>) -> Outcome {
     if query.is_reversed {
         members.reverse();
     }
-    to_reply(members.into_iter(), query.with_scores)
+    if query.with_scores {
+        return to_reply(members.into_iter(), true);
+    }
+    reply_strings(Shape::Array, || members.len(), members.iter().map(|(member, _)| member))
 }
 
 /// The reply for some members, with their scores if `WITHSCORES` is given.

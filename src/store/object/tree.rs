@@ -618,19 +618,25 @@ impl<'a> TreeRange<'a> {
         let (next, end) = (positions.start.min(len), positions.end.min(len));
         TreeRange { tree: None, next, end, leaf: leaf.from(leaf.offset(next)) }
     }
+
+    /// Finds the leaf with the next element, and returns that.
+    #[inline(never)]
+    fn enter_leaf(&mut self) -> Option<Element<'a>> {
+        let (leaf, before) = self.tree?.leaf_at(self.next);
+        self.leaf = leaf.elements();
+        self.leaf.nth(self.next - before)
+    }
 }
 
 impl<'a> Iterator for TreeRange<'a> {
     type Item = Element<'a>;
+
+    #[inline]
     fn next(&mut self) -> Option<Element<'a>> {
         if self.next >= self.end {
             return None;
         }
-        let element = self.leaf.next().or_else(|| {
-            let (leaf, before) = self.tree?.leaf_at(self.next);
-            self.leaf = leaf.elements();
-            self.leaf.nth(self.next - before)
-        });
+        let element = self.leaf.next().or_else(|| self.enter_leaf());
         self.next += 1;
         element
     }

@@ -93,6 +93,7 @@ impl<'a> ReplyWriter<'a> {
     }
 
     /// A bulk string.
+    #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.header(b'$', bytes.len());
         // Otherwise the end could make the buffer grow once more, which copies a long value.
@@ -214,6 +215,7 @@ impl<'a> ReplyWriter<'a> {
         self.end();
     }
 
+    #[inline]
     fn end(&mut self) {
         self.buffer.extend_from_slice(b"\r\n");
     }

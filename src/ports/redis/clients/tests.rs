@@ -1,6 +1,7 @@
 //! Tests of the client connections without a node.
 
 mod connections;
+mod encoded;
 mod modes;
 mod pipelines;
 mod refusals;
@@ -770,4 +771,24 @@ fn connections_take_turns_if_the_memory_is_too_small_for_all_their_replies() {
         served.push(clients.iter().filter(|(_, client)| client.output.is_ready()).count());
     }
     assert!(served[0] * CLIENT_SHARE_BYTES_MIN < pool.free() / 2 && served[4] == 2_000, "{served:?}");
+}
+
+#[test]
+fn closed_connections_take_turns_so_that_an_open_one_does_not_wait_behind_all() {
+    let (mut clients, open) = (Clients::new(101, 1 << 20, 1 << 20, 0), ConnectionId(100));
+    for id in (0..=open.0).map(ConnectionId) {
+        assert!(clients.accept(Instant(0), id, ""));
+        clients.mark_readable(id);
+        clients.receive(id, b"DEL a\r\n", Received::All);
+        if id != open {
+            clients.closed(id);
+        }
+    }
+
+    let mut turn = || {
+        let count = batches(&mut clients).len();
+        clients.end_turn(&mut Vec::new());
+        count
+    };
+    assert_eq!([(); 8].map(|()| turn()), [17, 16, 16, 16, 16, 16, 4, 0]);
 }

@@ -20,7 +20,8 @@ from . import build
 FOLDER = os.path.join(build.REPOSITORY, "target", "servers")
 VERSIONS: Dict[str, str] = {"redis-server": "8.8", "valkey-server": "9.1"}
 # Any other package contains a program with its name.
-PROGRAMS: Dict[str, str] = {"kubernetes-helm": "helm", "seaweedfs": "weed"}
+PROGRAMS: Dict[str, str] = {"kubernetes-helm": "helm", "llvm-tools": "llvm-profdata",
+                            "seaweedfs": "weed"}
 TIMEOUT = 300.0
 
 

@@ -26,9 +26,13 @@ def main(arguments: List[str]) -> int:
     parser.add_argument("--profile", choices=["release", "cluster", "quick"], default="release",
                         help="the profile in Cargo.toml. With another than release, the build is "
                         "faster and the program is slower")
+    parser.add_argument("--profile-guided", action="store_true",
+                        help="first build a program that records a cluster under load, and "
+                        "optimize for that. It takes twice as long, and installs llvm-profdata "
+                        "with micromamba unless rustup has it")
     options = parser.parse_args(arguments)
     try:
-        program = targets.build_for(options.target, options.profile)
+        program = targets.build_for(options.target, options.profile, options.profile_guided)
     except (NotAvailable, subprocess.CalledProcessError) as error:
         print(f"run.py: cannot build for {options.target}: {error}", file=sys.stderr)
         return EXIT_FAILED

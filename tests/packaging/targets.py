@@ -10,6 +10,8 @@ from pathlib import Path
 from clients.install import NotAvailable, python_environment, system_package
 from developer import build, toolchains
 
+from . import profile_guided
+
 ROOT = Path(build.REPOSITORY)
 DEBIAN_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 NAMES = [*DEBIAN_ARCHITECTURES, "macos"]
@@ -21,10 +23,10 @@ def folder(target: str) -> Path:
     return ROOT / "target" / ("package" if target == NATIVE else f"package-{target}")
 
 
-def _build_linux(machine: str, profile: str) -> Path:
+def _build_linux(machine: str, profile: str, is_guided: bool) -> Path:
     if sys.platform != "linux":
         raise NotAvailable("the packages for Linux can only be built on Linux")
-    environment = None
+    environment = profile_guided.environment(profile) if is_guided else None
     if machine != NATIVE:
         system, architecture = f"{machine}-linux-gnu", DEBIAN_ARCHITECTURES[machine]
         system_package(f"gcc-{system.replace('_', '-')} libc6-dev-{architecture}-cross qemu-user "
@@ -51,6 +53,9 @@ def _build_macos(profile: str) -> Path:
     return Path(shutil.copy(built, folder("macos")))
 
 
-def build_for(target: str, profile: str) -> Path:
+def build_for(target: str, profile: str, is_guided: bool = False) -> Path:
     """Fills the folder of a target. Returns the program, which is static on Linux."""
-    return _build_macos(profile) if target == "macos" else _build_linux(target, profile)
+    if is_guided and (target != NATIVE or target == "macos"):
+        raise NotAvailable("a profile-guided build runs the program, so it needs Linux on the "
+                           "processor that it is for")
+    return _build_macos(profile) if target == "macos" else _build_linux(target, profile, is_guided)

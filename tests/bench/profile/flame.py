@@ -3,6 +3,7 @@
 Boxes are sorted by name, not by time. Clicking on a box enlarges it to the full width.
 """
 
+import re
 from collections import Counter
 from dataclasses import dataclass, field
 from html import escape
@@ -14,6 +15,8 @@ WIDTH, ROW, TOP, MARGIN = 1200, 17, 40, 10
 LETTER = 6.6
 # Minimum width of a visible box, in pixels.
 WIDTH_LEAST = 0.3
+# A path in the program or in one of its crates, such as `quorate_raft::`.
+OUR_PATH = re.compile(r"\bquorate(_\w+)?::")
 
 STYLE = """
   text { font: 11px ui-monospace, monospace; fill: #1f2328; pointer-events: none; }
@@ -111,7 +114,7 @@ def _boxes(node: Node, name: str, left: float, level: int, whole: int, height: i
 
 def kind(name: str) -> str:
     """Where a function belongs: quorate, the kernel, or a library."""
-    if "quorate::" in name:
+    if OUR_PATH.search(name):
         return "ours"
     return "kernel" if name.endswith(KERNEL) else "other"
 

@@ -22,6 +22,7 @@ from ..loads import Load
 from ..results import Results
 from ..systems.quorate import Quorate
 from ..systems.system import Route
+from . import frame_pointers
 from .flame import draw
 from .recorder import NotPermitted, Recorder
 from .stacks import Thread, folded, merged
@@ -159,6 +160,9 @@ def main(arguments: List[str]) -> int:
         load.title, rate, took, summary(threads, took))
     write(folder, load, threads, text, options.fold)
     print("%s\n\nflame graphs: %s" % (text, folder))
+    warning = frame_pointers.warning(threads.values())
+    if warning is not None:
+        print("\n" + warning, file=sys.stderr)
     return EXIT_PASSED
 
 

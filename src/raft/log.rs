@@ -129,19 +129,32 @@ impl Log {
     ///
     /// Existing entries are skipped, and the log is truncated only at the first conflict: a short, old or
     /// late message never removes entries (R4). Panics if a committed entry would be replaced.
-    pub(super) fn splice(&mut self, previous: Index, entries: Vec<Entry>, commit: Index) -> Splice {
-        let (mut index, mut changed_from) = (previous, None);
-        for entry in entries {
-            index = index.next();
-            match self.position(index) {
-                Some(existing) if existing.term == entry.term => continue,
-                Some(_) => self.truncate(index, commit),
-                None => {}
-            }
-            changed_from.get_or_insert(index);
-            self.push(entry);
+    pub(super) fn splice(&mut self, previous: Index, mut entries: Vec<Entry>, commit: Index) -> Splice {
+        let matched_to = Index(previous.0 + entries.len() as u64);
+        let pairs = self.suffix(previous.next()).zip(&entries);
+        let existing_count = pairs.take_while(|(existing, entry)| existing.term == entry.term).count();
+        if existing_count == entries.len() {
+            return Splice { matched_to, changed_from: None };
         }
-        Splice { matched_to: index, changed_from }
+
+        let first = Index(previous.0 + existing_count as u64).next();
+        if first <= self.last().index {
+            self.truncate(first, commit);
+        }
+        entries.drain(..existing_count);
+        self.extend(entries);
+        Splice { matched_to, changed_from: Some(first) }
+    }
+
+    /// Like [`Log::push`] for each entry, but moves all of them at once.
+    fn extend(&mut self, entries: Vec<Entry>) {
+        let mut term = self.last().term;
+        for entry in &entries {
+            assert!(entry.term >= term, "terms in a log never decrease (S15)");
+            term = entry.term;
+            self.bytes += entry.size();
+        }
+        self.entries.extend(entries);
     }
 
     /// Removes the entries from `from` on, which conflict with those of the leader.
@@ -222,6 +235,11 @@ impl Log {
 
     /// The number of entries from `first` on that fit into `bytes_max`, but at least one if there is any.
     fn count_fitting(&self, first: Index, bytes_max: usize) -> usize {
+        if self.bytes <= bytes_max {
+            // The whole log in memory fits, so the entries need not be measured.
+            return self.suffix(first).len();
+        }
+
         let mut bytes = 0;
         let fitting = self.suffix(first).take_while(|entry| {
             let fits = bytes == 0 || bytes + entry.size() <= bytes_max;
@@ -316,6 +334,40 @@ mod tests {
 
     fn log(terms: &[u64]) -> Log {
         Log::recovered(Position::default(), terms.iter().map(|term| entry(*term)).collect())
+    }
+
+    #[test]
+    fn splicing_changes_the_log_only_from_the_first_new_or_conflicting_entry() {
+        let spliced = |previous, terms: &[u64]| {
+            let mut log = log(&[1, 1, 2]);
+            let splice = log.splice(Index(previous), terms.iter().copied().map(entry).collect(), Index(1));
+            assert_eq!(splice.matched_to, Index(previous + terms.len() as u64));
+            assert_eq!(log.size(), log.bytes(Index(0), log.last().index));
+
+            let terms: Vec<u64> = log.suffix(Index(1)).map(|entry| entry.term.0).collect();
+            (terms, splice.changed_from, log.durable())
+        };
+
+        assert_eq!(spliced(3, &[]), (vec![1, 1, 2], None, Index(3)));
+        assert_eq!(spliced(1, &[1]), (vec![1, 1, 2], None, Index(3)));
+        assert_eq!(spliced(1, &[1, 2, 2, 3]), (vec![1, 1, 2, 2, 3], Some(Index(4)), Index(3)));
+        assert_eq!(spliced(1, &[1, 3]), (vec![1, 1, 3], Some(Index(3)), Index(2)));
+        assert_eq!(spliced(1, &[3]), (vec![1, 3], Some(Index(2)), Index(1)));
+    }
+
+    #[test]
+    #[should_panic(expected = "terms in a log never decrease")]
+    fn splicing_checks_the_term_of_each_entry() {
+        log(&[1]).splice(Index(1), vec![entry(3), entry(2)], Index(0));
+    }
+
+    #[test]
+    fn a_slice_ends_at_its_limit() {
+        let (log, size) = (log(&[1, 1, 1]), entry(1).size());
+        assert_eq!(log.slice(Index(1), 3 * size).len(), 3);
+        assert_eq!(log.slice(Index(1), 3 * size - 1).len(), 2);
+        assert_eq!(log.slice(Index(2), 3 * size).len(), 2);
+        assert_eq!(log.slice(Index(4), 3 * size).len(), 0);
     }
 
     #[test]

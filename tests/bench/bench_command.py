@@ -10,13 +10,14 @@ import tempfile
 from pathlib import Path
 from typing import Any, Callable, List, Optional
 
+from cluster.resp import ReplyError
 from developer import build
 from developer.command_options import (
     EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError, at_least, writable,
 )
 
 from . import build_size, commands, compare, io_threads, limited, loads, pauses, scaling, variants
-from . import eviction, instructions, memory, other_build, rounds, sweep, sweep_chart, usage
+from . import core, eviction, instructions, memory, other_build, rounds, sweep, sweep_chart, usage
 from .application import measure as application
 from .application import plan as application_plan
 from .application import report as application_report
@@ -24,7 +25,7 @@ from .latency import hardware, measure, plan, report
 from .latency import loads as mixed_loads
 from .latency.results import LatencyResults
 from .progress import Progress
-from .report import comparison, costs, documents, pages, picture, targets
+from .report import comparison, costs, documents, overview, pages, picture, targets
 from .report.table import Table, mebibytes
 from .results import Results
 
@@ -36,9 +37,10 @@ SIMULATED = ("latency", "goals", "application")
 DESCRIPTION = """\
 Measures throughput, latency and resource usage of quorate (three nodes), Redis (with and without
 durability) and etcd (three nodes) under the same loads, and prints a table. If Redis or etcd is
-not installed, it is installed with apt-get (as root) or skipped. This takes about 15 minutes, or
-one to two minutes with --quick. The sections compare, commands and instructions also measure the
-last release, which is built once (see --against).
+not installed, it is installed with apt-get (as root) or skipped. This takes about 15 minutes.
+With --quick, it takes about two minutes, asks before it installs anything, and ends with one short
+table of requests, messages and CPU time. The sections compare, commands and instructions also
+measure the last release, which is built once (see --against).
 
 sections:
   compare   the comparison described above (default)
@@ -48,7 +50,9 @@ sections:
   application
             a web page and a job, with and without read leases (about 4 minutes)
   instructions
-            the instructions for a request, counted with valgrind (about 2 minutes)
+            the instructions for one more request, counted with valgrind, compared with Valkey or
+            Redis if one is installed (about a minute for each program)
+  core      the consensus core, compared with TiKV's raft and openraft, as Markdown (about a minute)
   commands  13 commands, compared with Redis and Valkey with two replicas (about 6 minutes)
   threads   the CPU time of the node's thread with and without I/O threads (about 3 minutes)
   small     the comparison on one CPU core, with 64 MiB of memory per server
@@ -74,7 +78,7 @@ def parser() -> Parser:
                   formatter_class=argparse.RawDescriptionHelpFormatter)
     made.add_argument("section", metavar="SECTION", nargs="?", default=None,
                       choices=("compare", "commands", "threads", "small", "scaling", "pauses",
-                               "memory", "eviction", "sweep", "instructions", *SIMULATED),
+                               "memory", "eviction", "sweep", "instructions", "core", *SIMULATED),
                       help="one of the sections above (default compare)")
     made.add_argument("--profile", metavar="NAME", action="append", default=[],
                       choices=list(hardware.PROFILES),
@@ -110,6 +114,8 @@ def parser() -> Parser:
                       help="write a bar chart to FILE as SVG")
     made.add_argument("--from", metavar="FILE", dest="source", default=None,
                       help="print the results in a FILE written by --json, without measuring")
+    made.add_argument("--keep", metavar="DIR", default=None,
+                      help="instructions: keep the profiles in DIR, for callgrind_annotate")
     made.add_argument("--gate", action="store_true",
                       help="fail if a result exceeds its limit (see docs/internals/profiling.md)")
     made.add_argument("--write-docs", action="store_true",
@@ -150,6 +156,11 @@ def parse(arguments: List[str]) -> argparse.Namespace:
         raise UsageError("%s takes no --gate" % found.section)
     if found.section in ("threads", "memory", "eviction") and (found.gate or found.against):
         raise UsageError("%s takes no --gate and --against" % found.section)
+    if found.section == "core" and any((found.source, found.json, found.picture, found.only,
+                                        found.gate, found.against, found.dir, found.options)):
+        raise UsageError("core takes only --quick, --rounds, --seconds and --write-docs")
+    if found.keep and found.section != "instructions":
+        raise UsageError("%s takes no --keep" % found.section)
     return found
 
 
@@ -212,13 +223,34 @@ def run_application(options: argparse.Namespace) -> bool:
 def run_instructions(options: argparse.Namespace) -> bool:
     instructions.check_tools()
     try:
-        table = in_temporary_directory(
+        counts = in_temporary_directory(
             options, lambda home, progress: instructions.run(options, home, progress))
-    except rounds.FAILURES as error:
+    except (*rounds.FAILURES, ReplyError) as error:
         print("cannot count the instructions: %s" % error, file=sys.stderr)
         return False
-    pages.publish("instructions", [table], [method(options, None)], options)
+    table, notes = instructions.report(counts)
+    pages.publish("instructions", [table], [*notes, method(options, None)], options)
     print(options.other_build)
+    return True
+
+
+def run_core(options: argparse.Namespace) -> bool:
+    """Needs no build of quorate itself."""
+    core.build_program()
+    options.machine = usage.Machine()
+    pace, progress = core.pace_of(options), Progress()
+    try:
+        runs = core.measure(pace, progress)
+    except rounds.FAILURES as error:
+        progress.say("cannot measure the libraries: %s" % error)
+        return False
+    progress.clear()
+
+    text = "\n\n".join([core.table(runs).markdown(), core.verdict(runs),
+                        method(options, pace, core.versions())])
+    print(text)
+    if options.write_docs:
+        documents.put("core", text)
     return True
 
 
@@ -238,6 +270,8 @@ def run_compare(options: argparse.Namespace) -> bool:
                   ["\n".join([pages.versions(results), *notes])], options)
     if options.gate:
         print("\n%s" % judged.text())
+    if options.quick:
+        overview.show(results)
     return not results.failures() and not (options.gate and missed)
 
 
@@ -351,5 +385,5 @@ def main(arguments: List[str]) -> int:
                 "pauses": run_pauses, "commands": run_commands, "threads": run_threads,
                 "latency": run_latency, "goals": run_latency, "memory": run_memory,
                 "eviction": run_eviction, "sweep": run_sweep, "application": run_application,
-                "instructions": run_instructions}
+                "instructions": run_instructions, "core": run_core}
     return EXIT_PASSED if sections[options.section](options) else EXIT_FAILED

@@ -27,9 +27,13 @@ FULL = rounds.Pace(rounds=5, seconds=2.0)
 Wrap = Callable[[str], str]
 
 
-def prepare_generator(results: Results) -> None:
+def consent_of(options: argparse.Namespace) -> install.Consent:
+    return install.ask if options.quick else install.without_asking
+
+
+def prepare_generator(results: Results, consent: install.Consent = install.without_asking) -> None:
     try:
-        instead = install.generator()
+        instead = install.generator(consent)
     except NotAvailable as error:
         raise UsageError("no load generator is available: redis-benchmark is %s" %
                          error) from error
@@ -46,7 +50,9 @@ def cells_for(options: argparse.Namespace) -> List[variants.Cell]:
     """All cells, or the selected ones."""
     names = set(options.only)
     few = options.quick and not names
-    found = variants.cells(variants.MAIN if few else (*variants.MAIN, *variants.MORE))
+    has_valkey = options.quick or variants.VALKEY_REPLICAS.name in names
+    main = variants.QUICK if has_valkey else variants.MAIN
+    found = variants.cells(main if few else (*main, *variants.MORE))
     if options.against is None:
         found = [cell for cell in found if cell[1] is not variants.OTHER_BUILD]
     if names & set(loads.BY_NAME):
@@ -68,12 +74,20 @@ def systems_for(cells: Sequence[variants.Cell], options: argparse.Namespace, hom
                        has_tls=name in with_tls)
 
     def redis(name: str, is_durable: bool, replicas: int = 0) -> System:
-        install.redis()
-        return Redis(os.path.join(home, name), name, is_durable, wrap(REDIS), name in with_tls,
-                     replicas)
+        program = install.find_server(REDIS) if options.quick else None
+        if program is None:
+            install.redis(consent_of(options))
+        return Redis(os.path.join(home, name), name, is_durable, wrap(program or REDIS),
+                     name in with_tls, replicas)
+
+    def valkey(name: str) -> System:
+        program = install.find_server("valkey-server")
+        if program is None:
+            raise NotAvailable("not installed (PYTHONPATH=tests python3 -m developer.servers)")
+        return Redis(os.path.join(home, name), name, True, wrap(program), replicas=2)
 
     def etcd() -> System:
-        install.etcd()
+        install.etcd(consent_of(options))
         return Etcd(os.path.join(home, "etcd"), wrap(ETCD))
 
     factories: Dict[str, Callable[[], System]] = {
@@ -82,6 +96,7 @@ def systems_for(cells: Sequence[variants.Cell], options: argparse.Namespace, hom
         "quorate-leases": lambda: ours("quorate-leases", build.BINARY, "--leases"),
         "redis-always": lambda: redis("redis-always", True),
         "redis-replicas": lambda: redis("redis-replicas", True, replicas=2),
+        "valkey-replicas": lambda: valkey("valkey-replicas"),
         "redis": lambda: redis("redis", False),
         "etcd": etcd,
     }
@@ -103,13 +118,14 @@ def measure(options: argparse.Namespace, home: str, progress: Progress,
                         "node_options": options.options, "other_build": options.other_build,
                         "taken": time.strftime("%Y-%m-%d %H:%M")}
     results.binary = build_size.of(build.BINARY)
-    prepare_generator(results)
+    prepare_generator(results, consent_of(options))
     cells = cells_for(options)
     with contextlib.ExitStack() as stack:
         systems = systems_for(cells, options, home, results, wrap)
         started = rounds.start(systems, results, progress, stack)
         cells = [cell for cell in cells if cell[1].system in started]
-        run = rounds.Rounds(started, cells, pace, results, progress, home)
+        run = rounds.Rounds(started, cells, pace, results, progress, home,
+                            counts_messages=options.quick)
         run.run()
         if not options.only:
             open_loop.run(build.BINARY, started, pace, results, progress)

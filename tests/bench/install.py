@@ -6,10 +6,11 @@ If this fails, `NotAvailable` is raised, and the comparison omits the system wit
 import os
 import shutil
 import subprocess
-from typing import List, Optional
+import sys
+from typing import Callable, List, Optional
 
 from clients.install import NotAvailable
-from developer import build
+from developer import build, servers
 from developer.packages import QUIET
 
 from .drivers import quorate_bench
@@ -19,6 +20,26 @@ TARGET = os.path.join(build.REPOSITORY, "target", "bench")
 ETCD_LOAD = os.path.join(TARGET, "etcd-load", "release", "quorate-etcd-load")
 TIMEOUT = 900.0
 INCLUDES = "/usr/include/google/protobuf/descriptor.proto"
+
+# Decides whether a command that installs something may run.
+Consent = Callable[[str], bool]
+
+
+def without_asking(_: str) -> bool:
+    return True
+
+
+def ask(command: str) -> bool:
+    """Asks the user. Without a terminal, the answer is no."""
+    if not (sys.stdin.isatty() and sys.stderr.isatty()):
+        return False
+    print(f"run.py bench: run '{command}'? [y/N] ", end="", file=sys.stderr, flush=True)
+    return sys.stdin.readline().strip().lower() in ("y", "yes")
+
+
+def find_server(name: str) -> Optional[str]:
+    """The program that `developer.servers` has installed, or else the one in the PATH."""
+    return shutil.which(servers.program(name, servers.VERSIONS[name])) or shutil.which(name)
 
 
 def _run(words: List[str], cwd: Optional[str] = None) -> None:
@@ -35,11 +56,12 @@ def _run(words: List[str], cwd: Optional[str] = None) -> None:
         raise NotAvailable("%s failed: %s" % (" ".join(words[:3]), lines[-1]))
 
 
-def _need(packages: List[str], is_there: bool) -> None:
+def _need(packages: List[str], is_there: bool, consent: Consent) -> None:
     if is_there:
         return
-    if os.geteuid() != 0 or shutil.which("apt-get") is None:
-        raise NotAvailable("not installed (apt-get install %s)" % " ".join(packages))
+    command = "apt-get install %s" % " ".join(packages)
+    if os.geteuid() != 0 or shutil.which("apt-get") is None or not consent(command):
+        raise NotAvailable("not installed (%s)" % command)
     _run(["apt-get", "install", "-y", "--no-install-recommends"] + packages)
 
 
@@ -47,17 +69,17 @@ def _have(*programs: str) -> bool:
     return all(shutil.which(program) for program in programs)
 
 
-def redis() -> None:
+def redis(consent: Consent = without_asking) -> None:
     """redis-server."""
-    _need(["redis-server"], _have("redis-server"))
+    _need(["redis-server"], _have("redis-server"), consent)
 
 
-def generator() -> Optional[str]:
+def generator(consent: Consent = without_asking) -> Optional[str]:
     """Installs redis-benchmark. If that fails, `quorate bench` replaces it, and the reason is
     returned.
     """
     try:
-        _need(["redis-tools"], _have("redis-benchmark"))
+        _need(["redis-tools"], _have("redis-benchmark"), consent)
     except NotAvailable as error:
         if not quorate_bench.is_there(build.BINARY):
             raise
@@ -65,13 +87,16 @@ def generator() -> Optional[str]:
     return None
 
 
-def etcd() -> None:
+def etcd(consent: Consent = without_asking) -> None:
     """etcd, and its load generator, which needs protoc."""
-    _need(["etcd-server"], _have("etcd"))
+    _need(["etcd-server"], _have("etcd"), consent)
     source = os.path.join(HERE, "etcd-load")
     if _is_older(ETCD_LOAD, source):
         _need(["protobuf-compiler", "libprotobuf-dev"],
-              _have("protoc") and os.path.exists(INCLUDES))
+              _have("protoc") and os.path.exists(INCLUDES), consent)
+        # The build downloads crates.
+        if not consent("cargo build --release, in tests/bench/etcd-load"):
+            raise NotAvailable("its load generator is not built (a run without --quick builds it)")
         _run(["cargo", "build", "--quiet", "--release", "--locked", "--target-dir",
               os.path.join(TARGET, "etcd-load")], cwd=source)
         os.utime(ETCD_LOAD)

@@ -39,6 +39,9 @@ class Sample:
     main_cpu: Optional[float] = None
     # The thread switches of all servers per request.
     switches: Optional[float] = None
+    # With --quick: the messages between the servers per second, and the entries in an append.
+    messages: Optional[float] = None
+    append_entries: Optional[float] = None
 
 
 class Measurement:

@@ -10,7 +10,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Callable, Dict, List, Optional, Sequence
 
-from . import counters, usage
+from . import counters, traffic, usage
 from .bare_disk import BareDisk, p50_of_three
 from .drivers.outcome import LoadFailed, Outcome
 from .loads import SET_ONE
@@ -53,13 +53,14 @@ class Rounds:
     """Measures all cells. The systems must be running."""
 
     def __init__(self, systems: Dict[str, System], cells: Sequence[Cell], pace: Pace,
-                 results: Results, progress: Progress, home: str):
+                 results: Results, progress: Progress, home: str, counts_messages: bool = False):
         self.systems = systems
         self.cells = cells
         self.pace = pace
         self.results = results
         self.progress = progress
         self._home = home
+        self._counts_messages = counts_messages
         self._rates: Dict[Cell, float] = {}
         self._bare_disk: Optional[BareDisk] = None
 
@@ -191,6 +192,7 @@ class Rounds:
             self.results.bare_disk_three.append(p50_of_three(self._home, self.pace.bare_seconds))
         system = self.systems[cell[1].system]
         pids, leader = system.pids(), [system.leader_pid()]
+        sent_before = traffic.read(system) if self._counts_messages else None
         cpu, disk = usage.cpu_seconds(pids), usage.disk_written_bytes(self._home)
         leader_cpu, before = usage.cpu_seconds(leader), usage.thread_seconds(leader[0])
         switched = usage.thread_switches(pids)
@@ -202,11 +204,15 @@ class Rounds:
         cpu = usage.cpu_seconds(pids) - cpu
         leader_cpu = usage.cpu_seconds(leader) - leader_cpu
         written = None if disk is None else usage.disk_written_bytes(self._home) - disk
+        messages, append_entries = None, None
+        if sent_before is not None and (sent := traffic.read(system)) is not None:
+            count, append_entries = traffic.between(sent_before, sent, leader[0], len(pids) - 1)
+            messages = count * outcome.rate / outcome.requests
         found.samples.append(Sample(
             outcome.rate, outcome.p50, outcome.p99, outcome.p999, 1e6 * cpu / outcome.requests,
             None if written is None else written / outcome.requests,
             1e6 * leader_cpu / outcome.requests, max(threads.values(), default=None),
-            threads.get(leader[0]), switches / outcome.requests))
+            threads.get(leader[0]), switches / outcome.requests, messages, append_entries))
 
 
 def start(systems: List[System], results: Results, progress: Progress,

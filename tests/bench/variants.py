@@ -34,6 +34,8 @@ REDIS_ALWAYS_TLS = Variant("redis-always-tls", "Redis, appendfsync always, TLS",
                            Route.TLS)
 REDIS_REPLICAS = Variant("redis-replicas", "Redis, appendfsync always, 2 replicas",
                          "redis-replicas")
+VALKEY_REPLICAS = Variant("valkey-replicas", "Valkey, appendfsync always, 2 replicas",
+                          "valkey-replicas")
 REDIS_WAIT = Variant("redis-wait", "Redis, appendfsync always, 2 replicas, WAIT 1",
                      "redis-replicas", Route.WAIT)
 REDIS = Variant("redis", "Redis, nothing durable", "redis")
@@ -46,7 +48,9 @@ MAIN: Sequence[Variant] = (QUORATE, OTHER_BUILD, QUORATE_LEASES, REDIS_ALWAYS, R
 MORE: Sequence[Variant] = (QUORATE_WAIT, REDIS_WAIT, QUORATE_ALL, QUORATE_FOLLOWER,
                            QUORATE_SOCKET, REDIS_ALWAYS_SOCKET, REDIS_SOCKET, QUORATE_TLS,
                            REDIS_ALWAYS_TLS)
-BY_NAME: Dict[str, Variant] = {variant.name: variant for variant in (*MAIN, *MORE)}
+# Valkey is never installed for the comparison. It is measured with --quick, or if it is named.
+QUICK: Sequence[Variant] = (*MAIN, VALKEY_REPLICAS)
+BY_NAME: Dict[str, Variant] = {variant.name: variant for variant in (*QUICK, *MORE)}
 
 Cell = Tuple[Load, Variant]
 

@@ -12,7 +12,8 @@ PAGES = {"comparison": "benchmarks.md", "small": "small-machines.md", "scaling":
          "pauses": "scaling.md", "commands": "benchmarks.md", "threads": "benchmarks.md",
          "cloud": "latency.md", "profiles": "latency.md", "conditions": "latency.md",
          "memory": "scaling.md", "sweep": "scaling.md", "eviction": "eviction.md",
-         "application": "page-and-job.md", "instructions": "benchmarks.md"}
+         "application": "page-and-job.md", "instructions": "benchmarks.md",
+         "core": "core.md"}
 
 
 class NoMarks(Exception):

@@ -4,7 +4,7 @@ import os
 import re
 import signal
 import subprocess
-from typing import List
+from typing import List, Optional
 
 from clients.endpoint import Endpoint
 from cluster.ports import HOST, find_ports
@@ -68,6 +68,10 @@ class Etcd(System):
         leader = self.endpoints(Route.TCP)[0]
         ports = [endpoint.port for endpoint in self.endpoints(Route.ALL_NODES)]
         return self._servers[ports.index(leader.port)].pid
+
+    def commit_index(self) -> Optional[int]:
+        index = (etcd_load.status(self.endpoints(Route.TCP)[0]) or {}).get("raftIndex")
+        return None if index is None else int(index)
 
     def exits(self) -> List[str]:
         found = [(server, server.ended()) for server in self._servers]

@@ -8,6 +8,7 @@ from clients.certificates import make_certificates
 from clients.endpoint import Endpoint, tls_endpoints
 from cluster.cluster import Cluster
 from cluster.cluster import StartFailed as ClusterStartFailed
+from cluster.resp import Connection
 
 from ..drivers import fill
 from ..loads import Load
@@ -15,6 +16,7 @@ from .process import StartFailed
 from .system import Route, System
 
 NODES = 3
+INFO_TIMEOUT = 20.0
 
 
 class Quorate(System):
@@ -60,6 +62,11 @@ class Quorate(System):
 
     def leader_pid(self) -> int:
         return self.cluster.nodes[self.leader()].pid
+
+    def commit_index(self) -> Optional[int]:
+        leader = self.cluster.nodes[self.leader()]
+        with Connection(leader.client_socket, INFO_TIMEOUT) as connection:
+            return int(connection.info()["commit"])
 
     def exits(self) -> List[str]:
         return self.cluster.exits()

@@ -2,7 +2,7 @@
 
 import enum
 import os
-from typing import Any, List
+from typing import Any, List, Optional
 
 from clients.endpoint import Endpoint
 
@@ -56,6 +56,10 @@ class System:
     def leader_pid(self) -> int:
         """The server that executes the writes."""
         raise NotImplementedError
+
+    def commit_index(self) -> Optional[int]:
+        """The number of committed entries. None if there is no replicated log."""
+        return None
 
     def exits(self) -> List[str]:
         """Describes the servers that have exited."""

@@ -79,7 +79,7 @@ impl World {
 
     /// Damages the last record of a stopped node's log after the record was acknowledged. The sync mark is
     /// lost, so the next start removes the record as a torn write.
-    /// docs/guarantees.md excludes the cases in which this can lose data:
+    /// docs/limitations.md names the cases in which this can lose data:
     /// too few other disks have the entries, or the record contains a vote or a membership. In these cases
     /// nothing is damaged.
     pub(super) fn damage_tail(&mut self, at: usize) -> Checked {

@@ -1,7 +1,7 @@
 //! RESP clients. Each has one connection to a node, sends up to a few requests in a pipeline, and waits for
 //! the replies.
 //!
-//! Clients follow the rules in docs/guarantees.md: they retry reads and requests with a token (`ONCE token
+//! Clients follow docs/build/errors.md: they retry reads and requests with a token (`ONCE token
 //! SET k v`, which takes effect only once) until there is a reply, and other requests only after an error
 //! that says that nothing was done. If such an error is wrong, the retry takes effect a second time, which
 //! the oracle detects.

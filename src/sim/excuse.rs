@@ -60,7 +60,7 @@ named! {
 }
 
 impl Excuse {
-    /// The sentence of docs/guarantees.md that permits it.
+    /// The sentence of docs/limitations.md or docs/guarantees.md that permits it.
     pub fn sentence(self) -> &'static str {
         match self {
             Excuse::HangingNode => "A node whose disk hangs may not answer its own clients in time.",
@@ -102,7 +102,7 @@ impl Excuse {
             Excuse::InexactTime => {
                 "The nodes share a cluster time, which advances with the leader's monotonic clock"
             }
-            Excuse::OlderVersion => "The protections on this page need cluster version 8 to be complete.",
+            Excuse::OlderVersion => "The guarantees need the latest cluster version to be complete.",
             Excuse::ReleaseTooOld => "A node whose release does not support the cluster's version stays out.",
         }
     }

@@ -175,7 +175,7 @@ def draw(seed: int, mebibytes: Optional[int] = None) -> Plan:
         policies += ["allkeys-lru", "allkeys-lfu", "allkeys-random"]
     has_cache = any(load.name in EVICTABLE for load in loads)
     policy = dice.pick("policy", policies) if has_cache else "noeviction"
-    # Two thirds are the advice of choosing.md.
+    # Two thirds are the most that docs/memory.md advises.
     maxmemory = memory * dice.pick("maxmemory sixths", (2, 3, 4)) // 6
     growth = sum(load.data * load.parameters.get("growth_percent", 0) // 100 for load in loads)
     disk = dice.pick("disk", list(Disk))

@@ -15,7 +15,7 @@ from clients.install import system_package
 from clients.results import expect, expect_true
 
 from .build_command import PACKAGES
-from .language_packages import MANUAL, version
+from .language_packages import manual, version
 from .machine import run
 
 HERE = Path(__file__).parent
@@ -51,7 +51,7 @@ await server.stop();"""
 
 def examples(language: str) -> list[str]:
     pattern = f"^```{language}\n(.*?)^```"
-    return re.findall(pattern, MANUAL.read_text("utf-8"), re.MULTILINE | re.DOTALL)
+    return re.findall(pattern, manual(), re.MULTILINE | re.DOTALL)
 
 
 def remains(folder: Path) -> list[str]:

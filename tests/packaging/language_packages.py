@@ -20,7 +20,7 @@ from developer import build
 from . import notices
 
 ROOT = Path(build.REPOSITORY)
-MANUAL = ROOT / "docs" / "application-tests.md"
+PAGES = (ROOT / "docs" / "build" / "testing.md", ROOT / "docs" / "application-tests.md")
 LICENSES = ("LICENSE-APACHE", "LICENSE-MIT")
 PT_INTERP = 3
 
@@ -62,9 +62,14 @@ def _wheel_platforms(program: bytes, platform: str) -> list[str]:
     return [f"{system}_{platform}" for system in systems]
 
 
+def manual() -> str:
+    """The guide and the reference for these packages."""
+    return "\n".join(page.read_text("utf-8") for page in PAGES)
+
+
 def _description() -> str:
-    """The page of the manual, without its links to other pages."""
-    return re.sub(r"\[([^][]*)\]\(\S*\.md\S*?\)", r"\1", MANUAL.read_text("utf-8"))
+    """The pages of the manual, without their links to other pages."""
+    return re.sub(r"\[([^][]*)\]\(\S*\.md\S*?\)", r"\1", manual())
 
 
 def _licenses() -> dict[str, bytes]:

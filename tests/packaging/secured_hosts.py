@@ -1,4 +1,4 @@
-"""Follows "Three secured hosts" in docs/installation.md on bare machines, and its later tasks."""
+"""Follows docs/run/install.md on bare machines, and the later tasks of other guides."""
 
 import os
 import re
@@ -6,11 +6,11 @@ import shutil
 from contextlib import ExitStack
 
 from clients.results import expect, expect_true
+from manual import pages
 
-from .debian import manual, package
+from .debian import package
 from .machine import Machine, Network, run
 
-COMMANDS = re.compile(r"^```sh\n(# on .*?)^```$", re.MULTILINE | re.DOTALL)
 COMMANDS_MAX = 10
 INSTALL_PACKAGE = "sudo apt install ./quorate_*.deb"
 PROCESS = "systemctl show quorate --property MainPID"
@@ -34,9 +34,9 @@ class Hosts:
         sources = [os.path.join(self.first.root, "root", name) for name in names]
         run("cp", "-r", *sources, os.path.join(target.root, "root"))
 
-    def task(self, name: str) -> None:
-        """Runs the command in a row of the page's table."""
-        [command] = re.findall(rf"^\| {name}[^|]* \| `(.*?)` \|", manual(), re.MULTILINE)
+    def task(self, page: str, arguments: str) -> None:
+        """Runs the `quorate setup` in the text of a page whose arguments begin like these."""
+        [command] = re.findall(rf"`(quorate setup cluster {arguments}.*?)`", pages.text(page))
         self.first.run(command)
 
     def update(self, *nodes: int) -> None:
@@ -51,7 +51,7 @@ class Hosts:
 
 
 def follow_page(hosts: Hosts) -> None:
-    [block] = COMMANDS.findall(manual())
+    block = "".join(pages.blocks("run/install.md", "sh"))
     commands = [line for line in block.splitlines() if not line.startswith("#")]
     expect_true(f"{len(commands)} commands", len(commands) <= COMMANDS_MAX)
     machine = hosts.first
@@ -93,20 +93,20 @@ def check_wrong_files(hosts: Hosts) -> None:
 def check_later_tasks(hosts: Hosts) -> None:
     first, second, third, fourth = hosts.all
     third.run("echo 'maxmemory = \"50m\"' >> /etc/quorate/quorate.toml")
-    hosts.task("add a host")
+    hosts.task("run/grow.md", "10.0.0.4")
     hosts.copy([os.path.basename(package())], fourth)
     fourth.run(INSTALL_PACKAGE)
     hosts.update(4, 1, 2, 3)
     hosts.await_voters(4)
     third.run("grep -q maxmemory /etc/quorate/quorate.toml")
 
-    hosts.task("remove one host")
+    hosts.task("run/grow.md", "--remove")
     hosts.update(1, 3, 4)
     second.run("systemctl disable --now quorate")
     hosts.await_voters(3)
 
     process = first.run(PROCESS)
-    hosts.task("renew")
+    hosts.task("run/secure.md", "--renew")
     hosts.update(1, 3, 4)
     first.wait_for("journalctl -u quorate | grep 'reloaded the certificate'")
     expect("the process after the renewal", first.run(PROCESS), process)

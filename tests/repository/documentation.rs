@@ -69,10 +69,10 @@ fn links_and_paths_lead_somewhere() {
 
 #[test]
 fn broken_links_and_paths_are_found() {
-    let text = "[a](../README.md#limits) [b](#sizing) [c](https://d) `src/lib.rs` \
-                [e](README.md) [f](../README.md#none) `src/none.rs`";
-    let broken = broken_references(Path::new("docs/choosing.md"), text);
-    assert_eq!(broken, ["README.md", "../README.md#none", "src/none.rs"]);
+    let text = "[a](../README.md#limits) [b](#cluster) [c](https://d) `src/lib.rs` \
+                [e](none.md) [f](../README.md#none) `src/none.rs`";
+    let broken = broken_references(Path::new("docs/limits.md"), text);
+    assert_eq!(broken, ["none.md", "../README.md#none", "src/none.rs"]);
 }
 
 /// The words of a text that name a rule or an invariant: a letter of these and one or two digits.
@@ -114,21 +114,29 @@ fn plain_text(page: &str) -> String {
 }
 
 #[test]
-fn the_guarantees_permit_each_excuse_of_the_simulator() {
-    let guarantees = plain_text(&read("docs/guarantees.md"));
+fn the_manual_permits_each_excuse_of_the_simulator() {
+    let manual = plain_text(&(read("docs/guarantees.md") + &read("docs/limitations.md")));
     for excuse in quorate_sim::Excuse::ALL {
-        assert!(guarantees.contains(excuse.sentence()), "docs/guarantees.md lacks: {}", excuse.sentence());
+        assert!(manual.contains(excuse.sentence()), "docs/limitations.md lacks: {}", excuse.sentence());
     }
 }
 
-/// The commands of a group, as a table.
-fn command_table(group: &str) -> String {
-    let rows = quorate_commands::COMMANDS.iter().filter(|command| command.group == group);
-    let rows = rows.filter(|command| !command.flags.has(quorate_commands::Flags::INTERNAL)).map(|command| {
-        let name = command.name.replace('|', " ").to_uppercase();
-        format!("| `{name}` | {} | {} |\n", command.summary, command.complexity)
-    });
-    format!("\n## {group}\n\n| command | | time |\n|---|---|---|\n{}", rows.collect::<String>())
+/// The commands of a group, as an item of a list. Subcommands follow their command in parentheses.
+fn command_list(group: &str) -> String {
+    let commands = || {
+        let all = quorate_commands::COMMANDS.iter();
+        all.filter(|command| !command.flags.has(quorate_commands::Flags::INTERNAL))
+    };
+    let describe = |name: &str| {
+        let subcommands = commands().filter_map(|other| other.name.strip_prefix(name)?.strip_prefix('|'));
+        match subcommands.collect::<Vec<_>>().join(", ") {
+            list if list.is_empty() => format!("`{name}`"),
+            list => format!("`{name}` ({list})"),
+        }
+    };
+    let own = commands().filter(|command| command.group == group && !command.name.contains('|'));
+    let names: Vec<String> = own.map(|command| describe(command.name).to_uppercase()).collect();
+    format!("* **{group}:** {}\n", names.join(", "))
 }
 
 #[test]
@@ -137,13 +145,13 @@ fn the_list_of_commands_is_that_of_the_command_table() {
     const START: &str =
         "<!-- The rest of this page is generated: UPDATE_DOCS=1 cargo test --test repository -->\n";
     let groups: BTreeSet<&str> = quorate_commands::COMMANDS.iter().map(|command| command.group).collect();
-    let tables: String = groups.into_iter().map(command_table).collect();
+    let lists = format!("\n{}", groups.into_iter().map(command_list).collect::<String>());
     let page = read(FILE);
-    let (written, generated) = page.split_once(START).expect("the page says where the tables start");
+    let (written, generated) = page.split_once(START).expect("the page says where the lists start");
     if std::env::var_os("UPDATE_DOCS").is_some() {
-        fs::write(FILE, format!("{written}{START}{tables}")).expect("the page can be written");
+        fs::write(FILE, format!("{written}{START}{lists}")).expect("the page can be written");
     } else {
-        assert!(generated == tables, "{FILE} is out of date: UPDATE_DOCS=1 cargo test --test repository");
+        assert!(generated == lists, "{FILE} is out of date: UPDATE_DOCS=1 cargo test --test repository");
     }
 }
 

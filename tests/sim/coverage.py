@@ -35,7 +35,7 @@ class Coverage:
         return [
             f"pairs of faults and features that occurred together: {met} of {len(self.pairs)}",
             "",
-            f"{'runs':>14}  {'excuse':<26}docs/guarantees.md",
+            f"{'runs':>14}  {'excuse':<26}the manual",
             *(f"{found['runs']:>14}  {name:<26}{found['sentence']}"
               for name, found in self.excuses.items()),
         ]

@@ -6,7 +6,7 @@ use crate::coverage::{CoverageReport, Factor, Occurrences};
 
 /// The table of excuses.
 pub(super) fn table(report: &CoverageReport) -> String {
-    let mut text = format!("\n{:>12}  {:>10}  {:<26}docs/guarantees.md\n", "runs", "first seed", "excuse");
+    let mut text = format!("\n{:>12}  {:>10}  {:<26}the manual\n", "runs", "first seed", "excuse");
     for (excuse, Occurrences { runs, first_seed }) in report.excuses() {
         let seed = first_seed.map(|seed| seed.to_string()).unwrap_or_default();
         text.push_str(&format!("{runs:>12}  {seed:>10}  {:<26}{}\n", excuse.name(), excuse.sentence()));

@@ -1,7 +1,7 @@
 //! Clients that follow `MOVED`. Each remembers a node for every hash tag, and keeps its connections open.
 //!
 //! A client sends a pipeline to the node of its first request, whatever tags the others have. It repeats
-//! requests as described in docs/guarantees.md.
+//! requests as described in docs/build/errors.md.
 
 use std::collections::BTreeMap;
 

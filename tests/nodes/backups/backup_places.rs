@@ -64,12 +64,12 @@ fn the_commands_of_the_manual_keep_later_writes_in_the_cluster_of_the_environmen
         assert_eq!(client.run(words), Reply::ok());
     }
     let position = &await_listing(&nodes, &["--command", "flushall"])[0][0];
-    let manual = include_str!("../../../docs/backups.md").split("To keep the later writes").nth(1);
+    let manual = include_str!("../../../docs/run/back-up.md").split("To keep the later writes").nth(1);
     let commands = manual.and_then(|text| text.split("```").nth(1)).expect("the manual has commands");
     for line in commands.lines().filter_map(|line| line.trim().strip_prefix("quorate ")) {
         let line = line.replace("/backup/", "").replace("90210", position);
         let mut command = Command::new(nodes::program());
-        command.args(line.split(' ').take_while(|word| *word != "--connect"));
+        command.args(line.split(' '));
         let output = command.env("QUORATE_CONNECT", "unix:c1").current_dir(&nodes.folder).output();
         assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{line}: {output:?}");
     }

@@ -6,15 +6,16 @@ import os
 import re
 import shlex
 import subprocess
+import textwrap
 from typing import Any
 
 from clients.results import Mismatch
 from developer import build
+from manual import pages
 
 from .node import SECONDS_MAX, TOOLS, wait_for
 
 CHART = os.path.join(build.REPOSITORY, "packaging", "helm", "quorate")
-MANUAL = os.path.join(build.REPOSITORY, "docs", "kubernetes.md")
 HELM_WAIT = f"--wait --timeout {SECONDS_MAX}s"
 SMALL = "resources.requests.memory=256Mi resources.limits.memory=256Mi resources.requests.cpu=10m"
 
@@ -25,11 +26,11 @@ def as_options(values: str) -> str:
 
 def manual_commands(heading: str) -> str:
     """The first commands below a heading of the manual."""
-    with open(MANUAL, encoding="utf-8") as page:
-        found = re.search(rf"# {heading}\n.*?```sh\n(.*?)```", page.read(), re.DOTALL)
+    text = pages.text("run/kubernetes.md") + pages.text("kubernetes.md")
+    found = re.search(rf"# {heading}\n.*?```sh\n(.*?)```", text, re.DOTALL)
     if not found:
         raise Mismatch(f"the manual has no commands below {heading}")
-    return found.group(1)
+    return textwrap.dedent(found.group(1))
 
 
 class Namespace:

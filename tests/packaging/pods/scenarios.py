@@ -76,7 +76,7 @@ def secrets(namespace: Namespace) -> list[str]:
 
 
 def upgrade(namespace: Namespace) -> None:
-    namespace.follow_manual("Kubernetes")
+    namespace.follow_manual("Install on Kubernetes")
     first = secrets(namespace)
     with writing(namespace) as (writer, client):
         changes: list[tuple[Callable[[], None], bytes]] = [

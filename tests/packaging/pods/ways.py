@@ -113,7 +113,7 @@ class Rendered(Namespace):
         self._history.clear()
 
     def follow_manual(self, heading: str) -> None:
-        own = {"Kubernetes": "With helm template", "The majority is lost": "Recovery"}
+        own = {"Install on Kubernetes": "With helm template", "The majority is lost": "Recovery"}
         if heading not in own:
             super().follow_manual(heading)
             return

@@ -9,7 +9,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer."
-          action: "Start the node again. If its machine or disk is lost, replace it (docs/membership.md)."
+          action: "Start the node again. If its machine or disk is lost, replace it (docs/run/replace.md)."
 
       - alert: QuorateNoLeader
         expr: max by (job) (quorate_has_leader) == 0 or max by (job) (up{job=~"quorate.*"}) == 0
@@ -43,14 +43,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A node of {{ $labels.job }} runs with the data of another cluster."
-          action: "It may have the only copy. See 'Two clusters run' in docs/operations.md."
+          action: "It may have the only copy. See docs/repair/two-clusters.md."
 
       - alert: QuorateNodeSuperseded
         expr: quorate_superseded == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not serve: it has yielded to another cluster."
-          action: "It keeps its data. See 'Two clusters run' in docs/operations.md."
+          action: "It keeps its data. See docs/repair/two-clusters.md."
 
       - alert: QuorateLeaderChangesOften
         expr: max by (job) (increase(quorate_leader_changes_total[1h])) > 5
@@ -93,7 +93,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} rejects requests: {{ $labels.reason }}."
-          action: "docs/guarantees.md explains each error."
+          action: "docs/build/errors.md explains each error."
 
       - alert: QuorateDataUnusable
         expr: quorate_data_unusable == 1
@@ -101,7 +101,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not use its data: {{ $labels.reason }}."
-          action: "quorate status says what to do; see docs/repair.md."
+          action: "quorate status says what to do; see docs/repair/damaged.md."
 
       - alert: QuorateFilesDamaged
         expr: quorate_file_damages_total > 0
@@ -151,7 +151,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps refusing {{ $labels.kind }}."
-          action: "quorate status names the cause; see docs/memory.md."
+          action: "quorate status names the cause; see docs/repair/full.md."
 
       - alert: QuorateDiskCapacityLow
         expr: >

@@ -72,7 +72,7 @@ tests:
           - exp_labels: { job: quorate, instance: a, severity: warning }
             exp_annotations:
               summary: "a does not answer."
-              action: "Start the node again. If its machine or disk is lost, replace it (docs/membership.md)."
+              action: "Start the node again. If its machine or disk is lost, replace it (docs/run/replace.md)."
 
   - name: QuorateNoLeader
     interval: 15s
@@ -157,7 +157,7 @@ tests:
           - exp_labels: { job: quorate, severity: critical }
             exp_annotations:
               summary: "A node of quorate runs with the data of another cluster."
-              action: "It may have the only copy. See 'Two clusters run' in docs/operations.md."
+              action: "It may have the only copy. See docs/repair/two-clusters.md."
 
   - name: QuorateNodeSuperseded
     interval: 15s
@@ -170,7 +170,7 @@ tests:
           - exp_labels: { job: quorate, instance: a, severity: critical }
             exp_annotations:
               summary: "a does not serve: it has yielded to another cluster."
-              action: "It keeps its data. See 'Two clusters run' in docs/operations.md."
+              action: "It keeps its data. See docs/repair/two-clusters.md."
 
   - name: QuorateLeaderChangesOften
     interval: 15s
@@ -239,7 +239,7 @@ tests:
           - exp_labels: { job: quorate, instance: a, reason: no_leader, severity: warning }
             exp_annotations:
               summary: "a rejects requests: no_leader."
-              action: "docs/guarantees.md explains each error."
+              action: "docs/build/errors.md explains each error."
 
   - name: QuorateDataUnusable
     interval: 15s
@@ -252,7 +252,7 @@ tests:
           - exp_labels: { job: quorate, instance: a, reason: failed, severity: critical }
             exp_annotations:
               summary: "a does not use its data: failed."
-              action: "quorate status says what to do; see docs/repair.md."
+              action: "quorate status says what to do; see docs/repair/damaged.md."
 
   - name: QuorateFilesDamaged
     interval: 15s
@@ -307,7 +307,7 @@ tests:
           - exp_labels: { job: quorate, instance: a, kind: subscriptions, severity: warning }
             exp_annotations:
               summary: "a keeps refusing subscriptions."
-              action: "quorate status names the cause; see docs/memory.md."
+              action: "quorate status names the cause; see docs/repair/full.md."
 
   - name: QuorateDiskCapacityLow
     interval: 15s

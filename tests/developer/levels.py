@@ -141,7 +141,9 @@ def _python(pattern: str, *needs: str) -> Iterator[Job]:
     for name in python_tests.find(pattern):
         queue = DEFAULT_PORTS if name.split(".")[0] in WITH_DEFAULT_PORTS else CLUSTERS
         command = [*PYTHON, "-m", "unittest", "--verbose", name]
-        yield Job(name, command, queue, TEST_SECONDS, _programs(CHECKED), needs=needs)
+        # The guide to an upgrade begins with the last release.
+        release = (LAST_RELEASE,) if needs and name == "manual.tests.test_recipes.Run" else ()
+        yield Job(name, command, queue, TEST_SECONDS, _programs(CHECKED), needs=needs + release)
 
 
 def _first_tests(tests: list[Test], profile: str) -> Iterator[Job]:

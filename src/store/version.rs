@@ -66,7 +66,7 @@ impl ClusterVersion {
     pub const V7: ClusterVersion = ClusterVersion(7);
     /// Release 0.6.0.
     pub const V8: ClusterVersion = ClusterVersion(8);
-    /// The release after 0.6.0.
+    /// Release 0.7.0.
     pub const V9: ClusterVersion = ClusterVersion(9);
 
     /// The version before this one.

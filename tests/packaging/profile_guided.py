@@ -106,7 +106,8 @@ def _cluster(program: Path, home: Path) -> Iterator[list[Path]]:
     """Yields the sockets for clients. Only a node that ends in order writes its counts."""
     peers = ",".join(f"{node}=unix:{home}/peer{node}" for node in NODES)
     clients = [home / f"client{node}" for node in NODES]
-    environment = os.environ | {"LLVM_PROFILE_FILE": f"{home}/node-%p.profraw", "RUST_LOG": "error"}
+    environment = os.environ | {"LLVM_PROFILE_FILE": f"{home}/node-%p.profraw",
+                                "QUORATE_LOG": "error"}
     processes = [
         subprocess.Popen([program, "serve", "--id", str(node), "--data", home / f"data{node}",
                           "--client", f"unix:{client}", "--peer", f"unix:{home}/peer{node}",

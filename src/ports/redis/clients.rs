@@ -57,8 +57,8 @@ pub(super) struct Clients {
     shared_replies: SharedReplies,
     /// Connections with requests to handle, or replies to send. Each is in the queue only once.
     busy: VecDeque<ConnectionId>,
-    /// How many closed connections the present turn has served.
-    closed_served: usize,
+    /// How many closed connections the present turn has given a further batch.
+    draining_served: usize,
     bounds: Bounds,
     pub(super) statistics: SharedStatistics,
     /// Connections to close: because of CLIENT KILL, because a blocked client has disconnected, or because
@@ -126,7 +126,7 @@ impl Clients {
             soft_deadlines: BTreeMap::new(),
             shared_replies: SharedReplies::default(),
             busy: VecDeque::new(),
-            closed_served: 0,
+            draining_served: 0,
             bounds,
             statistics: SharedStatistics::default(),
             killed: Vec::new(),

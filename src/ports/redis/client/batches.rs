@@ -76,6 +76,7 @@ impl Client {
 
         self.session.barrier.reset();
         self.session.expects_equal_replies = may_block;
+        self.input.note_batch();
         self.timing.begin(now, is_write);
         self.output.expect_replies(is_write);
         if may_block {

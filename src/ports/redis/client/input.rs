@@ -21,6 +21,8 @@ pub(crate) struct Input {
     /// Whether the operating system has reported that the client closed its side of the connection. There may
     /// still be unread input.
     is_closed: bool,
+    /// Whether a batch was submitted after the close.
+    is_draining: bool,
     backlog: Option<Box<Backlog>>,
     /// Set after a protocol error: how many more bytes are read and discarded. If the connection were closed
     /// while the client is still sending, it would be reset, and the client would not get the error.
@@ -36,6 +38,7 @@ impl Input {
             needs_more: true,
             socket: Received::All,
             is_closed: false,
+            is_draining: false,
             backlog: None,
             bytes_to_discard: None,
         }
@@ -59,6 +62,16 @@ impl Input {
     /// Whether the client has closed its side of the connection.
     pub(crate) fn has_closed(&self) -> bool {
         self.is_closed || self.has_ended()
+    }
+
+    /// Some of the input is submitted as a batch.
+    pub(super) fn note_batch(&mut self) {
+        self.is_draining = self.has_closed();
+    }
+
+    /// Whether the client has closed its side, and has had a batch since.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_draining
     }
 
     fn is_readable(&self) -> bool {

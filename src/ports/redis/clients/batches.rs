@@ -17,9 +17,9 @@ const SAVE_PAUSE: Span = Span::milliseconds(5);
 /// How often HTTP requests to the Redis port are reported at most.
 const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);
 
-/// A turn takes commands from this many connections that their clients have closed. Their sockets can hold
-/// work for minutes, behind which the other clients must not wait.
-const CLOSED_PER_TURN: usize = 16;
+/// After its close, a connection gets one batch like any other. For further ones, it takes turns, of which each
+/// serves this many: closed sockets can hold work for minutes, behind which the other clients must not wait.
+const DRAINING_PER_TURN: usize = 16;
 
 /// Requests.
 impl Clients {
@@ -39,7 +39,7 @@ impl Clients {
         let count = self.memory.connections_per_turn().min(self.busy.len());
         self.busy.rotate_left(count);
 
-        self.closed_served = 0;
+        self.draining_served = 0;
         for position in self.busy.len() - count..self.busy.len() {
             let connection = self.busy[position];
             if self.serve(now, connection, node, &mut node_for_tls, submit) {
@@ -70,11 +70,11 @@ impl Clients {
             self.killed.push(connection);
             return false;
         }
-        if client.input.has_closed() && client.takes_requests() {
-            if self.closed_served == CLOSED_PER_TURN {
+        if client.input.is_draining() && client.takes_requests() {
+            if self.draining_served == DRAINING_PER_TURN {
                 return false;
             }
-            self.closed_served += 1;
+            self.draining_served += 1;
         }
 
         let had_protocol_error = client.input.is_discarded();

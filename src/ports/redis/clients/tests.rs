@@ -774,21 +774,31 @@ fn connections_take_turns_if_the_memory_is_too_small_for_all_their_replies() {
 }
 
 #[test]
-fn closed_connections_take_turns_so_that_an_open_one_does_not_wait_behind_all() {
+fn after_their_first_batch_closed_connections_take_turns() {
     let (mut clients, open) = (Clients::new(101, 1 << 20, 1 << 20, 0), ConnectionId(100));
-    for id in (0..=open.0).map(ConnectionId) {
-        assert!(clients.accept(Instant(0), id, ""));
+    let ids = || (0..=open.0).map(ConnectionId);
+    let send = |clients: &mut Clients, id| {
         clients.mark_readable(id);
         clients.receive(id, b"DEL a\r\n", Received::All);
+    };
+    let turn = |clients: &mut Clients| {
+        let count = batches(clients).len();
+        clients.end_turn(&mut Vec::new());
+        count
+    };
+
+    for id in ids() {
+        assert!(clients.accept(Instant(0), id, ""));
+        send(&mut clients, id);
         if id != open {
             clients.closed(id);
         }
     }
+    assert_eq!(turn(&mut clients), 101);
 
-    let mut turn = || {
-        let count = batches(&mut clients).len();
-        clients.end_turn(&mut Vec::new());
-        count
-    };
-    assert_eq!([(); 8].map(|()| turn()), [17, 16, 16, 16, 16, 16, 4, 0]);
+    for id in ids() {
+        clients.reply(NOW, id, Outcome::Done(vec![Value::Nil]));
+        send(&mut clients, id);
+    }
+    assert_eq!([(); 8].map(|()| turn(&mut clients)), [17, 16, 16, 16, 16, 16, 4, 0]);
 }

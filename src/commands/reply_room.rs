@@ -8,12 +8,24 @@ use std::cell::Cell;
 
 use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_MAX};
 use quorate_store::Value;
+use quorate_wire::resp::Protocol;
 use quorate_wire::resp::errors::ErrorKind;
 
 use crate::error::CommandError;
 
 thread_local! {
     static BYTES_MAX: Cell<usize> = const { Cell::new(REPLY_BYTES_MAX) };
+    static PROTOCOL: Cell<Option<Protocol>> = const { Cell::new(None) };
+}
+
+/// The protocol in which the present command may encode its reply; see `encoded_replies`.
+pub(crate) fn protocol() -> Option<Protocol> {
+    PROTOCOL.get()
+}
+
+#[inline]
+pub(crate) fn set_protocol(protocol: Option<Protocol>) {
+    PROTOCOL.set(protocol);
 }
 
 /// The limit for the reply to the present command, in bytes.

@@ -518,7 +518,8 @@ impl<'a> Commands<'a> {
     }
 
     /// Calls `visit` with the database of each command and the arguments that are usually its keys, which can
-    /// then be loaded into the CPU caches. Skips transactions. Returns whether one of the commands can be large.
+    /// then be loaded into the CPU caches. Skips transactions. Returns whether one of the commands can be
+    /// large.
     pub(super) fn visit_keys(mut self, visit: &mut impl FnMut(Database, &[u8])) -> bool {
         let mut may_be_large = false;
 

@@ -7,6 +7,7 @@ use quorate_base::limits::{SCAN_BYTES_MAX, SCAN_VISITED_MAX};
 use quorate_base::portable::to_usize;
 use quorate_base::prng::Prng;
 use quorate_store::{ClusterVersion, Collection, Key, Keyspace, Name, Rule, Value};
+use quorate_wire::resp::ReplyWriter;
 use quorate_wire::resp::number::matches;
 
 use crate::allowance;
@@ -19,8 +20,29 @@ use crate::spec::Outcome;
 /// Redis does the same with collections in its compact encoding.
 pub(super) const SCANNED_AT_ONCE_MAX: usize = 128;
 
+/// The size of a short string in the protocol, in bytes. A reply begins with this room for each element.
+const USUAL_ELEMENT_BYTES: usize = 40;
+
+/// The kind of a reply with several elements. RESP3 distinguishes them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Shape {
+    Array,
+    Set,
+    Map,
+}
+
+impl Shape {
+    pub(super) fn of(self, values: Vec<Value>) -> Value {
+        match self {
+            Shape::Array => Value::Array(values),
+            Shape::Set => Value::Set(values),
+            Shape::Map => Value::Map(values),
+        }
+    }
+}
+
 /// Collects the elements of a reply. Fails if they exceed the size limit.
-pub(crate) fn reply(elements: impl Iterator<Item = Value>) -> Result<Vec<Value>, CommandError> {
+pub(super) fn reply(elements: impl Iterator<Item = Value>) -> Result<Vec<Value>, CommandError> {
     reply_within(reply_room::bytes_max(), elements)
 }
 
@@ -41,6 +63,48 @@ pub(super) fn reply_within(
         values.push(value);
     }
     Ok(values)
+}
+
+/// The whole reply of a command, which consists of `count` strings. Its limit is the same in both forms.
+pub(super) fn reply_strings(
+    shape: Shape,
+    count: impl FnOnce() -> usize,
+    strings: impl Iterator<Item = impl AsRef<[u8]>>,
+) -> Outcome {
+    let Some(protocol) = reply_room::protocol() else {
+        let values = reply(strings.map(|it| Value::bytes(it.as_ref())))?;
+        return Ok(shape.of(values));
+    };
+
+    let (count, bytes_max) = (count(), reply_room::bytes_max());
+    let mut counted = count.saturating_mul(Value::OWN_BYTES);
+    if allowance::exceeds(counted, bytes_max) {
+        return Err(CommandError::reply_too_long());
+    }
+
+    let mut bytes = Vec::with_capacity((count + 1) * USUAL_ELEMENT_BYTES);
+    let mut writer = ReplyWriter::new(&mut bytes, protocol);
+    match shape {
+        Shape::Array => writer.array(count),
+        Shape::Set => writer.set(count),
+        Shape::Map => writer.map(count / 2),
+    }
+
+    let mut written = 0;
+    for string in strings {
+        let string = string.as_ref();
+        counted += string.len();
+        if allowance::exceeds(counted, bytes_max) {
+            return Err(CommandError::reply_too_long());
+        }
+        writer.bulk(string);
+        written += 1;
+    }
+    assert_eq!(written, count, "the header announces all elements");
+
+    // Only the length counts against the memory of the client.
+    bytes.shrink_to(2 * bytes.len());
+    Ok(Value::Encoded(bytes))
 }
 
 /// Checks that a reply with this number of elements is not too long even without their contents. Must be

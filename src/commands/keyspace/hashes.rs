@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use quorate_store::{EntryRef, Hash, Key, Keyspace, LISTED_MAX, Name, Rule, Value};
 use quorate_wire::resp::number::{IntegerText, parse_i64, write_i64};
 
-use super::collections::{Scan, random_positions, reply, to_random_options};
+use super::collections::{Scan, Shape, random_positions, reply, reply_strings, to_random_options};
 use super::decimal::Number;
 use super::live_fields::LiveFields;
 use super::{events, field_expiry, work};
 use crate::arguments::Arguments;
-use crate::encoded_replies::{Shape, reply_strings};
 use crate::error::CommandError;
 use crate::properties::ScriptWork;
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};

@@ -3,10 +3,11 @@
 use quorate_base::portable::to_usize;
 use quorate_store::{Key, Keyspace, List, ListRef, Removed, Value};
 
-use super::collections::{check_size, numbered_keys, positions, reply, reply_within, to_count};
+use super::collections::{
+    Shape, check_size, numbered_keys, positions, reply, reply_strings, reply_within, to_count,
+};
 use super::{copies, events, searches, work};
 use crate::arguments::{Arguments, to_integer, to_option};
-use crate::encoded_replies::{Shape, reply_strings};
 use crate::error::CommandError;
 use crate::properties::{ScriptWork, WhenFull};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};

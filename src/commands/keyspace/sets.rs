@@ -13,13 +13,13 @@ use quorate_wire::resp::number::parse_i64;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::collections::{
-    Scan, numbered_keys, random_positions, reply, reply_within, to_count, to_random_options,
+    Scan, Shape, numbered_keys, random_positions, reply, reply_strings, reply_within, to_count,
+    to_random_options,
 };
 use super::set_operations::{difference, intersection, to_set, union};
 use super::{copies, events, work};
 use crate::allowance;
 use crate::arguments::{Arguments, to_integer, to_option};
-use crate::encoded_replies::{Shape, reply_strings};
 use crate::error::CommandError;
 use crate::properties::{ScriptWork, Temporary, WhenFull};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};

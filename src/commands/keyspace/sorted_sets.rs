@@ -4,8 +4,8 @@ use quorate_store::{ClusterVersion, Key, Keyspace, Rule, Score, SortedSet, Sorte
 use quorate_wire::resp::number::{format_double, format_f64};
 
 use super::collections::{
-    SCANNED_AT_ONCE_MAX, Scan, check_count, numbered_keys, random_positions, reply, reply_within, to_count,
-    to_random_options,
+    SCANNED_AT_ONCE_MAX, Scan, Shape, check_count, numbered_keys, random_positions, reply, reply_strings,
+    reply_within, to_count, to_random_options,
 };
 use super::lists::to_pop_count;
 use super::score_ranges::{By, Query};
@@ -13,7 +13,6 @@ use super::sets::replace;
 use super::weighted_sets::{Combination, Combined, Output, combine};
 use super::{copies, events, work};
 use crate::arguments::{Arguments, to_option};
-use crate::encoded_replies::{Shape, reply_strings};
 use crate::error::CommandError;
 use crate::properties::{ScriptWork, Temporary};
 use crate::spec::{Command, Keys, Outcome, Run, commands, usage};

@@ -29,8 +29,8 @@ const BLOCK_BYTES: usize = 4096;
 /// at the same time.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// A file that switches between direct I/O and the page cache. A switch is a system call, so the file stays as
-/// it is until the other way is needed.
+/// A file that switches between direct I/O and the page cache. A switch is a system call, so the file stays
+/// as it is until the other way is needed.
 #[derive(Debug)]
 pub(super) struct SwitchedFile {
     file: File,

@@ -17,8 +17,8 @@ const SAVE_PAUSE: Span = Span::milliseconds(5);
 /// How often HTTP requests to the Redis port are reported at most.
 const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);
 
-/// After its close, a connection gets one batch like any other. For further ones, it takes turns, of which each
-/// serves this many: closed sockets can hold work for minutes, behind which the other clients must not wait.
+/// After its close, a connection gets one batch like any other. For further ones, it takes turns, of which
+/// each serves this many. Closed sockets can hold work for minutes, behind which others must not wait.
 const DRAINING_PER_TURN: usize = 16;
 
 /// Requests.

@@ -11,7 +11,7 @@
 
 use super::parts::{
     Arc, AtomicBool, Instant, Ordering, Receiver, RecvTimeoutError, Sender, TryIter, TrySendError, Waker,
-    bounded, receive_until,
+    bounded,
 };
 
 /// The receiving end.
@@ -102,7 +102,7 @@ impl<T> Mailbox<T> {
 
     /// Waits for a message until `deadline`. Returns `None` if there is none.
     pub fn receive(&self, deadline: Instant) -> Result<Option<T>, Gone> {
-        match receive_until(&self.receiver, deadline) {
+        match self.receiver.recv_deadline(deadline) {
             Ok(message) => Ok(Some(message)),
             Err(RecvTimeoutError::Timeout) => Ok(None),
             Err(RecvTimeoutError::Disconnected) => Err(Gone),

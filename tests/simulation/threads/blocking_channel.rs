@@ -19,10 +19,6 @@ pub(crate) mod parts {
     pub(crate) use std::sync::Arc;
     pub(crate) use std::time::Instant;
 
-    pub(crate) fn receive_until<T>(receiver: &Receiver<T>, deadline: Instant) -> Result<T, RecvTimeoutError> {
-        receiver.recv_deadline(deadline)
-    }
-
     #[derive(Debug)]
     struct Channel<T> {
         state: Mutex<ChannelState<T>>,

@@ -25,6 +25,10 @@ const WINDOW_BYTES_MIN: usize = 1 << 10;
 /// With a receive buffer of half this size, the large segments of a loopback interface wait for timers.
 const RECEIVED_BYTES_MIN: usize = 64 << 10;
 
+/// A limited buffer has its whole size from the start, while the kernel's own begins with half of this. With
+/// more, a flood would leave more requests in the sockets than without a limit.
+const RECEIVED_BYTES_MAX: usize = 256 << 10;
+
 /// Receive buffers keep their default while all of them fit into the spare memory divided by this.
 const DEFAULTS_DIVISOR: usize = 8;
 
@@ -62,7 +66,7 @@ fn received_bytes_max(pool: &Pool, connections: usize, default: usize) -> Option
     let spare = pool.spare().min(pool.total() - pool.planned_keys());
     let do_defaults_fit = default.saturating_mul(connections + 1) <= spare / DEFAULTS_DIVISOR;
 
-    (!do_defaults_fit).then(|| part(spare, connections).max(RECEIVED_BYTES_MIN))
+    (!do_defaults_fit).then(|| part(spare, connections).clamp(RECEIVED_BYTES_MIN, RECEIVED_BYTES_MAX))
 }
 
 /// The window that the connection always has between the node and its I/O thread, in bytes.
@@ -78,6 +82,7 @@ mod tests {
     fn receive_buffers_keep_their_default_while_they_fit_beside_the_keys() {
         const DEFAULT: usize = 6 << 20;
         assert_eq!(received_bytes_max(&Pool::new(16 << 30), 50, DEFAULT), None);
+        assert_eq!(received_bytes_max(&Pool::new(64 << 30), 300, 32 << 20), Some(RECEIVED_BYTES_MAX));
 
         for (total, clients) in [(64 << 20, 50), (128 << 20, 150), (1 << 30, 1_000)] {
             let pool = Pool::new(total);

@@ -25,13 +25,14 @@ jobs:
       - uses: azure/setup-helm@v4
       - name: Install the tools
         run: |
+          rustup component add llvm-tools
           rustup target add aarch64-unknown-linux-gnu aarch64-apple-darwin
           apt-get update
           apt-get install --yes --no-install-recommends bash-static busybox-static dpkg-dev podman python3-venv
       - uses: actions/setup-node@v5
         with:
           node-version: 22
-      - run: ./run.py package --target x86_64
+      - run: ./run.py package --target x86_64 --profile-guided
       - run: ./run.py packages --no-build --require program wheel npm
       - run: ./run.py package --target aarch64
       - run: ./run.py package --target macos

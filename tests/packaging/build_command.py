@@ -28,8 +28,8 @@ def main(arguments: List[str]) -> int:
                         "faster and the program is slower")
     parser.add_argument("--profile-guided", action="store_true",
                         help="first build a program that records a cluster under load, and "
-                        "optimize for that. It takes twice as long, and installs llvm-profdata "
-                        "with micromamba unless rustup has it")
+                        "optimize for that. It takes about three times as long, and installs "
+                        "llvm-profdata with micromamba unless rustup has it")
     options = parser.parse_args(arguments)
     try:
         program = targets.build_for(options.target, options.profile, options.profile_guided)

@@ -28,13 +28,14 @@ pub(super) const CLUSTER_NAME: &str = "simulated";
 /// The cluster secret, by which nodes recognize each other.
 pub(super) const SECRET: &[u8] = b"secret";
 
-/// The cluster versions that the older releases support: 0.2.0, 0.3.0, 0.4.0, 0.5.0 and 0.6.0.
-const OLDER_RELEASES: [SupportedVersions; 5] = [
+/// The cluster versions that the older releases support: 0.2.0, 0.3.0, 0.4.0, 0.5.0, 0.6.0 and 0.7.0.
+const OLDER_RELEASES: [SupportedVersions; 6] = [
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V4 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V5 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V6 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V7 },
     SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V8 },
+    SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V9 },
 ];
 
 /// How many of 1,000 messages, syncs or recoveries a fault affects if `--faults` selects it but the seed does
@@ -355,8 +356,7 @@ impl Settings {
         }
         settings.choose_founders(prng, options.seed);
         if settings.injected_faults.contains(&Fault::ChangeRelease) {
-            // Most upgrades begin at the last release.
-            let release = ((options.seed % 6) as usize).min(OLDER_RELEASES.len() - 1);
+            let release = (options.seed % OLDER_RELEASES.len() as u64) as usize;
             settings.versions = OLDER_RELEASES[if bug.is_some() { 0 } else { release }];
         }
         settings.choose_random_scripts(options);

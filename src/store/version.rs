@@ -14,7 +14,7 @@
 //!
 //! # How to gate a feature
 //!
-//! Use the first version that no release has; at present, [`ClusterVersion::V9`]. Except for a new command,
+//! Use the first version that no release has; at present, [`ClusterVersion::V10`]. Except for a new command,
 //! give the change a name in the table of [`Rule`], and ask for it with [`ClusterVersion::has`].
 //!
 //! * **A command** gets the flag of the version in its row, such as `VERSION_8`. This is all: the leader
@@ -68,6 +68,8 @@ impl ClusterVersion {
     pub const V8: ClusterVersion = ClusterVersion(8);
     /// Release 0.7.0.
     pub const V9: ClusterVersion = ClusterVersion(9);
+    /// Release 0.8.0.
+    pub const V10: ClusterVersion = ClusterVersion(10);
 
     /// The version before this one.
     #[must_use]
@@ -116,7 +118,7 @@ pub struct SupportedVersions {
 /// The versions that this build supports.
 impl Default for SupportedVersions {
     fn default() -> SupportedVersions {
-        SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V9 }
+        SupportedVersions { oldest: ClusterVersion::V3, latest: ClusterVersion::V10 }
     }
 }
 

@@ -20,7 +20,8 @@ from .command_options import EXIT_FAILED, EXIT_PASSED
 
 COMMIT = "3a6c1e92d3bf8d83a7bd646a458d82f4da284c76"
 # The latest comes first.
-RELEASES = ("67f7793cd292f59428ef2b104fd0e82d097dbced", "3a6c1e92d3bf8d83a7bd646a458d82f4da284c76")
+RELEASES = ("90c9d7b4ea9a01829844e618f2e31392a85a0c3b", "67f7793cd292f59428ef2b104fd0e82d097dbced",
+            COMMIT)
 # tests/nodes/releases/last_release.rs looks for the program here.
 FOLDER = os.path.join(REPOSITORY, "target", "releases", COMMIT[:8])
 PROGRAM = os.path.join(FOLDER, "quorate")

@@ -11,9 +11,9 @@
 //! | `fcall NAME` | `FCALL NAME 1 key argument` |
 //!
 //! The results in `version-5.txt` are those of build 06f8c339, in `version-6.txt` of 4b2a43a5, in
-//! `version-7.txt` of 3a6c1e92, and in `version-8.txt` of 67f7793c. The file of a released version never
-//! changes.
-//! `UPDATE_STEP_COUNTS=9 cargo test --test commands step_counts` rewrites the results of version 9.
+//! `version-7.txt` of 3a6c1e92, in `version-8.txt` of 67f7793c, and in `version-9.txt` of 90c9d7b4. The file
+//! of a released version never changes.
+//! `UPDATE_STEP_COUNTS=10 cargo test --test commands step_counts` rewrites the results of version 10.
 
 use std::fs;
 use std::path::Path;

@@ -52,7 +52,7 @@ fn a_rolling_upgrade_and_the_way_back_do_not_interrupt_clients() {
     nodes.set_release(2, OLD);
     let (code, log) = nodes.start_refused(2, &[]);
     assert_eq!(code, Some(64), "{log}");
-    assert!(log.contains("the cluster has version 9, but this node supports only versions 3 to 4"), "{log}");
+    assert!(log.contains("the cluster has version 10, but this node supports only versions 3 to 4"), "{log}");
     nodes.set_release(2, NEW);
     nodes.restart(2);
     wait_until("also after a restart", || nodes.info(2, "cluster_version") == NEW.to_string());

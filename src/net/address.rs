@@ -406,11 +406,7 @@ impl Address {
                 let (Address::Tcp(other) | Address::Tls(other)) = other else { return false };
                 other.socket().is_ok_and(|other| other.is_ipv4() && other.port() == address.port())
             };
-            if address.is_ipv6() && others.iter().any(is_same_port) {
-                bind_ipv6_only(address)
-            } else {
-                TcpListener::bind(address)
-            }
+            listen_tcp(address, address.is_ipv6() && others.iter().any(is_same_port))
         };
         match self {
             Address::Tcp(endpoint) => Ok(Listener::Tcp(bind(endpoint)?)),
@@ -472,11 +468,13 @@ fn parse_path(path: &str) -> Result<Address, String> {
     }
 }
 
-/// Listens on an IPv6 address, but not for IPv4 connections. Otherwise does the same as
-/// [`TcpListener::bind`].
-fn bind_ipv6_only(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::STREAM, None)?;
-    socket.set_only_v6(true)?;
+/// Like [`TcpListener::bind`], whose queue holds only 128 connections. With `is_ipv6_only`, an IPv6 address
+/// accepts no IPv4 connections.
+fn listen_tcp(address: SocketAddr, is_ipv6_only: bool) -> io::Result<TcpListener> {
+    let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::STREAM, None)?;
+    if is_ipv6_only {
+        socket.set_only_v6(true)?;
+    }
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
@@ -484,7 +482,7 @@ fn bind_ipv6_only(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(TcpListener::from_std(socket.into()))
 }
 
-/// How many connections wait until they are accepted, as in mio.
+/// How many TCP connections can wait until they are accepted, unless the operating system has a lower limit.
 pub const LISTEN_BACKLOG: i32 = 1024;
 
 /// Disables Nagle's algorithm, because the application already combines messages.

@@ -29,6 +29,10 @@ const RECEIVED_BYTES_MIN: usize = 64 << 10;
 /// more, a flood would leave more requests in the sockets than without a limit.
 const RECEIVED_BYTES_MAX: usize = 256 << 10;
 
+/// A node with more memory leaves its receive buffers to the kernel. A connection can upload only one buffer
+/// per round trip, so a limit slows down distant clients.
+const SMALL_NODE_BYTES_MAX: usize = 512 << 20;
+
 /// Receive buffers keep their default while all of them fit into the spare memory divided by this.
 const DEFAULTS_DIVISOR: usize = 8;
 
@@ -62,6 +66,10 @@ fn unsent_bytes_max(spare: usize, connections: usize) -> Option<u32> {
 /// The limit for the received bytes in the kernel, beside this number of other connections. `None` keeps the
 /// kernel's limit, which is `default`.
 fn received_bytes_max(pool: &Pool, connections: usize, default: usize) -> Option<usize> {
+    if pool.total() > SMALL_NODE_BYTES_MAX {
+        return None;
+    }
+
     // The connection can still be open when the keys have filled the node.
     let spare = pool.spare().min(pool.total() - pool.planned_keys());
     let do_defaults_fit = default.saturating_mul(connections + 1) <= spare / DEFAULTS_DIVISOR;
@@ -79,12 +87,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn receive_buffers_keep_their_default_while_they_fit_beside_the_keys() {
+    fn receive_buffers_are_limited_only_on_small_nodes_on_which_the_defaults_do_not_fit() {
         const DEFAULT: usize = 6 << 20;
-        assert_eq!(received_bytes_max(&Pool::new(16 << 30), 50, DEFAULT), None);
-        assert_eq!(received_bytes_max(&Pool::new(64 << 30), 300, 32 << 20), Some(RECEIVED_BYTES_MAX));
+        assert_eq!(received_bytes_max(&Pool::new(513 << 20), 10_000, DEFAULT), None);
+        assert_eq!(received_bytes_max(&Pool::new(512 << 20), 1, DEFAULT), None);
+        assert_eq!(received_bytes_max(&Pool::new(512 << 20), 2, DEFAULT), Some(RECEIVED_BYTES_MAX));
 
-        for (total, clients) in [(64 << 20, 50), (128 << 20, 150), (1 << 30, 1_000)] {
+        for (total, clients) in [(64 << 20, 50), (128 << 20, 150), (512 << 20, 500)] {
             let pool = Pool::new(total);
             let received = |others| received_bytes_max(&pool, others, DEFAULT).unwrap_or(DEFAULT);
             assert!((0..clients).map(received).sum::<usize>() < (total - pool.planned_keys()) / 2, "{total}");

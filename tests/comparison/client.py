@@ -8,14 +8,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Optional, Union
 
-from cluster.ports import HOST
-from cluster.resp import Connection, ReplyError
+from cluster.resp import ReplyError
 
+from .connections import Command, Route, RoutedConnection, SharedConnection, encode
 from .outcome import Harm, Recorder, Symptom
 from .plan import Way
 
-# Longer than a disk stays frozen.
-TIMEOUT_SECONDS = 90.0
 TEMPORARY = ("UNCERTAIN", "TRYAGAIN", "CLUSTERDOWN", "LOADING")
 # Executes the commands in ARGV, each of which follows its length.
 SCRIPT = """
@@ -27,8 +25,6 @@ while at <= #ARGV do
 end
 return replies
 """
-
-Command = Sequence[Union[bytes, str, int]]
 
 
 class Aborted(Exception):
@@ -43,11 +39,9 @@ class Site:
     port: int = 0
     etcd_port: int = 0
     is_over: threading.Event = field(default_factory=threading.Event)
-
-
-def encode(command: Command) -> bytes:
-    words = [word if isinstance(word, bytes) else str(word).encode() for word in command]
-    return b"".join([b"*%d\r\n" % len(words), *[b"$%d\r\n%s\r\n" % (len(w), w) for w in words]])
+    route: Route = field(default_factory=Route)
+    # If the loads share a connection, it carries all their batches.
+    shared: Optional[SharedConnection] = None
 
 
 def failed(reply: object) -> bool:
@@ -59,20 +53,13 @@ def is_temporary(reply: object) -> bool:
     return failed(reply) and str(reply).startswith(TEMPORARY)
 
 
-class _Connection(Connection):
-    def __init__(self, port: int) -> None:
-        super().__init__((HOST, port), TIMEOUT_SECONDS)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.descriptor = self._socket.fileno()
-
-
 class Client:
     """Connects when it sends, also after a broken connection."""
 
     def __init__(self, site: Site, load: str) -> None:
         self._site = site
         self._load = load
-        self._connection: Optional[_Connection] = None
+        self._connection: Optional[RoutedConnection] = None
 
     @property
     def descriptor(self) -> Optional[int]:
@@ -97,8 +84,7 @@ class Client:
             sent = [["EVAL", SCRIPT, len(keys), *keys, *words]]
         request = b"".join(map(encode, sent))
         with self.timed():
-            self.send(action, request)
-            replies = [self._read(action) for _ in sent]
+            replies = self._exchange(action, request, len(sent))
         if way is not Way.PIPELINE:
             cause = next(filter(failed, replies), None)
             replies = [cause] * len(commands) if failed(replies[-1]) else replies[-1]
@@ -109,7 +95,8 @@ class Client:
         if self._site.is_over.is_set():
             raise Aborted
         try:
-            self._connection = self._connection or _Connection(self._site.port)
+            if self._connection is None:
+                self._connection = RoutedConnection(self._site.port, self._site.route)
             self._connection.send_raw(data)
         except OSError as error:
             self._break(action, error)
@@ -128,6 +115,21 @@ class Client:
         began = time.monotonic()
         yield
         self._site.recorder.waited(self._load, time.monotonic() - began)
+
+    def _exchange(self, action: str, request: bytes, count: int) -> list[Any]:
+        if self._site.shared is None:
+            if self._connection and self._connection.must_move:
+                self.close()
+            self.send(action, request)
+            return [self._read(action) for _ in range(count)]
+
+        if self._site.is_over.is_set():
+            raise Aborted
+        try:
+            return self._site.shared.exchange(request, count)
+        except OSError as error:
+            self._break(action, error)
+            return [_BROKEN] * count
 
     def _read(self, action: str) -> Any:
         try:

@@ -2,6 +2,7 @@
 
 import argparse
 import filecmp
+import functools
 import os
 import shutil
 import time
@@ -17,7 +18,8 @@ from . import trial
 from .machine import Skipped, control_group_version
 from .nodes import Program
 from .outcome import Harm, Outcome
-from .plan import Plan, draw
+from .plan import Plan, draw_parts
+from .prices import price_of
 from .verdict import ETCD, OURS, VALKEY, Kind, Needs, Row, Runs, judge
 
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
@@ -37,7 +39,7 @@ def parser() -> Parser:
     made.add_argument("--release", action="store_true",
                       help="use release builds of all programs, which take longer to compile")
     made.add_argument("--program", metavar="PATH",
-                      help="test this program, or a release such as 3a6c1e92")
+                      help="test this program, or a release such as 90c9d7b4")
     made.add_argument("--strict", action="store_true",
                       help="accept no death, even if a release shares it")
     made.add_argument("--list", action="store_true", help="only print what the seeds draw")
@@ -47,10 +49,13 @@ def parser() -> Parser:
 def _build(options: argparse.Namespace) -> dict[str, Program]:
     """The program under test, and the releases before it."""
     profile = "release" if options.release else last_release.OPTIMIZED
-    paths = {each[:8]: last_release.program_of(each, profile) for each in last_release.RELEASES}
+    commits: Sequence[str] = last_release.COMPARED
+    if options.program == commits[-1][:8]:
+        commits = last_release.RELEASES[len(commits) - 1:]
+    paths = {each[:8]: last_release.program_of(each, profile) for each in commits}
     if options.program and options.program not in paths and not os.path.isfile(options.program):
         raise UsageError(f"--program {options.program}: no such file or release")
-    if last_release.build_releases(profile) or (
+    if last_release.build_releases(commits, profile) or (
             not options.program and build.build_profile_if_needed(profile, "building quorate")):
         raise BuildFailed
     ours = os.path.abspath(paths.get(options.program, options.program or build.binary_of(profile)))
@@ -88,7 +93,7 @@ def result_of(rows: Sequence[Row], is_strict: bool) -> str:
 
 def _print_rows(rows: Sequence[Row], runs: Runs) -> None:
     for row in sorted(rows, key=lambda row: list(Kind).index(row.kind)):
-        form = "{:.2f} s" if row.symptom.harm is Harm.STALLED else "{:.0f}"
+        form = "{:.2f} s" if row.symptom.harm in (Harm.STALLED, Harm.SLOW) else "{:.0f}"
         amounts = [f"{name} " + ", ".join(
             "-" if name != OURS and run.broken_guarantees
             else form.format(run.amount_like(row.symptom)) for run in outcomes)
@@ -96,6 +101,8 @@ def _print_rows(rows: Sequence[Row], runs: Runs) -> None:
             if name != (VALKEY if row.symptom.load == "etcd" else ETCD)]
         print(f"  {row.kind.value}{f' [{row.name}]' if row.name else ''}: {row.symptom}")
         print(f"      {'; '.join(amounts)}")
+        if row.reason:
+            print(f"      {row.reason}")
     for name, outcomes in runs.items():
         for symptom in {each for run in outcomes if name != OURS for each in run.broken_guarantees}:
             print(f"  a run of {name} does not count: {symptom}")
@@ -103,11 +110,12 @@ def _print_rows(rows: Sequence[Row], runs: Runs) -> None:
 
 def compare(plan: Plan, programs: dict[str, Program]) -> list[Row]:
     """Runs what the verdict needs, and prints it. Keeps the logs after a failure or a death."""
-    logs = trial.FOLDER / f"seed-{plan.seed}-{os.getpid()}-{(plan.memory or 0) >> 20}"
+    mebibytes = (plan.memory or 0) >> 20
+    logs = trial.FOLDER / f"seed-{plan.seed}-{os.getpid()}-{mebibytes}-{plan.loads[0].name}"
     # The oldest release has the fewest limits, so it most often decides alone.
     releases = [name for name in reversed(programs) if name != OURS]
     runs: dict[str, list[Outcome]] = {}
-    while isinstance(verdict := judge(runs, releases), Needs):
+    while isinstance(verdict := judge(runs, releases, functools.partial(price_of, plan)), Needs):
         name = verdict.program
         outcomes = runs.setdefault(name, [])
         folder = logs / f"{name.replace(' ', '-')}-{len(outcomes) + 1}"
@@ -123,19 +131,21 @@ def compare(plan: Plan, programs: dict[str, Program]) -> list[Row]:
 def main(arguments: list[str]) -> int:
     options = parser().parse_args(arguments)
     first = new_seed() if options.first is None else options.first
-    plans = (draw(seed, memory) for memory in options.memory
+    seeds = (draw_parts(seed, memory) for memory in options.memory
              for seed in range(first, first + options.seeds))
     if options.list:
-        print(*plans, sep="\n")
+        print(*(plan for plans in seeds for plan in plans), sep="\n")
         return EXIT_PASSED
     programs = _build(options)
     print(f"{programs[OURS].path}, with control groups of version {control_group_version()}")
     results = dict.fromkeys((PASSED, NOT_COMPARED, FAILED, SKIPPED), 0)
-    for plan in plans:
-        print(plan, flush=True)
+    for plans in seeds:
         began = time.monotonic()
+        rows = []
         try:
-            rows = compare(plan, programs)
+            for plan in plans:
+                print(plan, flush=True)
+                rows += compare(plan, programs)
             result = result_of(rows, options.strict)
         except Skipped as error:
             print(f"skipped: cannot set up {error}")
@@ -144,6 +154,6 @@ def main(arguments: list[str]) -> int:
             print(f"  {error}")
             result = FAILED
         results[result] += 1
-        print(f"  seed {plan.seed} {result}, {time.monotonic() - began:.0f} s", flush=True)
+        print(f"  seed {plans[0].seed} {result}, {time.monotonic() - began:.0f} s", flush=True)
     print("seeds: " + ", ".join(f"{count} {result}" for result, count in results.items()))
     return EXIT_FAILED if results[FAILED] or results[SKIPPED] else EXIT_PASSED

@@ -197,10 +197,14 @@ class Nodes:
                     client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
                     "--initial-cluster", f"default={peer}"]
         memory = ["--maxmemory", str(self._plan.maxmemory), "--maxmemory-policy", self._plan.policy]
+        # With a distance, only the clients of this run can reach the namespace of the nodes.
+        is_open = self._plan.distance_ms > 0
         if self.program.name == VALKEY:
             return ["--bind", HOST, "--port", str(node.port), "--dir", str(node.folder),
-                    "--save", "", "--appendonly", "yes", "--appendfsync", "always", *memory]
+                    "--save", "", "--appendonly", "yes", "--appendfsync", "always", *memory,
+                    *["--protected-mode", "no"] * is_open]
         peers = ",".join(f"{each.id}=tcp:{HOST}:{each.peer_port}" for each in self.all)
         return ["serve", "--id", str(node.id), "--data", data, "--bootstrap", "--peers", peers,
                 "--cluster", self._name, "--client", f"tcp:{HOST}:{node.port}",
-                "--etcd", f"tcp:{HOST}:{node.etcd_port}", *memory]
+                "--etcd", f"tcp:{HOST}:{node.etcd_port}", *memory,
+                *["--protected-mode=false"] * is_open]

@@ -1,10 +1,12 @@
 """A small client beside the loads, which also reads INFO."""
 
 import contextlib
+import dataclasses
 import threading
 from collections.abc import Mapping
 
 from .client import Client, Site, failed, is_temporary
+from .connections import Route
 from .outcome import Harm, Symptom
 
 NAME = "small client"
@@ -20,7 +22,9 @@ class Observer:
         self._evicted_max = 0
 
     def run(self, was_served: threading.Event, has_ended: threading.Event) -> None:
-        with contextlib.closing(Client(self._site, NAME)) as client:
+        # It is always near, and has its own connection.
+        site = dataclasses.replace(self._site, route=Route(), shared=None)
+        with contextlib.closing(Client(site, NAME)) as client:
             self._step(client)
             was_served.set()
             while not has_ended.wait(PAUSE_SECONDS):

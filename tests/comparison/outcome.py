@@ -19,6 +19,7 @@ class Harm(enum.Enum):
     DISCONNECTED = "disconnected"
     DIED = "died"
     STALLED = "stalled"
+    SLOW = "slow at a distance"
 
 
 class Symptom(NamedTuple):
@@ -36,7 +37,8 @@ class Symptom(NamedTuple):
 
 @dataclass
 class Outcome:
-    # For a stall, the longest wait in seconds. Otherwise a count.
+    # For a stall, the longest wait in seconds, and for a transfer the shortest time.
+    # Otherwise a count.
     amounts: dict[Symptom, float] = field(default_factory=dict)
     # From INFO. It shows that the node knows its control group.
     memory_capacity: int = 0
@@ -91,6 +93,10 @@ class Recorder:
         # The errors of the clients follow from the death.
         self.discard_phase()
         self.count(Symptom(Harm.DIED, "node", "process", cause))
+
+    def transferred(self, load: str, action: str, seconds: float) -> None:
+        with self._lock:
+            self.outcome.amounts[Symptom(Harm.SLOW, load, action)] = seconds
 
     def waited(self, load: str, seconds: float) -> None:
         symptom = Symptom(Harm.STALLED, load, self.phase)

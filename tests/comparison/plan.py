@@ -3,7 +3,7 @@
 import enum
 import random
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Optional, TypeVar
 
 MIB = 1 << 20
@@ -40,6 +40,14 @@ class Event(enum.Enum):
     FROZEN_FOLLOWER = "frozen disk of a follower"
 
 
+class Excess(enum.Enum):
+    """With what another user of a shared connection exceeds a limit."""
+
+    KEY = "key"
+    VALUE = "value"
+    REPLY = "reply"
+
+
 FREEZES = (Event.FROZEN_LEADER, Event.FROZEN_FOLLOWER)
 # For each load, the values of its parameters. Sizes are in bytes.
 PARAMETERS: dict[str, dict[str, Sequence[int]]] = {
@@ -62,6 +70,9 @@ PARAMETERS: dict[str, dict[str, Sequence[int]]] = {
 STORING = ("queue", "cache", "sessions", "streams", "etcd")
 # The keys of these loads expire, and their applications can do without them.
 EVICTABLE = ("cache", "sessions")
+# The load that is timed at a distance, alone, and its actions.
+TRANSFERS: dict[str, Sequence[int]] = {"size": (10_000, 100_000, 1_000_000), "idle": (30, 300)}
+UPLOAD, DOWNLOAD = "upload", "download"
 
 
 @dataclass(frozen=True)
@@ -100,6 +111,10 @@ class Plan:
     disk_left: int
     events: tuple[Event, ...]
     loads: tuple[LoadPlan, ...]
+    # The round trip between clients and nodes.
+    distance_ms: int = 0
+    # `None` if the loads do not share a connection.
+    excess: Optional[Excess] = None
 
     @property
     def needs_file_systems(self) -> bool:
@@ -119,6 +134,10 @@ class Plan:
             words.append(f"disks of {self.disk_size // MIB} MiB")
         if self.disk is Disk.SHARED:
             words.append(f"shared disks with {self.disk_left // MIB} MiB left")
+        if self.distance_ms:
+            words.append(f"{self.distance_ms} ms away")
+        if self.excess:
+            words.append(f"one connection with too large a {self.excess.value}")
         words += [event.value for event in self.events]
         return "\n    ".join([f"seed {self.seed}: {', '.join(words)}", *map(str, self.loads)])
 
@@ -161,6 +180,14 @@ def _events(dice: Dice, nodes: int) -> tuple[Event, ...]:
     return tuple(upgrade + events) or (Event.NOTHING,)
 
 
+def _excess(dice: Dice, loads: Sequence[LoadPlan], distance_ms: int) -> Optional[Excess]:
+    if all(load.name == "etcd" for load in loads) or not dice.pick("is shared", (0, 0, 1)):
+        return None
+    # From afar, the upload of such a value would stall all users of the connection.
+    return dice.pick("excess", [each for each in Excess
+                                if each is not Excess.VALUE or not distance_ms])
+
+
 def draw(seed: int, mebibytes: Optional[int] = None) -> Plan:
     """`mebibytes` replaces the drawn memory; 0 stands for no control group."""
     dice = Dice(seed)
@@ -181,10 +208,32 @@ def draw(seed: int, mebibytes: Optional[int] = None) -> Plan:
     disk = dice.pick("disk", list(Disk))
     # With release 0.5.0, the data can have a quarter of a disk.
     small = 128 * MIB + min(data + growth, memory) * dice.pick("disk factor", (4, 6))
+    distance_ms = dice.pick("distance ms", (0, 0, 0, 2, 40, 40))
     return Plan(
         seed=seed, memory=mebibytes * MIB or None, nodes=nodes,
         at_follower=nodes > 1 and dice.pick("follower", (False, True)),
         policy=policy, maxmemory=0 if policy == "noeviction" else maxmemory,
         disk=disk, disk_size=small if disk is Disk.SMALL else 1024 * MIB + 4 * memory,
         disk_left=50 * MIB + data * dice.pick("left percent", (0, 50, 100, 200)) // 100,
-        events=_events(dice, nodes), loads=loads)
+        events=_events(dice, nodes), loads=loads,
+        distance_ms=distance_ms, excess=_excess(dice, loads, distance_ms))
+
+
+def draw_parts(seed: int, mebibytes: Optional[int] = None) -> list[Plan]:
+    """The plans of a seed, each of which has its own runs and verdict.
+
+    At a distance, transfers are timed on new nodes, where no other load adds to their time. These
+    runs are short, so large nodes can be as common in them as small ones.
+    """
+    plan = draw(seed, mebibytes)
+    if not plan.distance_ms:
+        return [plan]
+
+    dice = Dice(seed)
+    if mebibytes is None:
+        mebibytes = dice.pick("memory for transfers", (64, 256, 512, 1024, 1024, 0))
+    parameters = {key: dice.pick(f"transfers {key}", each) for key, each in TRANSFERS.items()}
+    return [plan, replace(
+        plan, memory=mebibytes * MIB or None, policy="noeviction", maxmemory=0, disk=Disk.LARGE,
+        events=(Event.NOTHING,), loads=(LoadPlan("transfers", Way.PIPELINE, 0, parameters),),
+        excess=None)]

@@ -5,7 +5,7 @@ import threading
 import time
 from collections.abc import Iterator
 
-from .client import TIMEOUT_SECONDS
+from .connections import TIMEOUT_SECONDS
 from .outcome import Recorder
 
 REPORT_SECONDS = 30.0

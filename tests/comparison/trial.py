@@ -17,6 +17,8 @@ from developer import build
 
 from . import progress
 from .client import Site
+from .connections import Route, SharedConnection
+from .distance import Distance
 from .loads import LOADS
 from .machine import Skipped
 from .nodes import Node, NodeFailed, Nodes, PreviousFailed, Program
@@ -32,6 +34,9 @@ FROZEN_SECONDS_MAX = 60.0
 # A single server can only wait for its disk.
 FROZEN_ALONE_SECONDS = 1.0
 VERSION_SECONDS_MAX = 10.0
+# At a distance, the loads begin each round from afar. Their thousands of round trips would take
+# many minutes, so they continue from near after this time.
+FAR_SECONDS = 3.0
 
 Task = Callable[[], None]
 
@@ -53,7 +58,8 @@ def run(program: Program, plan: Plan, logs: Optional[Path] = None) -> Outcome:
 def _run(program: Program, plan: Plan, logs: Optional[Path]) -> Outcome:
     FOLDER.mkdir(parents=True, exist_ok=True)
     with contextlib.ExitStack() as cleanup:
-        site = Site()
+        distance = Distance(plan.distance_ms / 1000, cleanup) if plan.distance_ms else None
+        site = Site(route=Route(distance))
         cleanup.enter_context(progress.reported(program.name, site.recorder))
         folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(dir=FOLDER)))
         nodes = Nodes(program, plan, folder, cleanup)
@@ -71,7 +77,7 @@ def _run(program: Program, plan: Plan, logs: Optional[Path]) -> Outcome:
 
 def _allow_connections(plan: Plan) -> None:
     needed = 500 + sum(load.parameters.get(name, 0)
-                       for load in plan.loads for name in ("clients", "readers"))
+                       for load in plan.loads for name in ("clients", "readers", "idle"))
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limit < needed:
         raise Skipped(f"{needed} open files: 'ulimit -Hn' is {limit}")
@@ -131,13 +137,13 @@ class Trial:
             number = signal.SIGTERM if event is Event.RESTART else signal.SIGKILL
             own, *others = self._by_role()
             self._nodes.restart(own, number)
-            with self._running(event.value, own, work):
+            with self._working(event, own, work):
                 for node in others:
                     self._nodes.restart(node, number)
         else:
             if event is Event.UPGRADE:
                 self._upgrade()
-            with self._running(event.value, self._by_role()[0], work):
+            with self._working(event, self._by_role()[0], work):
                 if event is Event.SNAPSHOT:
                     self._nodes.begin_snapshots()
 
@@ -167,7 +173,7 @@ class Trial:
         own = next((node for node in nodes if node is not frozen), frozen)
         assert frozen.disk, "the plan asks for file systems"
         frozen.disk.set_frozen(True)
-        with self._running(event.value, own, work) as is_done:
+        with self._working(event, own, work) as is_done:
             try:
                 seconds = FROZEN_SECONDS_MAX if followers else FROZEN_ALONE_SECONDS
                 self._nodes.wait_until(is_done, seconds)
@@ -178,6 +184,26 @@ class Trial:
     def _phase(self, name: str, node: Node, tasks: Sequence[Task]) -> None:
         with self._running(name, node, tasks):
             pass
+
+    @contextlib.contextmanager
+    def _working(self, event: Event, node: Node,
+                 work: Sequence[Task]) -> Iterator[Callable[[], bool]]:
+        """Runs a round. Only rounds have the distance and the shared connection."""
+        site = self._site
+        if self._plan.excess:
+            # Valkey lacks these limits, and would do all that is asked.
+            excess = None if self._nodes.program.name == VALKEY else self._plan.excess
+            site.shared = SharedConnection(node.port, site.route, excess)
+        site.route.stay_far(FAR_SECONDS)
+
+        try:
+            with self._running(event.value, node, work) as is_done:
+                yield is_done
+        finally:
+            site.route.stay_far(0)
+            if site.shared:
+                site.shared.close()
+            site.shared = None
 
     @contextlib.contextmanager
     def _running(self, name: str, node: Node,

@@ -1,7 +1,7 @@
 """Decides from the runs so far which program must run next, or what the result of a seed is."""
 
 import enum
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Union
 
 from .outcome import Harm, Outcome, Symptom
@@ -10,6 +10,8 @@ from .plan import Event
 OURS, VALKEY, ETCD = "this build", "Valkey", "etcd"
 # How many times as long or as often is worse. Anything is worse than nothing.
 FACTOR = 10
+# The fastest of several transfers varies far less than the longest wait.
+SLOW_FACTOR = 3
 # A symptom must occur in this many runs of ours, with at most one run without it, and in none of
 # as many runs of a release.
 REPETITIONS = 3
@@ -17,14 +19,19 @@ REPETITIONS = 3
 BROKEN_RUNS_MAX = 2
 # Shorter waits are not compared: a busy machine causes them, too.
 STALL_SECONDS_MIN = 2.0
+# Faster transfers are not compared: their time depends more on the machine than on the distance.
+SLOW_SECONDS_MIN = 0.4
 # No release replaces a hanging leader faster.
 ELECTION_SECONDS = 1.0
 
 Runs = Mapping[str, Sequence[Outcome]]
+# Why this build may be worse in a symptom than a release, or "".
+Prices = Callable[[Symptom, str], str]
 
 
 class Kind(enum.Enum):
     FAILURE = "FAILED"
+    KNOWN_PRICE = "known price"
     PEER_IS_BETTER = "only another server does better"
     NOT_REPEATED = "did not repeat"
     NOT_COMPARED = "no run of a release counts"
@@ -36,6 +43,8 @@ class Row(NamedTuple):
     symptom: Symptom
     # The program that does better.
     name: str = ""
+    # For a known price, what it is paid for.
+    reason: str = ""
 
 
 class Needs(NamedTuple):
@@ -47,6 +56,8 @@ class Needs(NamedTuple):
 def flaws(outcome: Outcome) -> list[Symptom]:
     """The symptoms in which another program could be better."""
     def is_flaw(symptom: Symptom, amount: float) -> bool:
+        if symptom.harm is Harm.SLOW:
+            return amount >= SLOW_SECONDS_MIN
         if symptom.harm is not Harm.STALLED:
             return True
         is_failover = symptom.action == Event.FROZEN_LEADER.value
@@ -55,7 +66,7 @@ def flaws(outcome: Outcome) -> list[Symptom]:
     return [symptom for symptom, amount in outcome.amounts.items() if is_flaw(symptom, amount)]
 
 
-def judge(runs: Runs, releases: Sequence[str]) -> Union[Needs, list[Row]]:
+def judge(runs: Runs, releases: Sequence[str], prices: Prices) -> Union[Needs, list[Row]]:
     """One row for each flaw of our first run, and for each loss in a repetition."""
     if not runs.get(OURS):
         return Needs(OURS)
@@ -66,7 +77,7 @@ def judge(runs: Runs, releases: Sequence[str]) -> Union[Needs, list[Row]]:
         if symptom.harm is Harm.LOST:
             row = _judge_loss(symptom, runs, releases)
         else:
-            row = _judge_symptom(symptom, runs, releases)
+            row = _judge_symptom(symptom, runs, releases, prices)
         if isinstance(row, Needs):
             return row
         rows.append(row)
@@ -78,7 +89,12 @@ def _counting(outcomes: Sequence[Outcome]) -> list[Outcome]:
 
 
 def _comparable(symptom: Symptom, ours: Outcome, outcomes: Sequence[Outcome]) -> list[Outcome]:
-    """A program that refuses what this build stores has less reason to evict."""
+    """A program that refuses what this build stores has less reason to evict. One that has
+    completed no transfer has no time for it.
+    """
+    if symptom.harm is Harm.SLOW:
+        return [other for other in _counting(outcomes) if other.amount_like(symptom)]
+
     def has_done_less(other: Outcome) -> bool:
         return any(each.harm is Harm.REFUSED and not ours.amount_like(each)
                    for each in other.amounts)
@@ -88,8 +104,9 @@ def _comparable(symptom: Symptom, ours: Outcome, outcomes: Sequence[Outcome]) ->
 
 
 def _is_worse(symptom: Symptom, ours: Outcome, theirs: Sequence[Outcome]) -> bool:
+    factor = SLOW_FACTOR if symptom.harm is Harm.SLOW else FACTOR
     return symptom in flaws(ours) and all(
-        ours.amounts[symptom] >= FACTOR * other.amount_like(symptom) for other in theirs)
+        ours.amounts[symptom] >= factor * other.amount_like(symptom) for other in theirs)
 
 
 def _judge_loss(symptom: Symptom, runs: Runs, releases: Sequence[str]) -> Union[Needs, Row]:
@@ -102,9 +119,11 @@ def _judge_loss(symptom: Symptom, runs: Runs, releases: Sequence[str]) -> Union[
     return Row(Kind.FAILURE, symptom)
 
 
-def _judge_symptom(symptom: Symptom, runs: Runs, releases: Sequence[str]) -> Union[Needs, Row]:
+def _judge_symptom(symptom: Symptom, runs: Runs, releases: Sequence[str],
+                   prices: Prices) -> Union[Needs, Row]:
     ours = runs[OURS]
     kind = Kind.NOT_COMPARED
+    price = None
     for release in releases:
         theirs = _comparable(symptom, ours[0], runs.get(release, ()))
         if len(runs.get(release, ())) - len(theirs) >= BROKEN_RUNS_MAX:
@@ -114,6 +133,9 @@ def _judge_symptom(symptom: Symptom, runs: Runs, releases: Sequence[str]) -> Uni
         worse = sum(_is_worse(symptom, run, theirs) for run in ours)
         if not worse:
             kind = Kind.NO_WORSE if kind is Kind.NOT_COMPARED else kind
+        elif reason := prices(symptom, release):
+            # It fails nothing, so it needs no repetition.
+            price = Row(Kind.KNOWN_PRICE, symptom, release, reason)
         elif len(ours) - worse > 1:
             kind = Kind.NOT_REPEATED
         elif len(theirs) < min(worse, REPETITIONS):
@@ -121,6 +143,10 @@ def _judge_symptom(symptom: Symptom, runs: Runs, releases: Sequence[str]) -> Uni
             return Needs(release)
         else:
             return Needs(OURS) if worse < REPETITIONS else Row(Kind.FAILURE, symptom, release)
+
+    # The price hides nothing that another release has left open.
+    if price and (kind is Kind.NO_WORSE or len(releases) == 1):
+        return price
     return Row(kind, symptom) if kind is Kind.NOT_REPEATED else _beside_peer(symptom, runs, kind)
 
 
@@ -129,6 +155,8 @@ def _beside_peer(symptom: Symptom, runs: Runs, otherwise: Kind) -> Union[Needs, 
     if not runs.get(peer):
         return Needs(peer)
     theirs = _counting(runs[peer])
+    if symptom.harm is Harm.SLOW:
+        theirs = _comparable(symptom, runs[OURS][0], theirs)
     if theirs and _is_worse(symptom, runs[OURS][0], theirs):
         return Row(Kind.PEER_IS_BETTER, symptom, peer)
     return Row(otherwise, symptom)

@@ -1,9 +1,9 @@
 """Builds the programs of earlier releases from the git history.
 
-`PYTHONPATH=tests python3 -m developer.last_release` builds the last two releases without
-optimization, for the tests of upgrades. With `--optimized`, it builds them for `./run.py compare`.
-Only the programs are kept, and each is built only once. Those without optimization serve all
-clones, from the folder `quorate` in the user's cache.
+`PYTHONPATH=tests python3 -m developer.last_release` builds the last three releases without
+optimization, for the tests of upgrades. With `--optimized`, it builds the last two for
+`./run.py compare`. Only the programs are kept, and each is built only once. Those without
+optimization serve all clones, from the folder `quorate` in the user's cache.
 """
 
 import argparse
@@ -13,7 +13,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from typing import Dict
+from typing import Dict, Sequence
 
 from .build import REPOSITORY, variables_for
 from .command_options import EXIT_FAILED, EXIT_PASSED
@@ -22,6 +22,8 @@ COMMIT = "3a6c1e92d3bf8d83a7bd646a458d82f4da284c76"
 # The latest comes first.
 RELEASES = ("90c9d7b4ea9a01829844e618f2e31392a85a0c3b", "67f7793cd292f59428ef2b104fd0e82d097dbced",
             COMMIT)
+# The releases of `./run.py compare`.
+COMPARED = RELEASES[:2]
 # tests/nodes/releases/last_release.rs looks for the program here.
 FOLDER = os.path.join(REPOSITORY, "target", "releases", COMMIT[:8])
 PROGRAM = os.path.join(FOLDER, "quorate")
@@ -91,15 +93,15 @@ def build_missing(programs: Dict[str, str], profile: str) -> int:
     return EXIT_PASSED
 
 
-def build_releases(profile: str) -> int:
-    return build_missing({commit: program_of(commit, profile) for commit in RELEASES}, profile)
+def build_releases(commits: Sequence[str], profile: str) -> int:
+    return build_missing({commit: program_of(commit, profile) for commit in commits}, profile)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--optimized", action="store_true")
     if parser.parse_args().optimized:
-        return build_releases(OPTIMIZED)
+        return build_releases(COMPARED, OPTIMIZED)
 
     cached = {commit: os.path.join(CACHE, commit) for commit in RELEASES}
     if build_missing(cached, "dev") != EXIT_PASSED:

@@ -1,6 +1,7 @@
 """Thousands of connections: workers that wait for a job, and subscribers."""
 
-from ..client import Client, encode, failed, is_temporary
+from ..client import Client, failed, is_temporary
+from ..connections import encode
 from ..outcome import Harm
 from .load import Load, chunks, value
 

@@ -4,7 +4,8 @@ import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from ..client import Client, encode, failed, is_temporary
+from ..client import Client, failed, is_temporary
+from ..connections import encode
 from ..outcome import Harm
 from .load import Load, value
 

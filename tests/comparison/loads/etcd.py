@@ -13,7 +13,8 @@ from typing import Any, Optional
 from cluster.ports import HOST
 from patroni.json_api import decode, encode
 
-from ..client import TIMEOUT_SECONDS, Aborted
+from ..client import Aborted
+from ..connections import TIMEOUT_SECONDS
 from ..outcome import Harm
 from .load import Load, chunks, small_batch, value
 
@@ -132,6 +133,8 @@ class Etcd(Load):
         cleanup.callback(connection.close)
         with self.client.timed():
             try:
+                with self.site.route.origin():
+                    connection.connect()
                 connection.request("POST", "/v3" + path, json.dumps(request).encode())
                 return cleanup.enter_context(connection.getresponse())
             except BROKEN:

@@ -3,7 +3,8 @@
 import abc
 from collections.abc import Sequence
 
-from ..client import Command, failed
+from ..client import failed
+from ..connections import Command
 from ..outcome import Harm
 from ..plan import NOMINAL_MEMORY, Way
 from .load import Load, chunks, small_batch, value

@@ -2,7 +2,8 @@
 
 from collections.abc import Sequence
 
-from ..client import Command, failed
+from ..client import failed
+from ..connections import Command
 from ..outcome import Harm
 from ..plan import NOMINAL_MEMORY, Way
 from .load import Load, chunks

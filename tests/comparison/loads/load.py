@@ -8,7 +8,8 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any, TypeVar
 
-from ..client import TIMEOUT_SECONDS, Client, Command, Site, encode
+from ..client import Client, Site
+from ..connections import TIMEOUT_SECONDS, Command, encode
 from ..outcome import Harm, Symptom
 from ..plan import LoadPlan, Plan
 

@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from ..client import Client, Command, failed, is_temporary
+from ..client import Client, failed, is_temporary
+from ..connections import Command
 from ..outcome import Harm
 from ..plan import Way
 from .load import Load, chunks, small_batch, value

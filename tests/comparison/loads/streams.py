@@ -1,6 +1,7 @@
 """A stream with groups of consumers, and one whose readers all wait for the next entry."""
 
-from ..client import Command, failed, is_temporary
+from ..client import failed, is_temporary
+from ..connections import Command
 from ..outcome import Harm
 from ..plan import Way
 from .load import Load, chunks, small_batch, value

@@ -7,12 +7,13 @@ import unittest
 from pathlib import Path
 
 from comparison import trial
-from comparison.client import Site
+from comparison.client import Site, failed
+from comparison.connections import Route, RoutedConnection, commands_of, encode
 from comparison.loads import LOADS
 from comparison.machine import Skipped
 from comparison.nodes import KILLED, Nodes, Program
-from comparison.outcome import Harm
-from comparison.plan import PARAMETERS, Disk, Event, LoadPlan, Way, draw
+from comparison.outcome import Harm, Symptom
+from comparison.plan import PARAMETERS, UPLOAD, Disk, Event, Excess, LoadPlan, Way, draw
 from comparison.verdict import OURS
 from developer import build
 
@@ -23,13 +24,15 @@ def small_plan(way, *events, **changes):
     loads = tuple(LoadPlan(name, way, 50_000, {key: min(each) for key, each in values.items()})
                   for name, values in PARAMETERS.items())
     plain = dataclasses.replace(draw(0, 0), nodes=1, at_follower=False, policy="noeviction",
-                                maxmemory=0, disk=Disk.LARGE, events=events, loads=loads)
+                                maxmemory=0, disk=Disk.LARGE, events=events, loads=loads,
+                                distance_ms=0, excess=None)
     return dataclasses.replace(plain, **changes)
 
 
 def harms(outcome):
     """Without those that a busy machine can cause."""
-    return [each for each in outcome.amounts if each.harm not in (Harm.STALLED, Harm.UNAVAILABLE)]
+    possible = (Harm.STALLED, Harm.UNAVAILABLE, Harm.SLOW)
+    return [each for each in outcome.amounts if each.harm not in possible]
 
 
 class Loads(unittest.TestCase):
@@ -62,6 +65,22 @@ class Loads(unittest.TestCase):
         losing = {each.load for each in site.recorder.outcome.amounts if each.harm is Harm.LOST}
         self.assertEqual(losing, set(PARAMETERS) - {"workers", "subscribers"})
 
+    def test_each_excess_is_refused(self):
+        with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as cleanup:
+            nodes = Nodes(PROGRAM, small_plan(Way.PIPELINE), Path(folder), cleanup)
+            nodes.start()
+            connection = cleanup.enter_context(RoutedConnection(nodes.all[0].port, Route()))
+            for commands in map(commands_of, Excess):
+                connection.send_raw(b"".join(map(encode, commands)))
+                *others, last = [failed(connection.receive()) for _ in commands]
+                self.assertEqual((any(others), last), (False, True), commands[-1][0])
+
+    def test_an_excess_on_a_shared_connection_harms_no_load(self):
+        for way, excess in zip(Way, Excess):
+            with self.subTest(excess):
+                outcome = trial.run(PROGRAM, small_plan(way, Event.NOTHING, excess=excess))
+                self.assertEqual(harms(outcome), [])
+
 
 class Conditions(unittest.TestCase):
     def run_plan(self, plan):
@@ -76,6 +95,21 @@ class Conditions(unittest.TestCase):
         outcome = self.run_plan(plan)
         self.assertEqual(outcome.broken_guarantees, [])
         self.assertTrue(0 < outcome.memory_capacity < plan.memory)
+
+    def test_all_loads_work_at_a_distance(self):
+        outcome = self.run_plan(small_plan(Way.PIPELINE, Event.NOTHING, distance_ms=40))
+        self.assertEqual(harms(outcome), [])
+        for load in ("queue", "etcd"):
+            wait = outcome.amounts[Symptom(Harm.STALLED, load, Event.NOTHING.value)]
+            self.assertGreaterEqual(wait, 0.04)
+
+    def test_a_distance_shows_the_receive_window_of_a_small_node(self):
+        transfers = LoadPlan("transfers", Way.PIPELINE, 0, {"size": 100_000, "idle": 0})
+        outcome = self.run_plan(small_plan(Way.PIPELINE, Event.NOTHING, distance_ms=40,
+                                           memory=128 << 20, loads=(transfers,)))
+        self.assertEqual(harms(outcome), [])
+        # 4 MB need 15 round trips with a window of 256 KiB. No machine is faster than that.
+        self.assertGreater(outcome.amounts[Symptom(Harm.SLOW, "transfers", UPLOAD)], 15 * 0.04)
 
     def test_a_kill_by_the_kernel_is_recognized(self):
         with self.assertRaisesRegex(trial.StartFailed, KILLED):

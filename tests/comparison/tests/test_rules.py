@@ -11,7 +11,7 @@ from comparison.client import Site
 from comparison.loads import LOADS
 from comparison.nodes import Program
 from comparison.observer import Observer
-from comparison.plan import Disk, Event, draw
+from comparison.plan import PARAMETERS, Disk, Event, Excess, draw, draw_parts
 from comparison.verdict import OURS
 
 
@@ -20,8 +20,18 @@ class Rules(unittest.TestCase):
         seen = set()
         for plan in map(draw, range(400)):
             names = [load.name for load in plan.loads]
-            seen.update(itertools.product(names, [*names, *plan.events, plan.disk, plan.nodes]))
-        self.assertEqual(seen, set(itertools.product(LOADS, [*LOADS, *Event, *Disk, 1, 3, 5])))
+            drawn = [*plan.events, plan.disk, plan.nodes, plan.distance_ms, plan.excess]
+            seen.update(itertools.product(names, [*names, *drawn]))
+        conditions = [*Event, *Disk, 1, 3, 5, 0, 2, 40, None, *Excess]
+        self.assertEqual(seen, set(itertools.product(PARAMETERS, [*PARAMETERS, *conditions])))
+
+    def test_transfers_are_timed_at_each_distance_in_small_and_large_nodes(self):
+        parts = [draw_parts(seed) for seed in range(200)]
+        self.assertEqual({load.name for plans in parts for plan in plans for load in plan.loads},
+                         set(LOADS))
+        seen = {(plan.distance_ms, plan.memory) for plans in parts for plan in plans[1:]}
+        sizes = (64 << 20, 256 << 20, 512 << 20, 1 << 30, None)
+        self.assertEqual(seen, set(itertools.product((2, 40), sizes)))
 
     def test_the_memory_of_a_seed_can_be_replaced(self):
         small, large = draw(7, 64), draw(7, 1024)

@@ -1,25 +1,29 @@
 """The verdict, with scripted outcomes in place of runs."""
 
+import dataclasses
+import functools
 import unittest
 
 from comparison.compare_command import FAILED, NOT_COMPARED, PASSED, result_of
 from comparison.outcome import Harm, Outcome, Symptom
-from comparison.plan import Event
+from comparison.plan import DOWNLOAD, UPLOAD, Event, draw
+from comparison.prices import LIMITED_BUFFERS, WITHOUT_LIMITED_BUFFERS, price_of
 from comparison.verdict import ETCD, OURS, VALKEY, Kind, Needs, Row, judge
 
 REFUSED = Symptom(Harm.REFUSED, "queue", "push", "OOM")
 LOST = Symptom(Harm.LOST, "queue", "jobs")
 DIED = Symptom(Harm.DIED, "node", "process")
 STALL = Symptom(Harm.STALLED, "queue", "fill")
+SLOW = Symptom(Harm.SLOW, "transfers", UPLOAD)
 GOOD, REFUSES = {}, {REFUSED: 5}
 
 
-def play(ours, old=(GOOD,), last=(GOOD,), peer=(GOOD,)):
+def play(ours, old=(GOOD,), last=(GOOD,), peer=(GOOD,), prices=lambda *_: ""):
     """Returns the rows and the order of the runs. The last outcome of a program repeats."""
     scripts = {OURS: ours, "old": old, "last": last, VALKEY: peer, ETCD: peer}
     runs, order = {}, []
     while len(order) < 20:
-        verdict = judge(runs, ["old", "last"])
+        verdict = judge(runs, ["old", "last"], prices)
         if not isinstance(verdict, Needs):
             return verdict, order
         order.append(verdict.program)
@@ -37,7 +41,7 @@ class Verdict(unittest.TestCase):
         self.assertEqual(play([{STALL: 1.9}]), ([], [OURS]))
 
     def test_each_harm_fails_when_it_repeats(self):
-        for harm in set(Harm) - {Harm.LOST}:
+        for harm in set(Harm) - {Harm.LOST, Harm.SLOW}:
             symptom = Symptom(harm, "queue", "push")
             self.assertEqual(play([{symptom: 3}]), (
                 [Row(Kind.FAILURE, symptom, "old")], [OURS, "old"] * 3))
@@ -57,6 +61,15 @@ class Verdict(unittest.TestCase):
         others = [[{STALL: 3}]] * 3
         self.assertEqual(kinds([{STALL: 29}], *others), [Kind.NO_WORSE])
         self.assertEqual(kinds([{STALL: 30}], *others), [Kind.FAILURE])
+
+    def test_a_transfer_must_take_three_times_as_long(self):
+        self.assertEqual(play([{SLOW: 0.3}]), ([], [OURS]))
+        others = [[{SLOW: 0.5}]] * 3
+        self.assertEqual(kinds([{SLOW: 1.4}], *others), [Kind.NO_WORSE])
+        self.assertEqual(kinds([{SLOW: 1.5}], *others), [Kind.FAILURE])
+
+    def test_a_refused_transfer_is_not_a_fast_one(self):
+        self.assertEqual(kinds([{SLOW: 4}], *[[REFUSES]] * 3), [Kind.NOT_COMPARED])
 
     def test_evictions_are_only_compared_with_runs_that_refuse_no_more(self):
         evicts = {Symptom(Harm.EVICTED, "cache", "keys"): 700}
@@ -95,3 +108,27 @@ class Verdict(unittest.TestCase):
         self.assertEqual([result_of(rows[first:], is_strict=False) for first in range(3)],
                          [FAILED, NOT_COMPARED, PASSED])
         self.assertEqual(result_of(rows[1:], is_strict=True), FAILED)
+
+
+class KnownPrice(unittest.TestCase):
+    def price(self, symptom=SLOW, release=WITHOUT_LIMITED_BUFFERS, mebibytes=512, distance_ms=40):
+        plan = dataclasses.replace(draw(0, mebibytes), distance_ms=distance_ms)
+        return price_of(plan, symptom, release)
+
+    def test_only_uploads_from_afar_to_small_nodes_have_it(self):
+        waits = STALL._replace(load="uploads")
+        self.assertEqual((self.price(), self.price(waits)), (LIMITED_BUFFERS, LIMITED_BUFFERS))
+        for other in ({"mebibytes": 513}, {"mebibytes": 0}, {"release": "90c9d7b4"},
+                      {"symptom": SLOW._replace(action=DOWNLOAD)}, {"symptom": STALL},
+                      {"symptom": REFUSED._replace(load="uploads")},
+                      {"symptom": waits, "distance_ms": 0}):
+            self.assertEqual(self.price(**other), "", other)
+
+    def test_it_excuses_nothing_beside_another_release(self):
+        beside = functools.partial(play, [{SLOW: 4}], [{SLOW: 0.1}], peer=[{SLOW: 4}],
+                                   prices=lambda _, release: "why" if release == "old" else "")
+        rows, order = beside([{SLOW: 4}])
+        self.assertEqual(rows, [Row(Kind.KNOWN_PRICE, SLOW, "old", "why")])
+        self.assertEqual((order, result_of(rows, is_strict=True)), ([OURS, "old", "last"], PASSED))
+        self.assertEqual(beside([{SLOW: 1}])[0], [Row(Kind.FAILURE, SLOW, "last")])
+        self.assertEqual(beside([{DIED: 1}])[0], [Row(Kind.NOT_COMPARED, SLOW)])

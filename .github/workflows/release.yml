@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
       - name: Check that the tag has the version in Cargo.toml
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - uses: azure/setup-helm@v4
+      - uses: azure/setup-helm@v5
       - name: Install the tools
         run: |
           rustup component add llvm-tools
@@ -39,7 +39,7 @@ jobs:
       - run: packaging/release.sh
         env:
           STORAGE_DRIVER: vfs
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: quorate-${{ github.ref_name }}
           path: target/dist

@@ -9,14 +9,14 @@ runs:
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update
         apt-get install --yes --no-install-recommends python3-venv
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
     - uses: actions/setup-node@v5
       with:
         node-version: 20
     # Each job has its own cache of compiled dependencies and earlier releases.
-    - uses: actions/cache@v4
+    - uses: actions/cache@v5
       with:
         key: ${{ github.job }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'tests/developer/last_release.py', '.github/workflows/tests.yml') }}
         path: |

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use log::info;
+use log::{info, warn};
 use mio::{Poll, Waker};
 use quorate_base::limits::{
     ENTRY_READ_BYTES, LOG_REQUESTS_MAX, MAILBOX_BATCHES_MAX, REPLICAS_MAX, SNAPSHOT_CHUNK_BYTES,
@@ -321,6 +321,13 @@ fn limit_clients(
 ) -> (usize, usize) {
     let has_etcd = !listeners.etcd.is_empty();
     let possible = make_room_for_clients(wanted, peers.addresses.len(), io_threads, listeners);
+    if possible < wanted {
+        warn!(
+            "the limit for open files allows only {possible} clients, but clients-max is {wanted}; raise \
+             'ulimit -Hn', or LimitNOFILE with systemd"
+        );
+    }
+
     log_addresses(listeners, possible.min(wanted));
     (possible.min(wanted), possible * (1 + usize::from(has_etcd)))
 }

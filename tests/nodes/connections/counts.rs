@@ -81,6 +81,9 @@ fn clients_beyond_the_maximum_get_an_error_and_peers_can_connect() {
     let follower = nodes.followers()[0];
     let allowed: usize = nodes.info(leader, "maxclients").parse().expect("a number");
     assert!((10..100).contains(&allowed), "{allowed}");
+    assert!(
+        nodes.log(leader).contains(&format!("WARN the limit for open files allows only {allowed} clients"))
+    );
     let mut taken = connect_until_rejected(&nodes, leader);
     assert!(taken.len() <= allowed && taken.len() + 5 > allowed, "{} of {allowed}", taken.len());
     for _ in 0..100 {

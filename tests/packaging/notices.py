@@ -1,10 +1,13 @@
 """Collects the licence files of the crates in the program, also those of code that they bundle.
 
+Rust's standard library and glibc follow, which are no crates.
 `PYTHONPATH=tests python3 -m packaging.notices` prints them. cargo-bundle-licenses looks only at
 the top of each crate, and so would miss the notice of the allocator.
 """
 
+import html
 import json
+import platform
 import re
 import subprocess
 import sys
@@ -18,6 +21,22 @@ LICENCE_PATH = re.compile(r"(^|/)(licen[cs]e|copying|copyright|notice)", re.IGNO
 # These crates have no such file, and come from the same repository as another one.
 COVERED_BY = {"mimalloc": "libmimalloc-sys"}
 
+RUST = """\
+The Rust standard library of {compiler}: MIT OR Apache-2.0
+
+Copyright The Rust Project Developers. Its source is at https://github.com/rust-lang/rust.
+"""
+GLIBC = """\
+The GNU C Library {version}: LGPL-2.1-or-later
+
+Copyright Free Software Foundation, Inc., and others. The static program for Linux contains this
+library; the other programs do not. Its source is at https://sourceware.org/glibc/. To link quorate
+with another version of it, run packaging/build.sh in the source of quorate.
+"""
+# Where Debian, and Fedora and its relatives, keep the notices of glibc.
+GLIBC_FILES = ["/usr/share/doc/libc6/copyright", "/usr/share/common-licenses/LGPL-2.1",
+               "/usr/share/licenses/glibc/LICENSES", "/usr/share/licenses/glibc/COPYING.LIB"]
+
 
 def _cargo(*words: str) -> str:
     return subprocess.check_output(["cargo", *words, "--locked"], cwd=build.REPOSITORY,
@@ -30,6 +49,42 @@ def _texts(folder: Path) -> list[str]:
     if not paths:
         raise ValueError(f"{folder} has no licence file")
     return [path.read_text("utf-8") for path in paths]
+
+
+def _rustc(*words: str) -> str:
+    return subprocess.check_output(["rustc", *words], cwd=build.REPOSITORY,
+                                   encoding="utf-8").strip()
+
+
+def _as_text(page: str) -> str:
+    """Rust's page of notices without its markup, and without repetitions of a licence text."""
+    seen: set[str] = set()
+
+    def once(block: "re.Match[str]") -> str:
+        words = " ".join(block[1].split())
+        text = "(This text stands above.)" if words in seen else block[1]
+        seen.add(words)
+        return text
+
+    page = re.sub(r"<pre>(.*?)</pre>", once, page, flags=re.DOTALL)
+    return re.sub(r"\n\s*\n", "\n\n", html.unescape(re.sub(r"<[^>]*>", "", page))).strip() + "\n"
+
+
+def _section(summary: str, texts: list[str]) -> str:
+    """Not every toolchain has the files. That must not prevent a package for one's own use."""
+    if not texts:
+        print("warning: this machine lacks the licence files of:", summary.splitlines()[0],
+              file=sys.stderr)
+    return "\n".join(["=" * 79, summary, *texts])
+
+
+def _toolchain() -> list[str]:
+    """The sections for the libraries that the compiler and the linker add."""
+    page = Path(_rustc("--print=sysroot"), "share/doc/rust/COPYRIGHT-library.html")
+    rust = [_as_text(page.read_text("utf-8"))] if page.exists() else []
+    glibc = [path.read_text("utf-8") for path in map(Path, GLIBC_FILES) if path.exists()]
+    return [_section(RUST.format(compiler=_rustc("--version")), rust),
+            _section(GLIBC.format(version=platform.libc_ver()[1]), glibc)]
 
 
 def collect() -> bytes:
@@ -50,7 +105,7 @@ def collect() -> bytes:
             users.setdefault(text, []).append("{name} {version}: {license}".format(**crate))
 
     sections = ("\n".join(["=" * 79, *names, "", text]) for text, names in users.items())
-    return "\n".join(["Quorate contains these libraries.\n", *sections]).encode()
+    return "\n".join(["Quorate contains these libraries.\n", *sections, *_toolchain()]).encode()
 
 
 if __name__ == "__main__":

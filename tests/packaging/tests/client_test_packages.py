@@ -25,6 +25,8 @@ class Packages(unittest.TestCase):
         text = file.read_text("utf-8")
         self.assertIn("\nbincode 2.0.1: MIT\n", text)
         self.assertIn("Microsoft Corporation", text, "the C code of the allocator")
+        self.assertIn("Copyright notices for The Rust Standard Library", text)
+        self.assertIn("GNU LESSER GENERAL PUBLIC LICENSE", text, "glibc")
         self.assertNotIn("proptest", text)
 
     def test_the_example_passes_with_the_wheel(self):

@@ -19,6 +19,15 @@ groups:
           summary: "{{ $labels.job }} has no leader, so it serves no commands."
           action: "Check which nodes are down, and whether the others can reach each other."
 
+      # Kubernetes removes the target of a deleted pod, so nothing is left for the two alerts above.
+      - alert: QuorateNodesGone
+        expr: max by (job) (max_over_time(up{job=~"quorate.*"}[1d])) unless on (job) up{job=~"quorate.*"}
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus no longer finds any node of {{ $labels.job }}."
+          action: "Check that its pods exist. If you have removed it on purpose, silence this alert for a day."
+
       - alert: QuorateNextFailureStopsCluster
         expr: >
           max by (job) (quorate_tolerated_failures and quorate_is_leader == 1) == 0

@@ -40,6 +40,7 @@ tests:
     alert_rule_test:
       - { eval_time: 1h, alertname: QuorateNodeDown }
       - { eval_time: 1h, alertname: QuorateNoLeader }
+      - { eval_time: 1h, alertname: QuorateNodesGone }
       - { eval_time: 1h, alertname: QuorateNextFailureStopsCluster }
       - { eval_time: 1h, alertname: QuorateMemberMissing }
       - { eval_time: 1h, alertname: QuorateForeignNode }
@@ -100,6 +101,22 @@ tests:
             exp_annotations:
               summary: "quorate has no leader, so it serves no commands."
               action: "Check which nodes are down, and whether the others can reach each other."
+
+  - name: QuorateNodesGone if all pods of one job vanish, but not if they are replaced
+    interval: 15s
+    input_series:
+      - { series: 'up{job="quorate/a", instance="a"}', values: "1x20 stale" }
+      - { series: 'up{job="quorate/b", instance="b"}', values: "1x20 stale" }
+      - { series: 'up{job="quorate/b", instance="c"}', values: "_x24 1x300" }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: QuorateNodesGone }
+      - eval_time: 1h
+        alertname: QuorateNodesGone
+        exp_alerts:
+          - exp_labels: { job: quorate/a, severity: critical }
+            exp_annotations:
+              summary: "Prometheus no longer finds any node of quorate/a."
+              action: "Check that its pods exist. If you have removed it on purpose, silence this alert for a day."
 
   - name: QuorateNextFailureStopsCluster
     interval: 15s

@@ -12,8 +12,10 @@ PYTHONPATH=tests python3 -B -m packaging.language_packages "$out" --x86_64 targe
 
 # No Containerfile runs a command, so this needs no emulator.
 save_image() { # NAME ARCHITECTURE CONTEXT
-    podman build --platform "linux/$2" --tag "$1:$version" "$3"
-    podman save --output "$out/$1-image-$version-$2.tar" "$1:$version"
+    # Kubernetes and Docker expand a short name to this one. Podman would put "localhost/" before it.
+    tag=docker.io/library/$1:$version
+    podman build --platform "linux/$2" --tag "$tag" "$3"
+    podman save --output "$out/$1-image-$version-$2.tar" "$tag"
 }
 
 collect() { # ARCHITECTURE FOLDER

@@ -67,7 +67,8 @@ class Podman:
 
     def __enter__(self) -> "Podman":
         self._network.__enter__()
-        self.run("podman", "build", "--tag", "quorate", os.path.join(PACKAGES, "image"))
+        self.run("podman", "build", "--tag", "docker.io/library/quorate",
+                 os.path.join(PACKAGES, "image"))
         return self
 
     def __exit__(self, *words: Any) -> None:

@@ -1,4 +1,5 @@
-# An example for Prometheus: three nodes that run with --http.
+# An example for Prometheus: three nodes that run with --http, without TLS.
+# 'quorate setup' writes this file for its own clusters.
 global:
   scrape_interval: 15s
 

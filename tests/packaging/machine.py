@@ -6,6 +6,7 @@ outside.
 """
 
 import os
+import signal
 import subprocess
 import time
 from typing import Any, Callable, List, Optional
@@ -38,7 +39,8 @@ def run(*words: str, **options: Any) -> str:
     return text
 
 
-def wait_for(action: Callable[[], str], timeout: float = COMMAND_TIMEOUT) -> str:
+def wait_for(action: Callable[[], str], timeout: float = COMMAND_TIMEOUT,
+             pause: float = PAUSE) -> str:
     """Repeats a command until it succeeds."""
     deadline = time.monotonic() + timeout
     while True:
@@ -47,7 +49,7 @@ def wait_for(action: Callable[[], str], timeout: float = COMMAND_TIMEOUT) -> str
         except Mismatch:
             if time.monotonic() > deadline:
                 raise
-        time.sleep(PAUSE)
+        time.sleep(pause)
 
 
 def base_system() -> str:
@@ -66,6 +68,16 @@ def base_system() -> str:
         with open(mark, "w", encoding="utf-8"):
             pass
     return BASE
+
+
+def download(*packages: str) -> None:
+    """Puts packages into the cache of apt, so that machines can install them without a network."""
+    base = base_system()
+    with open(os.path.join(base, "etc/apt/apt.conf.d/90tests"), "w", encoding="utf-8") as file:
+        file.write('APT::Get::Assume-Yes "true";\nAPT::Install-Recommends "false";\n')
+    for words in (["update"], ["install", "--download-only", *packages]):
+        subprocess.run(["chroot", base, "apt-get", "-qq", *words], stdout=subprocess.DEVNULL,
+                       check=True)
 
 
 class Network:
@@ -111,10 +123,10 @@ class Machine:
         self.name, self.address = name, address
         self._folder = os.path.join(folder, name)
         self.root = os.path.join(self._folder, "root")
-        self._namespace = network.connect(name, address)
+        self.namespace = network.connect(name, address)
         self._process: Optional[subprocess.Popen] = None
         roots = control_groups.for_systemd()
-        self._groups = [os.path.join(root, os.path.basename(self._namespace)) for root in roots]
+        self._groups = [os.path.join(root, os.path.basename(self.namespace)) for root in roots]
 
     def __enter__(self) -> "Machine":
         upper, work = [os.path.join(self._folder, name) for name in ("upper", "work")]
@@ -147,7 +159,7 @@ class Machine:
             os.makedirs(group, exist_ok=True)
         enter = "".join("echo $$ > %s/cgroup.procs; " % group for group in self._groups)
         options = ["--register=no", "--keep-unit", "--boot", "--machine=" + self.name,
-                   "--network-namespace-path=/run/netns/" + self._namespace,
+                   "--network-namespace-path=/run/netns/" + self.namespace,
                    "--directory=" + self.root]
         with open(os.path.join(self._folder, "console"), "ab") as console:
             self._process = subprocess.Popen(
@@ -160,6 +172,16 @@ class Machine:
         status = self._process.wait(BOOT_TIMEOUT)
         if status != REBOOT:
             raise Mismatch("%s stopped with status %d instead of a reboot" % (self.name, status))
+        self._boot()
+
+    def power_off(self) -> None:
+        """The network goes first, because a dead machine closes no connections."""
+        run("ip", "-n", self.namespace, "link", "set", "host0", "down")
+        os.kill(int(run("pgrep", "--parent", str(self._process.pid))), signal.SIGKILL)
+        self._process.wait(BOOT_TIMEOUT)
+
+    def power_on(self) -> None:
+        run("ip", "-n", self.namespace, "link", "set", "host0", "up")
         self._boot()
 
     def run(self, script: str) -> str:

@@ -10,14 +10,15 @@ from clients.install import NotAvailable, system_package
 from clients.results import Results
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, BuildFailed, Parser, UsageError
 
-from . import (build_command, debian, fixtures, image, program, redis_image, redis_swaps,
-               secured_hosts)
+from . import (build_command, debian, fixtures, image, production, program, redis_image,
+               redis_swaps, secured_hosts)
 
 DESCRIPTION = """\
 Builds all packages and checks them: the static program, the Debian package on three bare systems
-that boot in containers, the container image with three nodes, the image that replaces Redis in ten
-services, the Kubernetes manifests, and the packages for pip and npm. Needs root. Missing tools are
-installed with apt-get, pip, npm and micromamba.
+that boot in containers, the guides from the installation to an upgrade on six of them, the
+container image with three nodes, the image that replaces Redis in ten services, the Kubernetes
+manifests, and the packages for pip and npm. Needs root. Missing tools are installed with apt-get,
+pip, npm and micromamba.
 """
 CHECKS: Dict[str, Callable[[str], None]] = {
     "program": program.check_archive,
@@ -27,6 +28,7 @@ CHECKS: Dict[str, Callable[[str], None]] = {
     "unit": lambda folder: debian.check_unit(),
     "debian": debian.check_three_machines,
     "secured-hosts": secured_hosts.check_secured_hosts,
+    "production": production.check_production,
     "image": image.check_image,
     "redis-image": redis_image.check_services,
     "redis-swaps": redis_swaps.check_swaps,

@@ -59,7 +59,8 @@ impl Directory {
 
     /// Replaces a file in one step, so that an interruption leaves no part of it.
     pub(super) fn write(&self, name: &str, bytes: &[u8], mode: u32) -> Result<(), Failure> {
-        let (path, unfinished) = (self.0.join(name), self.0.join(format!(".{name}.new")));
+        let path = self.0.join(name);
+        let unfinished = path.with_file_name(format!(".{}.new", name.rsplit('/').next().unwrap_or(name)));
         let write = || {
             let mut file =
                 File::options().write(true).create(true).truncate(true).mode(mode).open(&unfinished)?;

@@ -17,6 +17,8 @@ accepts() {
 [ "$(id -u)" = 0 ] || fail "this needs root: use sudo"
 getent group quorate > /dev/null && [ -f $settings ] || fail "install the package quorate first"
 id=$(setting id quorate.toml)
+# The machine of a learner gets neither the password nor the certificate of the user 'default'.
+is_learner() { [ ! -e password ] && grep -q '^join *= *true' quorate.toml; }
 old_id=$(setting id $settings | sed 's/[^0-9].*//')
 if [ -e $etc/secret ] || [ -e /var/lib/quorate/identity ]; then
     if ! { accepts secret $etc/secret && accepts $etc/secret secret; }; then
@@ -44,19 +46,24 @@ if [ -z "$old_id" ]; then
 else
     awk -v line="peers = $(setting peers quorate.toml)" '/^peers *=/ { $0 = line } 1' $settings > $settings.new
 fi
-quorate serve --config $settings.new --check-config --peer-secret-file secret --password-file password \
+is_learner && set -- || set -- --password-file password
+quorate serve --config $settings.new --check-config --peer-secret-file secret "$@" \
     --tls-ca ca.crt --tls-cert node.crt --tls-key node.key > /dev/null || fail "nothing was changed"
 
 # A running node loads new certificates by itself.
 action=start
 cmp -s secret $etc/secret || action=restart
-install --mode 644 ca.crt node.crt admin.crt client.toml $etc
-install --mode 640 --group quorate secret node.key admin.key $etc
-# A password that was set by hand remains.
-if [ ! -e $etc/password ] || grep -qxF "$(sha256sum < $etc/password | cut -c -64)" old-passwords; then
-    install --mode 640 --group quorate password $etc
-elif ! cmp -s password $etc/password; then
-    echo "install: $etc/password is not from these files, and remains" >&2
+install --mode 644 ca.crt node.crt client.toml $etc
+install --mode 640 --group quorate secret node.key $etc
+if ! is_learner; then
+    install --mode 644 admin.crt $etc
+    install --mode 640 --group quorate admin.key $etc
+    # A password that was set by hand remains.
+    if [ ! -e $etc/password ] || grep -qxF "$(sha256sum < $etc/password | cut -c -64)" old-passwords; then
+        install --mode 640 --group quorate password $etc
+    elif ! cmp -s password $etc/password; then
+        echo "install: $etc/password is not from these files, and remains" >&2
+    fi
 fi
 if ! cmp -s $settings.new $settings; then
     install --mode 644 $settings.new $settings
@@ -65,4 +72,8 @@ fi
 systemctl --quiet enable quorate
 # A new node waits for the others.
 systemctl --no-block $action quorate
-echo "installed node $id; see 'sudo quorate status', and its log with 'journalctl -u quorate'"
+if is_learner; then
+    echo "installed learner $id; it serves after 'quorate member add'. See its log with 'journalctl -u quorate'"
+else
+    echo "installed node $id; see 'sudo quorate status', and its log with 'journalctl -u quorate'"
+fi

@@ -1,22 +1,30 @@
-//! `quorate setup`: writes the secret, certificates and settings for the hosts of a cluster.
+//! `quorate setup`: writes the secret, certificates and settings for the hosts of a cluster, and the files
+//! for its proxy, monitoring and backup.
 //!
 //! A later run with the same directory keeps the authority and the hosts' ids.
 
 mod directory;
+mod editable;
+mod issuer;
+mod nightly_backup;
 mod plan;
 mod secrets;
+mod services;
 mod settings;
+mod summary;
 
 use std::process::ExitCode;
 
 use clap::{ArgAction, ArgMatches, Command};
 use directory::{Directory, PRIVATE, PUBLIC, SCRIPT};
-use plan::{PORT_MAX, Plan, parse_host};
+use editable::{EditableFiles, Outcomes};
+use issuer::Issuer;
+use plan::{Change, PORT_MAX, Plan, parse_host};
 use quorate_base::text;
 use quorate_console::arguments::{self, number, operand, option, required, switch, value, values};
-use quorate_console::{Failure, check_is_local, path, shell_path, show};
-use quorate_net::TlsFiles;
+use quorate_console::{Failure, check_is_local, path, show};
 use quorate_store::DEFAULT_USER;
+use summary::Run;
 
 use crate::authority::Authority;
 
@@ -24,10 +32,14 @@ const DESCRIPTION: &str = "\
 Examples:
   quorate setup cluster 10.0.0.1 10.0.0.2 10.0.0.3    the files for three hosts
   quorate setup cluster 10.0.0.4                      add a host
+  quorate setup cluster --learner 10.0.0.22           a learner for the machine of an application
   quorate setup cluster --client reporting            a certificate for the user 'reporting'
 
 Copy the directory of each node to its host, and run the script 'install' in it as root. The nodes use TLS, \
-a secret and a password, and create the cluster when all of them run. See docs/installation.md.";
+a secret and a password, and create the cluster when all of them run. See docs/run/install.md.
+
+DIR also gets haproxy.cfg, prometheus.yml with alerts.yml, and a timer in nightly-backup. Later runs keep \
+them up to date. If you have edited one, its new version goes to FILE.new.";
 
 const NOTES: &str = "\
 This command only writes files into DIR. Keep DIR private: its key ca.key can give anyone access.
@@ -37,20 +49,15 @@ Exit codes: 0 success, 64 invalid arguments, 74 input/output error";
 /// The file with the [`Plan`].
 const PLAN: &str = "hosts.toml";
 
-/// How long the certificates of nodes and clients are valid.
-const CERTIFICATE_YEARS: u32 = 5;
-
 /// The longest common name in a certificate (RFC 5280).
 const NAME_BYTES_MAX: usize = 64;
 
-/// The files of which each host gets a copy.
-const SHARED: [(&str, u32); 5] = [
-    ("ca.crt", PUBLIC),
-    ("secret", PRIVATE),
-    ("password", PRIVATE),
-    ("admin.crt", PUBLIC),
-    ("admin.key", PRIVATE),
-];
+/// The files that grant all permissions. The host of each voter gets a copy, and that of a learner none.
+const DEFAULT_USER_FILES: [(&str, u32); 3] =
+    [("password", PRIVATE), ("admin.crt", PUBLIC), ("admin.key", PRIVATE)];
+
+/// The script that installs a voter or a learner.
+const INSTALL: &str = include_str!("install.sh");
 
 /// The command line.
 pub fn command() -> Command {
@@ -65,6 +72,9 @@ pub fn command() -> Command {
             operand("hosts", "HOST", "IP address or name at which nodes and clients reach a host")
                 .value_parser(hosts)
                 .action(ArgAction::Append),
+            option("learner", "HOST", "add a node without a vote, for an application on that host")
+                .value_parser(hosts)
+                .action(ArgAction::Append),
             option("remove", "HOST", "remove this host from the settings of the others")
                 .value_parser(hosts)
                 .action(ArgAction::Append),
@@ -77,7 +87,7 @@ pub fn command() -> Command {
             switch("new-password", "write another password, and print the commands that set it"),
             switch("new-secret", "take the next of three steps to another secret of the nodes"),
             option("client", "USER", client).value_parser(parse_user).action(ArgAction::Append),
-            switch("renew", "replace the certificates of the nodes, of the tools, and of each --client"),
+            switch("renew", "replace the certificates of nodes, tools and backup, and of each --client"),
             number("port", 1..=PORT_MAX, port),
             switch("etcd", "also listen for clients of the etcd API, at port 2379"),
         ])
@@ -115,14 +125,16 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         return Err(usage(format!("{name} is an address; the first argument is a directory for the files")));
     }
     let plan = changed_plan(old.as_ref(), matches).map_err(usage)?;
+
     let top = Directory::create(top.0)?;
     if old.is_none() {
         top.write_identity("ca", &Authority::new()?.1)?;
         secrets::create(&top)?;
     }
-    let issuer = Issuer { authority: read_authority(&top)?, renews: matches.get_flag("renew") };
+    let issuer = Issuer::read(&top, matches.get_flag("renew"))?;
     // Nothing is changed if one of these is lost: the hosts could not use a new one.
     top.read("secret").and(top.read("password"))?;
+
     let mut notes = Vec::new();
     if matches.get_flag("new-secret") {
         notes.push(secrets::advance_secret(&top)?);
@@ -130,28 +142,25 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     if matches.get_flag("new-password") {
         notes.push(secrets::replace_password(&top)?);
     }
-    // This precedes the plan, so that a run after an interruption issues these certificates, too.
-    for (id, _) in plan.nodes() {
-        if old.as_ref().is_some_and(|old| old.certified_hosts(id) != plan.certified_hosts(id)) {
-            top.remove(&format!("node{id}/node.crt"))?;
-        }
-    }
-    top.write(PLAN, plan.to_toml().as_bytes(), PUBLIC)?;
-    issuer.provide(&top, "admin", DEFAULT_USER, &[])?;
-    top.write("client.toml", settings::for_tools(&plan, None).as_bytes(), PUBLIC)?;
-    for (id, host) in plan.nodes() {
-        write_node(&top, &issuer, &plan, id, host)?;
-    }
-    for id in plan.removed_ids() {
-        // The settings of a removed node must not be installed again.
-        Directory(top.0.join(format!("node{id}"))).remove("install")?;
-    }
+
+    write_plan(&top, old.as_ref(), &plan)?;
+    write_nodes(&top, &issuer, &plan)?;
     let clients = values::<String>(matches, "client");
     for user in &clients {
         issuer.provide(&Directory::create(top.0.join("clients"))?, user, user, &[])?;
     }
-    let summary = summary(&top, old.as_ref(), &plan, &clients, issuer.renews || !notes.is_empty());
-    show(&notes.iter().fold(summary, |text, note| format!("{text}\n{note}\n")))
+    let outcomes = write_editable_files(&top, &issuer, &plan)?;
+
+    let run = Run {
+        directory: &top.0,
+        old: old.as_ref(),
+        plan: &plan,
+        clients: &clients,
+        has_new_certificates: matches.get_flag("renew"),
+        secret_notes: &notes,
+        outcomes: &outcomes,
+    };
+    show(&run.summary())
 }
 
 /// The plan of an earlier run; `None` for a new cluster.
@@ -188,100 +197,74 @@ fn changed_plan(old: Option<&Plan>, matches: &ArgMatches) -> Result<Plan, String
         plan.move_host(&from, &to)?;
     }
     plan.aliases.extend(hosts("alias"));
-    plan.change(&hosts("hosts"), &hosts("remove"))?;
+    plan.change(&Change { hosts: hosts("hosts"), learners: hosts("learner"), removed: hosts("remove") })?;
     Ok(plan)
 }
 
-fn read_authority(top: &Directory) -> Result<Authority, Failure> {
-    let files =
-        TlsFiles { certificate: top.0.join("ca.crt"), key: top.0.join("ca.key"), ..TlsFiles::default() };
-    let (name, key) = files.name_and_key().map_err(Failure::io)?;
-    name.and_then(|name| Authority::of(&name, &key)).ok_or_else(|| {
-        usage(format!(
-            "ca.crt and ca.key in {} are not those that this command has created; for another authority, see \
-             docs/security.md",
-            top.0.display()
-        ))
-    })
-}
-
-/// Writes the certificates that are missing.
-struct Issuer {
-    authority: Authority,
-    /// Whether existing certificates are replaced.
-    renews: bool,
-}
-
-impl Issuer {
-    fn provide(&self, directory: &Directory, file: &str, name: &str, hosts: &[&str]) -> Result<(), Failure> {
-        if directory.has_identity(file) && !self.renews {
-            return Ok(());
+/// Stores the plan, and removes the certificates and scripts that it makes obsolete.
+fn write_plan(top: &Directory, old: Option<&Plan>, plan: &Plan) -> Result<(), Failure> {
+    // This precedes the plan, so that a run after an interruption issues these certificates, too.
+    for (id, _) in plan.members() {
+        if old.is_some_and(|old| old.certified_hosts(id) != plan.certified_hosts(id)) {
+            top.remove(&format!("{}/node.crt", plan.directory_of(id)))?;
         }
-        directory.write_identity(file, &self.authority.issue(name, hosts, CERTIFICATE_YEARS)?)
     }
+    top.write(PLAN, plan.to_toml().as_bytes(), PUBLIC)?;
+
+    // The settings of a removed node must not be installed again.
+    for id in plan.removed_ids() {
+        top.remove(&format!("{}/install", plan.directory_of(id)))?;
+    }
+    Ok(())
 }
 
-/// Writes all files that a host needs.
-fn write_node(top: &Directory, issuer: &Issuer, plan: &Plan, id: usize, host: &str) -> Result<(), Failure> {
-    let node = Directory::create(top.0.join(format!("node{id}")))?;
+/// Writes the files of the tools and of all voters.
+fn write_nodes(top: &Directory, issuer: &Issuer, plan: &Plan) -> Result<(), Failure> {
+    issuer.provide(top, "admin", DEFAULT_USER, &[])?;
+    top.write("client.toml", settings::for_tools(plan, None).as_bytes(), PUBLIC)?;
+    plan.nodes().try_for_each(|(id, host)| write_node(top, issuer, plan, id, host))
+}
+
+/// Creates the directory of a voter or learner, with the files that prove to others that it belongs to them.
+fn write_member(top: &Directory, issuer: &Issuer, plan: &Plan, id: usize) -> Result<Directory, Failure> {
+    let member = Directory::create(top.0.join(plan.directory_of(id)))?;
     let hosts = Vec::from_iter(plan.certified_hosts(id));
     // No user has a name with spaces.
-    issuer.provide(&node, "node", &format!("quorate node {id}"), &hosts)?;
-    for (name, mode) in SHARED {
+    issuer.provide(&member, "node", &format!("quorate node {id}"), &hosts)?;
+    member.write("ca.crt", &top.read("ca.crt")?, PUBLIC)?;
+    member.write("secret", &top.read("secret")?, PRIVATE)?;
+    Ok(member)
+}
+
+/// Writes all files that the host of a voter needs.
+fn write_node(top: &Directory, issuer: &Issuer, plan: &Plan, id: usize, host: &str) -> Result<(), Failure> {
+    let node = write_member(top, issuer, plan, id)?;
+    for (name, mode) in DEFAULT_USER_FILES {
         node.write(name, &top.read(name)?, mode)?;
     }
     node.write(secrets::OLD_PASSWORDS, &top.read_or_empty(secrets::OLD_PASSWORDS)?, PRIVATE)?;
     node.write("quorate.toml", settings::for_node(plan, id, host).as_bytes(), PUBLIC)?;
     node.write("client.toml", settings::for_tools(plan, Some(id)).as_bytes(), PUBLIC)?;
-    node.write("install", include_bytes!("install.sh"), SCRIPT)
+    node.write("install", INSTALL.as_bytes(), SCRIPT)
 }
 
-/// What was written, and what to do next.
-fn summary(top: &Directory, old: Option<&Plan>, plan: &Plan, clients: &[String], is_renewed: bool) -> String {
-    let file = |name: &str| shell_path(&top.0.join(name));
-    let mut lines = Vec::new();
-    for (id, host) in plan.nodes() {
-        let is_added = old.is_some_and(|old| old.nodes().all(|(other, _)| other != id));
-        lines.push(format!(
-            "{}  for {host}{}",
-            file(&format!("node{id}")),
-            if is_added { " (new)" } else { "" }
-        ));
+/// Writes the files for learners, HAProxy, Prometheus and the nightly backup.
+fn write_editable_files(top: &Directory, issuer: &Issuer, plan: &Plan) -> Result<Outcomes, Failure> {
+    let mut files = EditableFiles::open(top)?;
+    for (id, host) in plan.learners() {
+        write_member(top, issuer, plan, id)?;
+        let path = |name| format!("{}/{name}", plan.directory_of(id));
+        files.write(&path("quorate.toml"), &settings::for_learner(plan, id, host), PUBLIC)?;
+        files.write(&path("client.toml"), &settings::for_tools_of_learner(plan, host), PUBLIC)?;
+        files.write(&path("install"), INSTALL, SCRIPT)?;
     }
-    for user in clients {
-        lines.push(format!("{}  for the user {user}, with its .key", file(&format!("clients/{user}.crt"))));
-    }
-    let install = "Copy each node's directory to its host, and run its script 'install' there as root";
-    match old {
-        None => lines.push(format!(
-            "\n{install}.\nClients need {} and {}. Keep the directory, and keep it private.",
-            file("ca.crt"),
-            file("password")
-        )),
-        Some(old) if old != plan || is_renewed => {
-            let order = "on one host after the other, when 'quorate status' shows no problem";
-            lines.push(format!("\n{install},\n{order}."));
-            lines.extend(old.nodes().filter_map(|(id, host)| step_for_former_host(plan, id, host)));
-        }
-        Some(_) => {}
-    }
-    if old != Some(plan) && plan.nodes().count() < 3 {
-        lines.push("With fewer than three hosts, the cluster stops when one fails.".to_owned());
-    }
-    lines.join("\n") + "\n"
-}
 
-/// What to do if a node is no longer at this host.
-fn step_for_former_host(plan: &Plan, id: usize, host: &str) -> Option<String> {
-    let Some((_, new)) = plan.nodes().find(|(other, _)| *other == id) else {
-        return Some(format!("Then run 'systemctl disable --now quorate' on {host}."));
-    };
-    let [from, to] = [host, new].map(|host| settings::endpoint(settings::listen_host(host), plan.port));
-    let listeners = match from == to {
-        true => String::new(),
-        false => {
-            format!(" In its /etc/quorate/quorate.toml, first change {from} to {to}, and so for all ports.")
-        }
-    };
-    (new != host).then(|| format!("Begin with {new}, whatever 'quorate status' shows.{listeners}"))
+    files.write("haproxy.cfg", &services::for_haproxy(plan), PUBLIC)?;
+
+    secrets::provide_monitor_password(top)?;
+    files.write("prometheus.yml", &services::for_prometheus(plan), PUBLIC)?;
+    files.write("alerts.yml", services::ALERTS, PUBLIC)?;
+
+    nightly_backup::write(top, issuer, plan, &mut files)?;
+    Ok(files.into_outcomes())
 }

@@ -1,4 +1,4 @@
-//! Creates and changes the secret of the nodes, and the password.
+//! Creates and changes the secret of the nodes, and the passwords.
 
 use quorate_base::hexadecimal;
 use quorate_console::{Failure, password, shell_path};
@@ -13,13 +13,16 @@ const PROMOTED_SECRET: &str = "promoted-secret";
 /// The hashes of the earlier files `password`. `install` replaces only these, and none that was set by hand.
 pub(super) const OLD_PASSWORDS: &str = "old-passwords";
 
+/// The password with which Prometheus logs in as the user `monitor`.
+pub(super) const MONITOR_PASSWORD: &str = "monitor-password";
+
 fn random() -> Result<Vec<u8>, Failure> {
     let mut bytes = [0; 32];
     SystemRandom::new().fill(&mut bytes).map_err(|_| Failure::io("the system has no random bytes"))?;
     Ok(hexadecimal::encode(&bytes).into_bytes())
 }
 
-fn hash(bytes: &[u8]) -> String {
+pub(super) fn hash(bytes: &[u8]) -> String {
     hexadecimal::encode(digest(&SHA256, bytes).as_ref())
 }
 
@@ -30,6 +33,14 @@ fn write_lines(top: &Directory, name: &str, lines: &[&[u8]]) -> Result<(), Failu
 /// Writes both files for a new cluster.
 pub(super) fn create(top: &Directory) -> Result<(), Failure> {
     ["secret", "password"].into_iter().try_for_each(|name| write_lines(top, name, &[&random()?]))
+}
+
+/// Writes the password for Prometheus, unless the directory has one.
+pub(super) fn provide_monitor_password(top: &Directory) -> Result<(), Failure> {
+    if top.has(MONITOR_PASSWORD) {
+        return Ok(());
+    }
+    write_lines(top, MONITOR_PASSWORD, &[&random()?])
 }
 
 /// Takes the next of the three steps to a new secret, and describes it. Nodes that are one step apart accept

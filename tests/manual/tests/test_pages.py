@@ -27,6 +27,13 @@ class Pages(unittest.TestCase):
         # choosing.md only leads the readers of older links to its successors.
         self.assertEqual(names - listed, {"README.md", "choosing.md"})
 
+    def test_guides_link_to_no_examples_that_do_not_fit_the_files_of_setup(self):
+        links = {link for page in pages.guides()
+                 for link in re.findall(r"\]\([./]*packaging/(.*?)\)", page.read_text("utf-8"))}
+        allowed = ("helm", "kubernetes", "container/compose.yaml", "monitoring/grafana")
+        self.assertTrue(links)
+        self.assertEqual([link for link in links if not link.startswith(allowed)], [])
+
     def test_messages_and_comments_name_pages_and_headings_that_exist(self):
         files = [path for folder in ("src", "packaging") for path in (ROOT / folder).rglob("*")
                  if path.suffix in (".rs", ".yml", ".yaml", ".tpl", ".toml", ".sh")]

@@ -111,7 +111,8 @@ class Run(Guide):
     def test_the_backup_of_last_night_is_restored(self):
         self.hosts.install()
         self.cli("set day monday")
-        self.assertIn("verified", self.hosts.run(pages.blocks("run/back-up.md", "sh")[0]))
+        [backup] = re.findall(r"`(sudo quorate backup) FILE`", pages.text("run/back-up.md"))
+        self.assertIn("verified", self.hosts.run(f"{backup} /backup/nightly.backup"))
         self.cli("set day tuesday")
         self.hosts.follow("run/restore.md")
         self.assertEqual([self.cli("get day", host) for host in (1, 2, 3)], ["monday"] * 3)
@@ -136,7 +137,7 @@ class Run(Guide):
         self.hosts.install()
         self.assertIn("no permissions to run the 'flushall'", self.hosts.follow("run/secure.md"))
         self.assertEqual(self.cli("acl dryrun shop set shop:cart 1"), "OK")
-        self.assertEqual(self.hosts.follow("run/monitor.md"), "OK")
+        self.assertEqual(self.hosts.run(pages.blocks("run/monitor.md", "sh")[0]), "OK")
 
 
 class Repair(Guide):

@@ -21,7 +21,7 @@ fn reserve_network() -> (String, TcpListener) {
 
 /// Starts a node with its files where they are, instead of in `/etc/quorate`.
 fn start(folder: &Folder, id: u16) -> Process {
-    let directory = folder.0.join(format!("cluster/node{id}"));
+    let directory = folder.0.join(format!("cluster/{}{id}", if id > 100 { "learner" } else { "node" }));
     let settings = fs::read_to_string(directory.join("quorate.toml")).unwrap().replace("/etc/quorate/", "");
     fs::write(directory.join("here.toml"), settings).unwrap();
     Process::start(&mut command(&directory, "serve --config here.toml --data data --election-timeout 500"))
@@ -64,6 +64,125 @@ fn three_hosts_form_a_secured_cluster_and_a_fourth_joins_later() {
     nodes.push(start(&folder, 4));
     let read = format!("cli --connect tls:{network}.5:26379 get key");
     wait_until("node 4 serves at its new address", || admin(&read).text == "value\n");
+}
+
+#[test]
+fn a_learner_joins_moves_and_leaves_with_the_printed_commands() {
+    let (folder, (network, _reservation)) = (Folder::new("setup-learner"), reserve_network());
+    let admin = |line: &str| run(&folder.0, &[("QUORATE_CLIENT_CONFIG", "cluster/client.toml")], line);
+    let setup = |line: &str| run(&folder.0, &[], &format!("setup cluster {}", line.replace('N', &network)));
+    let obey = |printed: Ended| {
+        for line in printed.text.replace('\'', "").lines().filter_map(|it| it.strip_prefix("  sudo quorate "))
+        {
+            admin(line).expect(0, "node 101 ");
+        }
+    };
+    let at_learner = |options: &str| {
+        let tools = [("QUORATE_CLIENT_CONFIG", "cluster/learner101/client.toml")];
+        run(&folder.0, &tools, &format!("cli {options} set key value"))
+    };
+    let await_write =
+        |what| wait_until(what, || at_learner("--password-file cluster/password").text == "OK\n");
+
+    setup("N.1 --port 26379").expect(0, "");
+    let voter = start(&folder, 1);
+    wait_until("the cluster works", || admin("status").code == Some(0));
+    let printed = setup("--learner N.22");
+    assert!(!printed.text.contains("each node"), "the voters need no update: {}", printed.text);
+    let learner = start(&folder, 101);
+    obey(printed);
+    await_write("the learner serves");
+    at_learner("").expect(1, "NOAUTH");
+
+    drop(voter);
+    setup("--move N.1=N.2").expect(0, "");
+    let _voter = start(&folder, 1);
+    await_write("the learner finds the voter at its new address");
+
+    drop(learner);
+    let printed = setup("--move N.22=N.23");
+    let _learner = start(&folder, 101);
+    obey(printed);
+    await_write("the learner serves at its new address");
+
+    obey(setup("--remove N.23"));
+    assert!(!admin("member list").text.contains("learner"));
+    assert!(!folder.0.join("cluster/learner101/install").exists());
+}
+
+#[test]
+fn files_for_other_programs_follow_the_hosts_unless_they_were_edited() {
+    let folder = Folder::new("setup-edited");
+    let path = |name: &str| folder.0.join("c").join(name);
+    let read = |name: &str| fs::read_to_string(path(name)).unwrap();
+    let setup = |line: &str| {
+        let ended = run(&folder.0, &[], &format!("setup c {line}"));
+        assert_eq!(ended.code, Some(0), "{}", ended.text);
+        ended.text
+    };
+
+    setup("a b fd00::3 --port 7000");
+    let password = read("monitor-password");
+    assert!(setup("d --remove a --move b=e").contains("c/nightly-backup has changed"));
+    for (name, port) in
+        [("haproxy.cfg", 7000), ("prometheus.yml", 8000), ("nightly-backup/client.toml", 7000)]
+    {
+        let has = |host: &str| read(name).contains(&format!("{host}:{port}"));
+        assert_eq!(["a", "b", "[fd00::3]", "d", "e"].map(has), [false, false, true, true, true], "{name}");
+    }
+    assert_eq!(read("monitor-password"), password);
+
+    let edited = read("haproxy.cfg").replace("8000\n", "100\n");
+    fs::write(path("haproxy.cfg"), &edited).unwrap();
+    assert!(!setup("").contains("haproxy"), "there is no new version");
+    for line in ["f", ""] {
+        assert!(setup(line).contains("c/haproxy.cfg was edited, so its new version is c/haproxy.cfg.new"));
+        assert_eq!(read("haproxy.cfg"), edited);
+        assert!(
+            read("haproxy.cfg.new").contains("node5 f:7000") && read("prometheus.yml").contains("f:8000")
+        );
+    }
+    fs::remove_file(path("haproxy.cfg.new")).unwrap();
+    assert!(!setup("").contains("haproxy"), "the operator has merged it");
+    setup("g");
+    fs::rename(path("haproxy.cfg.new"), path("haproxy.cfg")).unwrap();
+    assert!(setup("--remove g").contains("c/haproxy.cfg has changed"));
+    assert!(!read("haproxy.cfg").contains("g:7000"));
+}
+
+#[test]
+fn a_directory_of_an_earlier_release_gets_the_further_files_with_few_rights() {
+    let folder = Folder::new("setup-earlier");
+    let path = |name: &str| folder.0.join("c").join(name);
+    let read = |name: &str| fs::read_to_string(path(name)).unwrap();
+    run(&folder.0, &[], "setup c a").expect(0, "");
+    fs::remove_dir_all(path("nightly-backup")).unwrap();
+    for name in ["generated.sha256", "monitor-password", "prometheus.yml", "alerts.yml"] {
+        fs::remove_file(path(name)).unwrap();
+    }
+    fs::write(path("hosts.toml"), "hosts = [\"a\"]\naliases = []\nport = 6379\netcd = false\n").unwrap();
+    fs::write(path("haproxy.cfg"), "of the operator").unwrap();
+    let node = || ["node1/node.crt", "node1/quorate.toml", "node1/client.toml"].map(read);
+    let before = node();
+
+    run(&folder.0, &[], "setup c --learner b").expect(0, "c/haproxy.cfg.new");
+    assert_eq!(node(), before);
+    assert_eq!(read("haproxy.cfg"), "of the operator");
+    assert_eq!(read("alerts.yml"), include_str!("../../../../packaging/monitoring/alerts.yml"));
+
+    for name in ["monitor-password", "nightly-backup/backup.key", "learner101/node.key", "learner101/secret"]
+    {
+        assert_eq!(path(name).metadata().unwrap().permissions().mode() & 0o077, 0, "{name}");
+    }
+    for (directory, withheld) in [
+        ("learner101", &["password", "admin.key"][..]),
+        ("nightly-backup", &["password", "admin.key", "secret"]),
+    ] {
+        for file in fs::read_dir(path(directory)).unwrap() {
+            let text = fs::read_to_string(file.unwrap().path()).unwrap();
+            assert!(withheld.iter().all(|name| !text.contains(read(name).trim())), "{directory}");
+        }
+    }
 }
 
 #[test]

@@ -1,0 +1,1 @@
+../../../packaging/monitoring/alerts.yml

@@ -136,7 +136,8 @@ impl Changes<'_> {
         } else if member.role == MemberRole::Learner {
             refused("a learner has its id; remove the learner, or start this node with the setting join")
         } else if has_data(inquiry) && !member.note.is_empty() && *member.note != *inquiry.address {
-            refused("it was replaced by a node at another address. Stop it, or empty its data directory")
+            // Without its data, the node would take the id back as soon as its replacement is down.
+            refused("it was replaced by a node at another address. Stop it, and keep it off")
         } else if !self.replica.has_stopped_replying(self.now.monotonic, node) {
             refused("a member with its id is running, and has another data directory")
         } else {

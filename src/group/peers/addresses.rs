@@ -5,17 +5,15 @@
 //! 3. the hello of the other node itself;
 //! 4. third nodes, which forward the addresses that they know.
 //!
-//! If an address does not work, the next one is tried. But an address with TLS in the settings is never
-//! replaced by one without: the configuration keeps that with which a node was added.
+//! If an address does not work, the next one is tried. For example, when a node was moved, the settings of
+//! the others still contain its old address. But an address with TLS in the settings is never replaced by one
+//! without: the configuration keeps that with which a node was added.
 //!
-//! An address in the settings hides that in the configuration, because copies of the directories with other
-//! settings must not call the original cluster. The settings are outdated when a node has moved, so that
-//! applies only to a member that has joined, and announces no other address.
-//!
-//! The configuration has the addresses of founders only in its [`Roster`], from cluster version 8 on. Without
-//! a roster, a leader that joined later finds a founder through the last source.
+//! The configuration has the addresses of founders only in its [`Roster`], from cluster version 8 on. They
+//! count where the settings have none: copies of the directories with other addresses must not call the
+//! original cluster. Without a roster, a leader that joined later finds a founder through the last source.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_net::{Address, Url};
 use quorate_raft::{Membership, NodeId};
@@ -28,8 +26,6 @@ pub(super) struct PeerAddresses {
     from_settings: BTreeMap<NodeId, Address>,
     /// Addresses in the configuration of the cluster (RAFT.ADD).
     from_membership: BTreeMap<NodeId, Address>,
-    /// The members whose data directories the configuration names.
-    joined: BTreeSet<NodeId>,
     /// Addresses from the hellos of the nodes, or from other nodes.
     from_nodes: BTreeMap<NodeId, Address>,
 }
@@ -55,9 +51,6 @@ impl PeerAddresses {
         let texts = founders.chain(membership.members().iter().map(|member| (member.id, &*member.note)));
         self.from_membership =
             texts.filter_map(|(id, text)| Some((id, Address::parse_only(text, Url::Peer).ok()?))).collect();
-
-        let members = membership.members().iter().map(|member| member.id);
-        self.joined = members.filter(|id| roster.identity(*id).is_some()).collect();
     }
 
     /// The address from the last hello of a node, or else from a third node.
@@ -91,13 +84,9 @@ impl PeerAddresses {
 
     /// The addresses of a node in the order of priority. Some may be equal.
     pub(super) fn all(&self, id: NodeId) -> impl Iterator<Item = &Address> {
-        let listed = self.from_settings.get(&id);
-        let announced = self.from_nodes.get(&id);
-        let is_as_listed = self.joined.contains(&id) && listed.is_some() && announced.or(listed) == listed;
-        let logged = self.from_membership.get(&id).filter(|_| !is_as_listed);
-
-        let needs_tls = matches!(listed, Some(Address::Tls(_)));
-        let addresses = [listed, logged, announced].into_iter().flatten();
+        let sources = [&self.from_settings, &self.from_membership, &self.from_nodes];
+        let needs_tls = matches!(self.from_settings.get(&id), Some(Address::Tls(_)));
+        let addresses = sources.into_iter().filter_map(move |known| known.get(&id));
         addresses.filter(move |address| !(needs_tls && matches!(address, Address::Tcp(_))))
     }
 
@@ -115,9 +104,7 @@ impl PeerAddresses {
 
 #[cfg(test)]
 mod tests {
-    use quorate_base::identity::Incarnation;
     use quorate_raft::{Change, Index};
-    use quorate_storage::node_files::MemberIdentity;
 
     use super::*;
 
@@ -146,25 +133,6 @@ mod tests {
         addresses.configure(&membership, &Roster::of(&membership.clone().with_note(&roster.to_note())));
         for (id, only) in [(1, "/settings"), (2, "/first"), (3, "/moved")] {
             assert_eq!(Vec::from_iter(addresses.all(NodeId(id))), [&unix(only)]);
-        }
-    }
-
-    #[test]
-    fn the_settings_hide_the_logged_address_of_a_member_unless_it_has_moved() {
-        let unix = |name: &str| Address::Unix(name.into());
-        let add = Change::Add { id: NodeId(2), note: "unix:/logged".into() };
-        let membership = Membership::of_voters(&[NodeId(1)]).with_change(&add, Index(1));
-        let mut roster = Roster::of(&membership);
-        let identity = MemberIdentity { added_by: Index(1), incarnation: Incarnation(2) };
-        roster.name_directories(|_| Some(identity), |_| None);
-        let mut addresses = PeerAddresses::new(&[(NodeId(2), unix("/settings"))]);
-        addresses.configure(&membership, &roster);
-
-        for (announced, next) in
-            [("", "/settings"), ("unix:/settings", "/settings"), ("unix:/other", "/logged")]
-        {
-            addresses.record(NodeId(2), announced);
-            assert_eq!(addresses.next(NodeId(2), &unix("/settings")), Some(unix(next)));
         }
     }
 

@@ -192,40 +192,86 @@ fn a_forgotten_learner_does_not_stop_voters_that_were_rolled_back() {
 }
 
 #[test]
-fn clones_with_other_peers_do_not_call_the_original() {
+fn clones_with_another_secret_are_rejected_by_the_original() {
     // Only the members that have joined later have their addresses in the entries that added them.
-    let mut original = reachable(1).started();
+    let with_secret = |nodes: Nodes, secret: &str| {
+        fs::write(nodes.folder.join("secret"), secret.repeat(32)).unwrap();
+        nodes.with(&["--peer-secret-file", "secret"])
+    };
+    let mut original = with_secret(reachable(1), "o").started();
     write(&original, 1, "v");
     original.size = 3;
     (2..=3).for_each(|id| original.start(id, &[]));
     await_voters(&mut original, &[1, 2, 3]);
     await_lists(&original);
 
-    let mut clones = reachable(3);
+    let mut clones = with_secret(reachable(3), "c");
     for id in 1..=3 {
         original.kill(id);
         copy_directory(&original, &format!("d{id}"), clones.data(id).to_str().unwrap());
     }
+    original.start_all();
     (1..=2).for_each(|id| clones.start(id, &[]));
     write(&clones, 1, "staged");
+    original.await_log(3, "secret");
     clones.restart(3);
 
-    let folder = original.folder.display().to_string();
-    for id in 1..=3 {
-        assert!(!clones.log(id).contains(&folder), "{}", clones.log(id));
-    }
+    await_value(&clones, 3, "staged");
+    await_voters(&mut original, &[1, 2, 3]);
+    assert!((1..=3).all(|id| !original.log(id).contains("runs twice")));
+}
+
+/// Starts a node at another address. Its setting `peers` has the first addresses of the others.
+fn start_elsewhere(nodes: Nodes, moved: u16) -> Nodes {
+    let folder = nodes.folder.display().to_string();
+    let address = move |id| format!("unix:{folder}/p{}", if id == moved { id + 10 } else { id });
+    let mut nodes = nodes.with_peer_addresses(address);
+    nodes.start(moved, &[]);
+    nodes
 }
 
 #[test]
-fn a_node_that_is_replaced_at_another_address_joins_despite_outdated_peers() {
+fn nodes_that_were_replaced_at_other_addresses_find_each_other_despite_outdated_peers() {
+    let mut nodes = cluster();
+    for id in [2, 3] {
+        await_lists(&nodes);
+        lose_disk(&mut nodes, id);
+        nodes = start_elsewhere(nodes, id);
+        await_voters(&mut nodes, &[1, 2, 3]);
+    }
+    await_lists(&nodes);
+
+    // A node that has no leader for some seconds closes its connections.
+    let serves =
+        |nodes: &Nodes| nodes.client(2).request(&["SET", "k", "v"]).is_ok_and(|it| it == Reply::ok());
+    nodes.kill(1);
+    wait_until("the others elect a leader", || serves(&nodes));
+
+    // Now only their logs have the addresses.
+    (2..=3).for_each(|id| nodes.kill(id));
+    nodes = (2..=3).fold(nodes, start_elsewhere);
+    nodes.await_ready(2);
+    wait_until("they elect one after a restart", || serves(&nodes));
+}
+
+#[test]
+fn a_replaced_machine_that_returns_is_told_to_stay_off() {
     let mut nodes = cluster();
     await_lists(&nodes);
-    lose_disk(&mut nodes, 3);
-
-    let folder = nodes.folder.display().to_string();
-    nodes = nodes.with_peer_addresses(move |id| format!("unix:{folder}/p{}", if id == 3 { 13 } else { id }));
-    nodes.start(3, &[]);
+    nodes.kill(3);
+    fs::rename(nodes.data(3), nodes.folder.join("replaced")).unwrap();
+    nodes = start_elsewhere(nodes, 3);
     await_voters(&mut nodes, &[1, 2, 3]);
+
+    lose_disk(&mut nodes, 3);
+    fs::rename(nodes.folder.join("replaced"), nodes.data(3)).unwrap();
+    let folder = nodes.folder.display().to_string();
+    nodes = nodes.with_peer_addresses(move |id| format!("unix:{folder}/p{id}"));
+    nodes.start(3, &[]);
+
+    nodes.await_log(3, "it was replaced by a node at another address");
+    let log = nodes.log(3);
+    assert!(log.contains("keep it off") && !log.contains("empty its"), "{log}");
 }
 
 #[test]

@@ -44,6 +44,7 @@ use quorate_group::{
 };
 use quorate_raft::{Config, NodeId, Recovered};
 use quorate_redis::Limits;
+pub use quorate_redis::clients_awaiting_exit;
 use quorate_replica::Replica;
 use quorate_store::{MemoryLimit, NodeVersions, PasswordHash, Store, SupportedVersions};
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsFd;
 use std::time::Duration;
-use std::{iter, thread};
+use std::{iter, mem, thread};
 
 use log::{info, warn};
 use mio::event::Event;
@@ -17,7 +17,10 @@ use quorate_base::time::{Instant, Now, Span};
 use quorate_net::{Address, Keepalive, Socket, Stream};
 use quorate_node::turn::{self, Step, Surroundings};
 use quorate_node::workers::{LogRequest, SnapshotRequest};
-use quorate_node::{Action, ConnectionId, ConnectionKind, Job, ListenerRole, Node, Notice, Read, Received};
+use quorate_node::{
+    Action, ConnectionId, ConnectionKind, Job, ListenerRole, Node, Notice, Read, Received,
+    clients_awaiting_exit,
+};
 use quorate_raft::NodeId;
 use quorate_runtime::{Clock, Mailbox, MailboxSender, Undelivered, await_events, await_readable};
 use quorate_storage::disk::Directory;
@@ -227,10 +230,12 @@ impl EventLoop {
                 return Ok(());
             }
             if self.node.is_shut_down(now) {
+                self.keep_open_until_exit();
                 self.close_io_connections(self.node.shutdown_deadline().unwrap_or(now.monotonic));
                 return Ok(());
             }
             if let Some(purpose) = self.node.group.integrity.due_restart(now.monotonic) {
+                self.keep_open_until_exit();
                 self.close_io_connections(now.monotonic);
                 let is_ending = self.node.is_shutting_down() || self.state.shutdown_wait.deadline.is_some();
                 return if is_ending { Ok(()) } else { Err(self.host.restart(purpose)) };
@@ -483,6 +488,16 @@ impl EventLoop {
         }
     }
 
+    /// Leaves the connections that have sent SHUTDOWN to the operating system, which closes them at the end
+    /// of the process. Only then are the files final, and the directory and the addresses free.
+    fn keep_open_until_exit(&mut self) {
+        let Host::Process = self.host else { return };
+        for id in clients_awaiting_exit(&self.node.ports.redis) {
+            self.io.keep_open_until_exit(id);
+            mem::forget(self.state.connections.remove(&id));
+        }
+    }
+
     /// Calls `on_ready` when the node can serve clients for the first time, and reports the leader from
     /// then on.
     fn note_readiness(&mut self) {
@@ -555,13 +570,13 @@ impl Surroundings for EventLoop {
         self.state.test_steps.iter_mut().for_each(|steps| steps.check(&self.node.group));
         let storage = &mut self.node.storage;
         // Reads are sent first. Otherwise they would never find space while the node writes in every turn.
-        for (follower, first_index) in std::mem::take(&mut storage.reads) {
+        for (follower, first_index) in mem::take(&mut storage.reads) {
             match self.log.request(LogRequest::Read(follower, first_index)) {
                 Err(Undelivered::Full(_)) => storage.reads.push_back((follower, first_index)),
                 outcome => check_log_thread(outcome)?,
             }
         }
-        for request in std::mem::take(&mut self.node.group.log_requests) {
+        for request in mem::take(&mut self.node.group.log_requests) {
             match self.log.request(request) {
                 Err(Undelivered::Full(request)) => self.node.group.log_requests.push_back(request),
                 outcome => check_log_thread(outcome)?,
@@ -603,7 +618,7 @@ impl Surroundings for EventLoop {
     /// Writes the node's pending output to the sockets. The rest for a full socket is sent after its next
     /// writable event.
     fn send(&mut self, now: Now) {
-        let mut unsent = std::mem::take(&mut self.state.unsent);
+        let mut unsent = mem::take(&mut self.state.unsent);
         self.node.take_unsent(&mut unsent);
         for id in unsent.drain(..) {
             let Some(Connection { socket, is_opening: false }) = self.state.connections.get_mut(&id) else {

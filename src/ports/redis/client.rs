@@ -191,6 +191,7 @@ impl Client {
             && !self.state().is_subscriber()
             && !self.state().is_monitor
             && !self.output.is_held()
+            && !self.session.awaits_exit
     }
 
     /// Whether all replies were sent, and the input begins with the next request.
@@ -246,7 +247,11 @@ impl Client {
     /// Whether to close the connection now. The replies to requests in progress are sent first: without them,
     /// the client would not know whether its writes were executed.
     pub(super) fn is_finished(&self) -> bool {
-        self.session.is_closing() && self.is_flushed() && !self.has_batch() && !self.input.awaits_end()
+        self.session.is_closing()
+            && !self.session.awaits_exit
+            && self.is_flushed()
+            && !self.has_batch()
+            && !self.input.awaits_end()
     }
 
     /// Whether all replies were sent, and no MIGRATE is in progress.

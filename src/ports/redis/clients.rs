@@ -286,6 +286,11 @@ impl Clients {
         self.connections.iter().filter(|(_, client)| is_idle(client)).map(|(id, _)| *id).collect()
     }
 
+    /// The clients that have sent SHUTDOWN.
+    pub(super) fn awaiting_exit(&self) -> Vec<ConnectionId> {
+        self.connections.iter().filter(|(_, client)| client.session.awaits_exit).map(|(id, _)| *id).collect()
+    }
+
     /// Disconnects the clients that were idle for longer than the setting `timeout`.
     pub(super) fn remove_idle(&mut self, now: Instant) {
         let timeout = self.modes.timeout.get();

@@ -35,4 +35,4 @@ pub mod up_to_date;
 mod write_fence;
 
 pub use encoding::write_value;
-pub use port::{Limits, RedisPort, prepare_output};
+pub use port::{Limits, RedisPort, clients_awaiting_exit, prepare_output};

@@ -231,6 +231,11 @@ pub fn prepare_output(port: &mut RedisPort, cluster: &mut ClusterView<'_>) {
     port.clients.prepare_output(cluster.sockets().1);
 }
 
+/// The clients that have sent SHUTDOWN. The port leaves their connections open.
+pub fn clients_awaiting_exit(port: &RedisPort) -> Vec<ConnectionId> {
+    port.clients.awaiting_exit()
+}
+
 /// Replaces the address in `MOVED` by that for clients with TLS.
 fn redirect_to_tls(shard: &Shard, reply: &mut Value) {
     if let Value::Error(error) = reply

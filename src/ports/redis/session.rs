@@ -50,6 +50,8 @@ pub(super) struct Session {
     state: ClientState,
     local_login: Option<Box<LocalLogin>>,
     is_closing: bool,
+    /// Whether the client has sent SHUTDOWN. It takes the end of its connection for that of the node.
+    pub(super) awaits_exit: bool,
     /// See [`restricted`].
     pub(super) is_restricted: bool,
     /// See [`databases`].
@@ -119,6 +121,7 @@ impl Session {
             state: ClientState::new(id, address),
             local_login: None,
             is_closing: false,
+            awaits_exit: false,
             is_restricted: false,
             lacks_database: false,
             expects_equal_replies: false,
@@ -735,6 +738,7 @@ impl Session {
                 let choices = options.iter().filter(|option| option.ends_with(b"save"));
                 stand_in.saves_at_stop.set(choices.map(|option| option == b"save").min());
             }
+            self.awaits_exit = true;
             self.close();
         } else {
             self.reject(&CommandError::syntax(), output);

@@ -193,6 +193,13 @@ impl IoThreads {
         }
     }
 
+    /// Makes the socket of a connection outlast [`IoThreads::close`].
+    pub(super) fn keep_open_until_exit(&mut self, id: ConnectionId) {
+        if let Some((_, link)) = self.open(id) {
+            link.control(id, Order::KeepOpenUntilExit);
+        }
+    }
+
     /// Closes a connection after its output and this last reply. If some output is lost anyway, because the
     /// client does not read it, the connection is closed at once.
     pub(super) fn close(&mut self, now: Instant, id: ConnectionId, last_reply: &[u8]) {

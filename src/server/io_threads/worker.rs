@@ -42,6 +42,8 @@ pub(super) enum Order {
     Close,
     /// Close the connection after as much output as its socket takes at once.
     Abort,
+    /// When the connection is closed, leave its socket open until the process ends.
+    KeepOpenUntilExit,
 }
 
 /// What an I/O thread tells the node thread about a connection.
@@ -69,6 +71,8 @@ struct Client {
     has_ended: bool,
     /// The order that waits for the end of the output.
     after_output: Option<Order>,
+    /// See [`Order::KeepOpenUntilExit`].
+    stays_open: bool,
 }
 
 /// An I/O thread.
@@ -189,6 +193,7 @@ impl Worker {
         match message {
             Message::Data(bytes) => client.flow.receive(bytes),
             Message::Used(count) => self.link.confirm(&mut client.flow, count),
+            Message::Control(Order::KeepOpenUntilExit) => client.stays_open = true,
             Message::Control(order) => client.after_output = Some(order),
         }
         if !client.socket.is_handshaking() {
@@ -204,8 +209,15 @@ impl Worker {
             Err(error) => return self.link.control(id, Change::Closed(Some(error))),
         };
         configure_accepted(&mut socket, id.kind());
-        let client =
-            Client { socket, flow, is_busy: false, is_ending: false, has_ended: false, after_output: None };
+        let client = Client {
+            socket,
+            flow,
+            is_busy: false,
+            is_ending: false,
+            has_ended: false,
+            after_output: None,
+            stays_open: false,
+        };
         self.clients.insert(id, client);
     }
 
@@ -213,6 +225,9 @@ impl Worker {
         if let Some(mut client) = self.clients.remove(&id) {
             self.link.forget(&mut client.flow);
             self.link.control(id, Change::Closed(error));
+            if client.stays_open {
+                mem::forget(client.socket);
+            }
         }
     }
 

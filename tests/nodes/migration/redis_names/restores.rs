@@ -89,6 +89,27 @@ fn the_file_that_was_ignored_is_loaded_if_it_is_copied_again_after_a_stop() {
 }
 
 #[test]
+fn shutdown_returns_when_the_files_are_final_and_the_directory_is_free() {
+    for threads in [0, 2] {
+        let volume = Volume::new("redis-shutdown");
+        let options = format!("--pidfile pid QUORATE_IO_THREADS={threads}");
+        let (mut server, mut client) = volume.start(&options);
+        // The last save takes some time.
+        let fill = "for i = 1, 20000 do redis.call('set', i, string.rep('v', 1000)) end";
+        assert!(!client.run(&["EVAL", fill, "0"]).is_error(""));
+        set(&volume, "replaced");
+
+        assert_eq!(volume.cli("shutdown").0, 0);
+        let left = ["quorate/rdb-saved", "pid", "s"].map(|name| volume.path(name).exists());
+        assert_eq!(left, [true, false, false], "{}", volume.log());
+
+        volume.write("dump.rdb", rdb(0, "backup"));
+        start_with(&volume, &options, "backup");
+        assert!(server.0.wait().expect("it was started").success());
+    }
+}
+
+#[test]
 fn a_data_directory_that_is_put_back_is_not_replaced_by_the_later_file() {
     for options in BOTH_MODES {
         for how in ["", "nosave", "kill"] {

@@ -47,7 +47,7 @@ Environment:
 Exit codes: 0 success, 1 negative result (error reply, no leader, failed check), 64 invalid arguments, \
 65 damaged data, 70 internal error, 74 input/output error
 
-Packages contain the pages that messages name, such as docs/operations.md, in the directory \
+Packages contain the pages that messages name, such as docs/repair/node-down.md, in the directory \
 share/doc/quorate of /usr or /usr/local.";
 
 /// The definition of a subcommand, and the function that runs it.

@@ -132,7 +132,7 @@ fn create_node(files: &DataFiles, volume: &Volume, settings: &Settings) -> Resul
                 set.whole.display()
             )));
         }
-        _ => import.create_node(id, FirstState::imported(Store::latest()))?,
+        _ => import.create_node(id, FirstState::imported(import::new_store(settings.held_version())))?,
     }
     found.last().into_iter().for_each(warn_of_unused);
     finish(import, &found, None, volume)
@@ -241,7 +241,8 @@ fn load(set: &DataSet, files: &DataFiles, settings: &Settings) -> Result<Store, 
     let now = ClusterTime(Clock::start().present().wall.0);
     prepare_allocator(settings);
     info!("loading {}; it stays unchanged if the memory is not enough", set.whole.display());
-    let (mut store, report) = import::load_at_start(&set.start, set.is_append_only, now)?;
+    let (mut store, report) =
+        import::load_at_start(&set.start, set.is_append_only, now, settings.held_version())?;
     if report.is_truncated && !files.loads_truncated {
         return Err(refusal(&format!("{} is incomplete, and aof-load-truncated is no", set.whole.display())));
     }

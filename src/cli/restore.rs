@@ -17,7 +17,7 @@ use quorate_runtime::Clock;
 use quorate_server::data_directory::Filling;
 use quorate_server::data_directory::new_cluster::{FirstState, Origin, next_steps, succession_warning};
 use quorate_server::settings::{self, Action, Settings};
-use quorate_store::{ClusterTime, Rule, Store};
+use quorate_store::{ClusterTime, ClusterVersion, Rule, Store};
 
 use crate::recover::{replaced_addresses, replaces_option};
 
@@ -55,6 +55,11 @@ pub(crate) fn command() -> Command {
         .args(archive::point_options())
         .arg(number("revision-above", 0..=1_u64 << 60, "make new revisions higher than this one, too"))
         .arg(switch("short-revisions", "release 0.4.0 has never restored this data: use 14 digits"))
+        .arg(number(
+            "cluster-version-max",
+            0..=u16::MAX,
+            "for a file of Redis or etcd: as in 'quorate serve'",
+        ))
         .arg(option("rejoin", "ADDRESS", rejoin).value_parser(|text: &str| text.parse::<Address>()))
         .args(AccessOptions::arguments().map(|option| option.requires("rejoin")))
         .arg(settings.num_args(1..).requires("if-empty"))
@@ -94,7 +99,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (data, id) = (PathBuf::from(required::<String>(matches, "data")), NodeId(required(matches, "id")));
     quorate_console::check_is_local(&data.to_string_lossy())?;
     let restoring = Filling::restore(&data)?;
-    match create_node(matches, id, &restoring) {
+    let held = value(matches, "cluster-version-max").filter(|number| *number > 0).map(ClusterVersion);
+    match create_node(matches, id, held, &restoring) {
         Ok(created) => finish(restoring, &data, created, &next_steps(&data, id)),
         Err(failure) => {
             // If this fails, the next attempt removes the files.
@@ -115,7 +121,7 @@ fn restore_if_empty(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         return Ok(ExitCode::SUCCESS);
     }
     let restoring = Filling::restore(data)?;
-    let created = create_node(matches, id, &restoring)?;
+    let created = create_node(matches, id, settings.held_version(), &restoring)?;
     // The next attempt would find a node, and succeed.
     if !created.is_complete {
         let message =
@@ -132,6 +138,8 @@ fn read_settings(matches: &ArgMatches) -> Result<Settings, Failure> {
     if matches.value_source("id") == Some(ValueSource::CommandLine) {
         words.push(format!("--id={}", required::<u16>(matches, "id")));
     }
+    words
+        .extend(value::<u16>(matches, "cluster-version-max").map(|it| format!("--cluster-version-max={it}")));
     match settings::parse(&words, std::env::vars_os())? {
         Action::Serve(settings) => Ok(*settings),
         Action::Check(..) => Err(Failure::usage_of("restore", "--check-config is only for 'quorate serve'")),
@@ -147,13 +155,19 @@ struct Created {
     is_complete: bool,
 }
 
-fn create_node(matches: &ArgMatches, id: NodeId, restoring: &Filling) -> Result<Created, Failure> {
+/// `held` is the highest cluster version for a file of Redis or etcd. A backup keeps its version.
+fn create_node(
+    matches: &ArgMatches,
+    id: NodeId,
+    held: Option<ClusterVersion>,
+    restoring: &Filling,
+) -> Result<Created, Failure> {
     let source = Place::parse(&required::<String>(matches, "file"))?;
     shards::check_is_one_shard(&source)?;
     let live: Option<Address> = value(matches, "rejoin");
     let access = live.as_ref().map(|address| AccessOptions::of(matches).read([address])).transpose()?;
     let replaces = replaced_addresses(matches, "restore")?;
-    let loaded = load(&source, &restoring.download_path(), &replaces, matches);
+    let loaded = load(&source, &restoring.download_path(), &replaces, held, matches);
     show_progress("");
     let Loaded { mut state, summary, is_complete, needs_long_revisions } = loaded?;
 
@@ -191,7 +205,13 @@ fn finish(restoring: Filling, data: &Path, created: Created, advice: &str) -> Re
 }
 
 /// Finds out what kind of file this is, and loads it into memory. `copy` is for a temporary file.
-fn load(source: &Place, copy: &Path, replaces: &[String], matches: &ArgMatches) -> Result<Loaded, Failure> {
+fn load(
+    source: &Place,
+    copy: &Path,
+    replaces: &[String],
+    held: Option<ClusterVersion>,
+    matches: &ArgMatches,
+) -> Result<Loaded, Failure> {
     // An unattended restore must not stop a cluster whose nodes or disks were only away.
     let replaces = (!replaces.is_empty() || !matches.get_flag("if-empty")).then(|| replaces.to_vec());
     if let Some(state) = archive::load(source, matches, "restore")? {
@@ -204,7 +224,7 @@ fn load(source: &Place, copy: &Path, replaces: &[String], matches: &ArgMatches) 
             code,
             message: message.replace(&copy.display().to_string(), &source.to_string()),
         };
-        if let Some(loaded) = load_foreign(path).map_err(with_name)? {
+        if let Some(loaded) = load_foreign(path, held).map_err(with_name)? {
             if matches.contains_id("replaces") {
                 return Err(Failure::usage_of(
                     "restore",
@@ -219,10 +239,10 @@ fn load(source: &Place, copy: &Path, replaces: &[String], matches: &ArgMatches) 
 }
 
 /// Loads the files of Redis or etcd. `None` for a backup.
-fn load_foreign(path: &Path) -> Result<Option<Loaded>, Failure> {
+fn load_foreign(path: &Path, held: Option<ClusterVersion>) -> Result<Option<Loaded>, Failure> {
     let now = ClusterTime(Clock::start().present().wall.0);
-    let (foreign, needs_long_revisions) = match etcd_file::load(path, now)? {
-        None => (import::load(path, now)?, false),
+    let (foreign, needs_long_revisions) = match etcd_file::load(path, now, held)? {
+        None => (import::load(path, now, held)?, false),
         found => (found, true),
     };
     Ok(foreign.map(|(store, report)| Loaded {

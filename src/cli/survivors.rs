@@ -81,7 +81,8 @@ fn choose(findings: &[(String, Finding)]) -> Result<String, String> {
         );
     }
     if logs.iter().any(|(_, log)| log.is_damaged) {
-        lines.push("WARNING: a damaged node may have had later writes; see docs/repair.md".to_owned());
+        lines
+            .push("WARNING: a damaged node may have had later writes; see docs/repair/damaged.md".to_owned());
     }
     lines.push(format!("recover node {} ({name})\n", best.id.0));
     Ok(lines.join("\n"))
@@ -163,8 +164,8 @@ mod tests {
         for (nodes, expected) in [
             (&["commit:5", "commit:1 last:6"][..], "recover node 2"),
             (&["last:9 term:7", "last_term:2"], "recover node 2"),
-            (&["file_condition:incomplete", ""], "see docs/repair.md\nrecover node 2"),
-            (&["", "file_condition:incomplete last:6"], "see docs/repair.md\nrecover node 2"),
+            (&["file_condition:incomplete", ""], "see docs/repair/damaged.md\nrecover node 2"),
+            (&["", "file_condition:incomplete last:6"], "see docs/repair/damaged.md\nrecover node 2"),
             (&["superseded:1", "last:9", "bootstrap_id:c"], "recover node 3"),
             (&["superseded:1", ""], "was superseded"),
             (&["cluster_id:a", "last:6"], "recover node 2"),

@@ -94,7 +94,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "raft.backup" -1 [ADMIN NOSCRIPT STALE NO_MULTI] [ADMIN DANGEROUS] Keys::None,
         "cluster" "1.0.0" "O(N) with N keys for a new snapshot, O(1) for a chunk of it"
         "Copies a snapshot or the log of this node, including the users; see quorate backup."
-        syntax "[index [term offset] | ENTRIES index | ID | ARCHIVE report [age]]"
+        syntax "[index [term offset] | ENTRIES index | ID | ARCHIVE report [age] | VERIFIED size | ALERT age]"
         => Run::Special(Special::RaftBackup),
         counterparts: &[&["sync", "psync"]];
     "raft.members" 1 [ADMIN LOADING STALE] [ADMIN] Keys::None,
@@ -134,6 +134,12 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "cluster" "1.0.0" "O(1)"
         "Stores a report about the archive."
         => Run::WriteStore(crate::archive::report),
+        permissions: &["raft.backup"],
+        sent_as: "raft.backup";
+    "_backup" 3 [WRITE INTERNAL ROUTINE VERSION_10] [] Keys::None,
+        "cluster" "1.0.0" "O(1)"
+        "Stores a report about backups."
+        => Run::WriteStore(crate::backups::report),
         permissions: &["raft.backup"],
         sent_as: "raft.backup";
     "_identify" 2 [WRITE INTERNAL ROUTINE VERSION_7] [] Keys::None,

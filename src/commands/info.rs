@@ -61,7 +61,9 @@ const SECTIONS: [Section; 15] = [
     section("Server", |node, it| server(node, it) + &program(node)),
     section("Clients", |node, it| clients(node, it.role)),
     section("Memory", |node, it| memory(node, it.process)),
-    section("Persistence", |node, it| persistence(node, it.role) + &crate::archive::info(node)),
+    section("Persistence", |node, it| {
+        persistence(node, it.role) + &crate::archive::info(node) + &crate::backups::info(node)
+    }),
     section("Stats", |node, it| stats(node, it.role) + &traffic(node) + idle_values::STATS),
     section("Replication", |node, it| replication(node, it.role) + &backlog(node)).in_sentinel(false),
     section("CPU", |node, it| cpu(node, it.process)),

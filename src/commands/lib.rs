@@ -41,6 +41,7 @@ mod acl;
 mod allowance;
 mod archive;
 mod arguments;
+mod backups;
 mod batch;
 mod clients;
 mod cluster;
@@ -116,7 +117,8 @@ pub use context::{
     node_and_connection, redirect_of, share_pool, show_empty_shard, stand_in_with_databases,
 };
 pub use context::{
-    SaveTimes, ServerFacts, record_input, record_output, show_group, show_server, update_rdb_saves,
+    SaveTimes, ServerFacts, backup_reports, record_input, record_output, show_group, show_server,
+    update_rdb_saves,
 };
 pub use cross_slot::record_cross_slot;
 pub use encoded_replies::{Encoding, accept_encoded_replies};

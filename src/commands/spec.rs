@@ -283,6 +283,8 @@ impl Flags {
     pub const VERSION_7: Flags = Flags(1 << 24);
     /// Needs cluster version 8. Not reported to clients.
     pub const VERSION_8: Flags = Flags(1 << 25);
+    /// Needs cluster version 10. Not reported to clients.
+    pub(crate) const VERSION_10: Flags = Flags(1 << 26);
     /// Runs on a background thread if it processes many elements; see `execute::large` for the conditions.
     /// Follows from the property `work`. Not reported to clients.
     pub const LARGE: Flags = Flags(1 << 22);
@@ -732,7 +734,9 @@ impl Command {
 
     /// The cluster version that it needs.
     pub(super) fn version(&self) -> ClusterVersion {
-        if self.flags.has(Flags::VERSION_8) {
+        if self.flags.has(Flags::VERSION_10) {
+            ClusterVersion::V10
+        } else if self.flags.has(Flags::VERSION_8) {
             ClusterVersion::V8
         } else if self.flags.has(Flags::VERSION_7) {
             ClusterVersion::V7

@@ -13,6 +13,9 @@
 //! The client requests the next chunk when it has stored the last one, so this node buffers nothing for a
 //! slow client. A snapshot is kept until no client has read from it for [`IDLE_MAX`].
 //!
+//! A node cannot know whether the chunks have become a backup. So the client reports that with a write,
+//! `RAFT.BACKUP VERIFIED bytes`; see [`BackupState`](quorate_store::BackupState).
+//!
 //! Known limitation: only the leader knows the latest permissions, and it checks only the first request.
 
 use quorate_base::limits::BACKUP_READS_MAX;
@@ -46,22 +49,13 @@ pub enum BackupRequest {
     Id,
 }
 
-/// A snapshot that a client has read to its end.
+/// A backup that a client has verified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CompletedBackup {
-    /// When the last chunk was read.
+    /// When the client has reported it.
     pub at: WallClock,
     /// The size of the snapshot.
     pub bytes: u64,
-}
-
-/// A read for a client that the snapshot worker has not completed.
-#[derive(Debug)]
-struct PendingRead {
-    request: RequestNumber,
-    offset: u64,
-    /// `None` if the snapshot is no longer kept.
-    snapshot_bytes: Option<u64>,
 }
 
 /// The snapshots that clients are reading.
@@ -69,9 +63,8 @@ struct PendingRead {
 pub(super) struct Backups {
     /// The snapshots, and when each was read last.
     kept: Vec<(SnapshotId, Instant)>,
-    pending_reads: Vec<PendingRead>,
-    /// The latest backup since this node was started.
-    pub(super) completed: Option<CompletedBackup>,
+    /// The reads that the snapshot worker has not completed.
+    pending_reads: Vec<RequestNumber>,
     /// Reads for the snapshot worker.
     pub(super) requests: Vec<SnapshotRequest>,
 }
@@ -102,23 +95,17 @@ impl Backups {
         if self.pending_reads.len() >= BACKUP_READS_MAX {
             return Err(BUSY);
         }
-        let mut snapshot_bytes = None;
-        if let Some((id, read_at)) = self.kept.iter_mut().find(|(id, _)| id.last == last) {
-            (*read_at, snapshot_bytes) = (now, Some(id.bytes));
+        if let Some((_, read_at)) = self.kept.iter_mut().find(|(id, _)| id.last == last) {
+            *read_at = now;
         }
-        self.pending_reads.push(PendingRead { request, offset, snapshot_bytes });
+        self.pending_reads.push(request);
         self.requests.push(SnapshotRequest::ReadForBackup { request: request.0, last, offset, bytes_max });
         Ok(())
     }
 
-    /// The snapshot worker has completed a read, with a chunk of `length` bytes.
-    pub(super) fn read_completed(&mut self, now: WallClock, request: RequestNumber, length: usize) {
-        let Some(place) = self.pending_reads.iter().position(|read| read.request == request) else { return };
-        let PendingRead { offset, snapshot_bytes, .. } = self.pending_reads.swap_remove(place);
-        let end = offset.saturating_add(length as u64);
-        if length > 0 && snapshot_bytes == Some(end) {
-            self.completed = Some(CompletedBackup { at: now, bytes: end });
-        }
+    /// The snapshot worker has completed a read.
+    pub(super) fn read_completed(&mut self, request: RequestNumber) {
+        self.pending_reads.retain(|pending| *pending != request);
     }
 
     /// The snapshots that must not be deleted, because clients are still reading them.

@@ -60,6 +60,8 @@ pub struct Group {
     pub snapshots: SnapshotSchedule,
     pub(crate) backups: Backups,
     pub(crate) archives: Archives,
+    /// The setting `cluster-version-max`.
+    pub(crate) held_version: Option<quorate_store::ClusterVersion>,
     /// What is known about the stores of all nodes.
     pub integrity: Integrity,
     /// The search for damage in the files.
@@ -131,6 +133,7 @@ impl Group {
             snapshots,
             backups: Backups::default(),
             archives: Archives::default(),
+            held_version: None,
             integrity: Integrity::default(),
             file_checks: FileChecks::default(),
             log_repair: LogRepair::default(),
@@ -315,6 +318,7 @@ impl Group {
             PeerMessage::Memory(report) => self.receive_resources(from, Report::Memory(report)),
             PeerMessage::HasCaches(has_any) => self.records.record(from, Report::HasCaches(has_any)),
             PeerMessage::UncountedSubscribers(it) => self.records.record(from, Report::Uncounted(it)),
+            PeerMessage::VersionMax(it) => self.records.record(from, Report::VersionMax(it)),
             PeerMessage::Executed(index) => self.records.record(from, Report::Executed(index)),
             PeerMessage::NoLeases(term) => self.replica.record_term_without_leases(term),
             PeerMessage::Shards(index, digest) => {
@@ -466,7 +470,7 @@ impl Group {
         }
         self.archives.keep_needed_entries(now.monotonic, must_delete, &mut report);
         if let SnapshotReport::ReadForBackup { request, bytes } = report {
-            self.backups.read_completed(now.wall, RequestNumber(request), bytes.as_ref().map_or(0, Vec::len));
+            self.backups.read_completed(RequestNumber(request));
             let value =
                 bytes.map_or(Value::Error(backup::DELETED.into()), |bytes| Value::Bytes(bytes.into()));
             return self.pending.respond(now.monotonic, RequestNumber(request), Response::Done(vec![value]));

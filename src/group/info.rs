@@ -59,9 +59,10 @@ impl ClusterView<'_> {
         self.shared.etcd_counts
     }
 
-    /// The latest backup that a client has read from this node since its start.
+    /// The latest backup of the cluster that a client has verified.
     pub fn last_backup(&self) -> Option<CompletedBackup> {
-        self.group.backups.completed
+        let last = quorate_store::BackupState::of(self.store()).last?;
+        Some(CompletedBackup { at: last.at, bytes: last.bytes })
     }
 
     /// The clock of this machine, and the time on which most nodes agree.

@@ -50,6 +50,7 @@ mod succession;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod upgrade;
 mod view;
 pub mod workers;
 
@@ -83,4 +84,5 @@ pub use snapshot_schedule::{SnapshotSchedule, set_whole_room};
 pub use standing::{Duty, Obstacle, Phase};
 pub use succession::{Origin, Successor, inviter, is_probe};
 pub use timers::{Timer, Timers};
+pub use upgrade::hold_version;
 pub use view::{ClusterView, Shared};

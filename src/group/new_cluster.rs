@@ -7,7 +7,7 @@ use quorate_raft::{HardState, Index, LogStart, LogWrite, Membership, Position, W
 use quorate_storage::disk::Disk;
 use quorate_storage::snapshot::{SnapshotError, Snapshots};
 use quorate_storage::wal::{Identity, WriteError, Writer};
-use quorate_store::Store;
+use quorate_store::{BackupState, Store};
 
 use crate::Roster;
 
@@ -29,6 +29,7 @@ pub fn write_first_snapshot<D: Disk>(
     store.raise_revisions(now);
     store.set_unique_id(None);
     store.set_archive(None);
+    BackupState::default().save(store);
     let (mut snapshots, _) = Snapshots::open(disk, identity.cluster)?;
     // The membership contains the index of the log entry that has added the node. Index 0 stands for an
     // initial voter, but the identity file of this node lists no initial voters. So the node would take the

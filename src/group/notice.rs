@@ -181,7 +181,7 @@ impl From<UpgradeNote> for Notice {
 }
 
 const DISK_LOST: &str = "another node knows an earlier data directory of this node, so it neither votes \
-    nor serves clients; see 'Which nodes have the data?' in docs/operations.md";
+    nor serves clients; see 'Which nodes have the data?' in docs/repair/which-data.md";
 
 impl fmt::Display for Notice {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -212,13 +212,13 @@ impl Notice {
             Notice::Superseded { by } => format!(
                 "the cluster at {by} continues the data of this one, and has superseded it. This node keeps \
                  its data, and does not serve. Empty its directory to let it join that cluster, or go back \
-                 with 'quorate recover --undo'; see 'Two clusters run' in docs/operations.md"
+                 with 'quorate recover --undo'; see 'Two clusters run' in docs/repair/two-clusters.md"
             ),
             Notice::RestoreYields { peer } => format!(
                 "this node was restored, but node {} has data, too. This node keeps its data, and does not \
                  serve. To let it join the others, empty its directory. To replace their data, empty all \
                  directories and restore on one node, or restore again with --replaces; see 'Two clusters \
-                 run' in docs/operations.md",
+                 run' in docs/repair/two-clusters.md",
                 peer.0
             ),
             Notice::NotAdded(text) => text.clone(),
@@ -385,7 +385,7 @@ impl Notice {
             Notice::EntriesMissing { first, last } => format!(
                 "the log has lost entries through damage: it ends before entry {}, and had entry {}. No \
                  node that is connected can send them, and there is no leader. Start the members that \
-                 are down; if all run, see 'Damaged files' in docs/repair.md",
+                 are down; if all run, see docs/repair/damaged.md",
                 first.0, last.0
             ),
             Notice::OlderCopy { last } => format!(
@@ -395,7 +395,7 @@ impl Notice {
             ),
             Notice::ContinuedOlderCopy { member } => format!(
                 "node {} has log entries that this cluster lacks: the voters may have continued from older \
-                 copies of their directories. Keep its data; see 'Two clusters run' in docs/operations.md",
+                 copies of their directories. Keep its data; see docs/repair/two-clusters.md",
                 member.0
             ),
             Notice::LogRepaired => "repaired the log with the entries of other nodes".to_owned(),

@@ -42,7 +42,7 @@ impl LogConflicts {
             Notice::NotAdded(format!(
                 "node {} leads without entries that this node has committed. This node serves none of \
                  its data. Both sides may have confirmed writes: before you empty the directories \
-                 of one, see 'Two clusters run' in docs/operations.md",
+                 of one, see 'Two clusters run' in docs/repair/two-clusters.md",
                 sender.0
             ))
         })

@@ -7,7 +7,7 @@ use quorate_base::identity::Incarnation;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Member;
 use quorate_raft::{Index, InvalidMessage, Membership, NodeId, Status};
-use quorate_store::{ClusterVersion, Defragmentation, NodeVersions, Store, Value};
+use quorate_store::{ClusterVersion, Defragmentation, Store, Value};
 
 use crate::auto_membership::AutoMembership;
 use crate::peers::{BusyHeartbeats, PeerMessage, Peers};
@@ -70,24 +70,6 @@ impl Group {
         self.replica.measure_backlog(now.monotonic);
         self.activate_version(now, peers, shared);
         self.replica.identify_cluster(now, &shared.process.run_id);
-    }
-
-    /// Activates the latest cluster version that all members support. A member that is not connected is
-    /// assumed to support only the active version. In a new cluster, which has no version yet, such members
-    /// do not count: they have no data.
-    fn activate_version(&mut self, now: Now, peers: &Peers, shared: &mut Shared) {
-        let NodeVersions { supported, active } = peers.identities.versions;
-        if self.replica.version() >= supported.latest {
-            return;
-        }
-        let latest = |member: &Member| match peers.supported(member.id) {
-            _ if member.id == self.id() => supported.latest,
-            Some(supported) => supported.latest,
-            None => active.unwrap_or(supported.latest),
-        };
-        let common = shared.members.iter().map(latest).min();
-        let note = self.replica.upgrade(now, common.unwrap_or_default());
-        shared.notices.extend(note.map(Notice::from));
     }
 
     /// Handles a message of the consensus core, or one on which the reply to the next such message depends.

@@ -28,6 +28,7 @@ use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_store::shards::Shard;
 use quorate_wire::resp::errors::{ErrorKind, REMOVED};
 
+use crate::backup_reports::Reporter;
 use crate::place::Place;
 use crate::s3::Upload;
 use crate::{archive, shards, snapshot, termination};
@@ -46,6 +47,9 @@ command runs until it is ended, and continues the archive when it is started aga
 several addresses, separated by commas; if a node fails, the next one is used. An archive has only one \
 shard.
 
+The cluster records each verified backup. Use --alert-after for backups that run regularly: from then on, \
+monitoring shows it if there was none for that time. 'quorate cli RAFT.BACKUP ALERT OFF' ends that.
+
 FILE can be s3://BUCKET/KEY. The variables for that are AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, \
 AWS_SESSION_TOKEN, AWS_REGION, AWS_ENDPOINT_URL and AWS_CA_BUNDLE; docs/backups.md has those for roles.";
 
@@ -55,11 +59,13 @@ Exit codes: 0 success, 64 invalid arguments, 65 damaged data, 74 any other error
 /// The command line.
 pub fn command() -> Command {
     let keep = "with --follow: how far back a restore can go, such as 36h or 4weeks (default: 7days)";
+    let alert = "let monitoring alert when the last verified backup is older than this, such as 26h";
     arguments::command("backup", "copy all data and users of a running cluster to a file")
         .before_help(DESCRIPTION)
         .arg(operand("file", "FILE", "the backup").required(true))
         .arg(switch("follow", "copy all later writes, too"))
         .arg(option("keep", "DURATION", keep).value_parser(retention).requires("follow"))
+        .arg(option("alert-after", "DURATION", alert).value_parser(|it: &str| duration("--alert-after", it)))
         .arg(switch("one-shard", "back up only the shard of the node, to a single file"))
         .arg(node_option())
         .args(AccessOptions::arguments())
@@ -71,14 +77,19 @@ const KEEP_DEFAULT: u64 = 7 * 24 * 3_600_000;
 
 /// Parses `--keep`. Returns milliseconds.
 fn retention(text: &str) -> Result<u64, String> {
+    duration("--keep", text)
+}
+
+/// Parses the value of an option. Returns milliseconds.
+fn duration(option: &str, text: &str) -> Result<u64, String> {
     // Minutes instead of months would delete the archive.
     let is_unclear =
         text.split(|letter: char| !letter.is_alphabetic()).any(|unit| unit.eq_ignore_ascii_case("m"));
     let duration =
         humantime::parse_duration(&text.to_lowercase()).ok().filter(|it| it.as_secs() > 0 && !is_unclear);
-    duration
-        .and_then(|duration| u64::try_from(duration.as_millis()).ok())
-        .ok_or_else(|| format!("--keep is {text:?}, must be a duration such as 90min, 36h, 7days or 3months"))
+    duration.and_then(|duration| i64::try_from(duration.as_millis()).ok()).map(i64::unsigned_abs).ok_or_else(
+        || format!("{option} is {text:?}, must be a duration such as 90min, 36h, 7days or 3months"),
+    )
 }
 
 /// The option `--connect` with one address.
@@ -92,6 +103,27 @@ pub(super) fn node_option() -> Arg {
 pub(super) fn node_address(matches: &ArgMatches) -> Result<Address, String> {
     let text = matches.get_one::<String>("connect");
     text.map_or_else(|| default_addresses().map(|all| all[0].clone()), |text| text.parse())
+}
+
+/// The value of [`node_option`], or all default addresses.
+fn candidates(matches: &ArgMatches) -> Result<Vec<Address>, String> {
+    match matches.contains_id("connect") {
+        true => node_address(matches).map(|address| vec![address]),
+        false => default_addresses(),
+    }
+}
+
+/// The first node that serves, so that one dead node stops no regular backup. Without one, the first node,
+/// whose error is then reported.
+fn choose_node<'a>(candidates: &'a [Address], access: &Access) -> &'a Address {
+    let serves = |address: &&Address| {
+        let client = Client::connect(address, access, Some(TIMEOUT));
+        client.and_then(|mut client| latest_index(&mut client)).is_ok()
+    };
+    match candidates {
+        [only] => only,
+        _ => candidates.iter().find(serves).unwrap_or(&candidates[0]),
+    }
 }
 
 /// How long the node may take to reply.
@@ -111,12 +143,24 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     if matches.get_flag("follow") {
         return follow(&file, matches);
     }
-    let place = Place::parse_target(&file)?;
-    let address = node_address(matches).map_err(|message| Failure::usage_of("backup", message))?;
+    let place = Place::parse_target(&file);
+    let candidates = candidates(matches).map_err(|message| Failure::usage_of("backup", message))?;
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("backup", "a backup cannot be shown on a terminal"));
     }
-    let access = AccessOptions::of(matches).read([&address])?;
+    let alert_after = value(matches, "alert-after");
+    let place = match place {
+        // The settings for S3 may be wrong from the first night on, and that must raise the alert.
+        Err(failure) if alert_after.is_none() => return Err(failure),
+        place => place,
+    };
+
+    let access = AccessOptions::of(matches).read(&candidates)?;
+    let address = choose_node(&candidates, &access).clone();
+    let reporter = Reporter { access: access.clone(), alert_after };
+    show_note(reporter.expect_backups(&address));
+
+    let place = place?;
     let begun = Download::of_node(&address, &access);
     show_progress("");
     let (shard, download) = begun.map_err(|it| prefixed(&format!("cannot back up {address}"), it))?;
@@ -127,10 +171,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             return Err(Failure::usage_of("backup", text));
         }
         Some(shard) => {
-            let copied = shards::back_up(&place, || shards::begin_all((shard, download), &address, &access));
-            show_progress("");
-            eprintln!("backed up {}", copied?);
-            return Ok(ExitCode::SUCCESS);
+            return back_up_shards(&place, (shard, download), &address, &reporter);
         }
         None => address.to_string(),
     };
@@ -143,8 +184,48 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         output.discard();
         return Err(Failure { code, message: format!("the backup of {address} has failed: {message}") });
     }
+
+    show_note(reporter.record_backup(&address, bytes.unsigned_abs()));
     eprintln!("backed up {name}: {bytes} bytes, verified, with all log entries up to {index}");
     Ok(ExitCode::SUCCESS)
+}
+
+/// Backs up all shards, and reports that to each. `first` comes from the node at `address`.
+fn back_up_shards(
+    place: &Place,
+    first: (Shard, Download),
+    address: &Address,
+    reporter: &Reporter,
+) -> Result<ExitCode, Failure> {
+    let mut sources = Vec::new();
+    let copied = shards::back_up(place, || {
+        let downloads = shards::begin_all(first, address, &reporter.access)?;
+        for (_, download) in downloads.values() {
+            sources.push((download.node.clone(), download.bytes().unsigned_abs()));
+        }
+        Ok(downloads)
+    });
+    show_progress("");
+
+    // The first shard has got this report before the backup began.
+    for (node, _) in sources.iter().filter(|(node, _)| node != address) {
+        show_note(reporter.expect_backups(node));
+    }
+
+    let summary = copied?;
+    for (node, bytes) in &sources {
+        show_note(reporter.record_backup(node, *bytes));
+    }
+    eprintln!("backed up {summary}");
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Says that a report has failed. The backup itself is not affected.
+fn show_note(reported: Result<(), String>) {
+    show_progress("");
+    if let Err(note) = reported {
+        eprintln!("note: {note}");
+    }
 }
 
 /// `quorate backup --follow`, which only ends with an error.
@@ -159,8 +240,9 @@ fn follow(directory: &str, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let access = AccessOptions::of(matches).read(&addresses)?;
     let keep = value(matches, "keep").unwrap_or(KEEP_DEFAULT);
     start_log("backup", LevelFilter::Info)?;
+    let reporter = Reporter { access: access.clone(), alert_after: value(matches, "alert-after") };
     let failure = match Place::parse(directory) {
-        Ok(place) => archive::follow(&place, keep, &addresses, access.clone()),
+        Ok(place) => archive::follow(&place, keep, &addresses, reporter),
         Err(failure) => failure,
     };
     archive::report_failure(&addresses, &access);
@@ -230,6 +312,7 @@ impl Snapshot {
 
 /// A snapshot that is being copied from a node.
 pub(super) struct Download {
+    node: Address,
     client: Client,
     snapshot: Snapshot,
     /// The offset of the next chunk.
@@ -246,24 +329,25 @@ impl Download {
     /// Waits until the node has a snapshot that includes all writes confirmed so far. Also returns the state
     /// of its shard.
     pub(super) fn of_node(address: &Address, access: &Access) -> Result<(Option<Shard>, Download), Failure> {
-        let begun = Client::connect(address, access, Some(TIMEOUT)).and_then(Download::begin);
+        let begun = Client::connect(address, access, Some(TIMEOUT));
+        let begun = begun.and_then(|client| Download::begin(address, client));
         let mut download = begun.map_err(|error| Failure::io(error.to_string()))?;
         Ok((download.read_shard()?, download))
     }
 
-    fn begin(mut client: Client) -> io::Result<Download> {
+    fn begin(node: &Address, mut client: Client) -> io::Result<Download> {
         let index = latest_index(&mut client)?;
         loop {
             if let Some(snapshot) = Snapshot::find(&mut client, index)? {
-                return Ok(Download::new(client, snapshot));
+                return Ok(Download::new(node.clone(), client, snapshot));
             }
             show_progress("the node is taking a snapshot");
             thread::sleep(RETRY_INTERVAL);
         }
     }
 
-    pub(super) fn new(client: Client, snapshot: Snapshot) -> Download {
-        Download { client, snapshot, offset: 0, chunk: Vec::new(), consumed: 0, is_peeking: false }
+    pub(super) fn new(node: Address, client: Client, snapshot: Snapshot) -> Download {
+        Download { node, client, snapshot, offset: 0, chunk: Vec::new(), consumed: 0, is_peeking: false }
     }
 
     /// The size of the snapshot.

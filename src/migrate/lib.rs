@@ -4,6 +4,7 @@
 
 pub mod archive;
 pub mod backup;
+mod backup_reports;
 pub mod etcd_file;
 pub mod export;
 pub mod import;

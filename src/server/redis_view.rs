@@ -8,6 +8,7 @@ use std::path::{self, Path, PathBuf};
 use log::LevelFilter;
 use quorate_commands::ServerFacts;
 use quorate_net::{Address, ClientCertificates, Endpoint, LISTEN_BACKLOG};
+use quorate_store::SupportedVersions;
 use quorate_system::process::multiplexing_api;
 
 use super::listeners::Listeners;
@@ -96,6 +97,10 @@ pub(super) fn facts(
         ("io_threads_active", u8::from(settings.io_threads > 0).to_string()),
     ];
     fields.extend(listeners.fields());
+    if let Some(held) = settings.held_version() {
+        fields.push(("cluster_version_max", held.to_string()));
+        fields.push(("cluster_version_supported", SupportedVersions::default().latest.to_string()));
+    }
 
     ServerFacts { settings: values, fields, thread_cpu: process_info::thread_cpu }
 }

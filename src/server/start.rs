@@ -16,7 +16,7 @@ use quorate_node::ListenerRole;
 use quorate_node::peers::{BETWEEN_SHARDS, ClientAddresses, ClusterKey, PeerSettings};
 use quorate_node::recovery::{Findings, Storage};
 use quorate_node::workers::{LogWorker, SnapshotWorker};
-use quorate_node::{Node, SnapshotSchedule, expect_shard, set_whole_room};
+use quorate_node::{Node, SnapshotSchedule, expect_shard, hold_version, set_whole_room};
 use quorate_raft::Config;
 use quorate_runtime::{Clock, MailboxSender, Placement, arbitrary_seed, mailbox};
 use quorate_storage::disk::Directory;
@@ -285,6 +285,10 @@ fn create_node(
     }
     if options.settings.sharded || options.is_called_as_shard {
         expect_shard(&mut node.group);
+    }
+    if let Some(version) = options.settings.held_version() {
+        info!("cluster-version-max is set: this node lets the cluster activate no version above {version}");
+        hold_version(&mut node.group, version);
     }
     node.group.watch_memory(process_info::measure_memory);
     if options.roles.contains(&ListenerRole::Single) {

@@ -3,7 +3,8 @@
 //! Both releases consist of the present code, but the older one does not support the latest cluster version.
 //! The seed chooses among four older releases; the oldest has no scripts. All nodes start with the older
 //! release. An administrator changes the release of single nodes at random times. If a node then reports that
-//! it does not support the version of its cluster, the administrator upgrades it.
+//! it does not support the version of its cluster, the administrator upgrades it. In some runs, the
+//! upgraded nodes hold the version of the older release, so that every node can always return.
 
 use quorate_base::time::Span;
 use quorate_group::Notice;
@@ -11,7 +12,7 @@ use quorate_store::SupportedVersions;
 
 use super::events::Event;
 use super::excuse::Excuse;
-use super::oracle::Checked;
+use super::oracle::{Checked, fail};
 use super::world::World;
 
 impl World {
@@ -22,12 +23,23 @@ impl World {
 
     /// Stops a node and starts it with the other release.
     pub(super) fn change_release(&mut self, at: usize) -> Checked {
+        self.check_held_version(at)?;
         if !self.has_older_release(at) {
             self.sometimes.rollbacks += 1;
             self.machines[at].data.settings.versions = self.settings.versions;
             return self.kill(at, None);
         }
         self.upgrade(at)
+    }
+
+    fn check_held_version(&self, at: usize) -> Checked {
+        let Some(process) = &self.machines[at].process else { return Ok(()) };
+        let active = process.node.group.store().version();
+        let held = self.settings.versions.latest;
+        if self.settings.holds_version && active > held {
+            return fail("S28", format!("node {at} has version {active}, but all nodes hold version {held}"));
+        }
+        Ok(())
     }
 
     /// Stops a node and starts it with the newer release.

@@ -176,6 +176,8 @@ pub(super) struct Settings {
     pub(super) is_deep: bool,
     /// The versions that the first release of every node supports.
     pub(super) versions: SupportedVersions,
+    /// Whether upgraded nodes hold the version of that release, with `cluster-version-max`.
+    pub(super) holds_version: bool,
     /// Whether the faults are so mild that no client may get an error; see `hidden_failures`.
     pub(super) hides_failures: bool,
     /// Whether commands take longer than every timeout; see `long_commands`.
@@ -317,6 +319,7 @@ impl Settings {
             disk_bytes: None,
             is_deep: false,
             versions: SupportedVersions::default(),
+            holds_version: false,
             hides_failures: false,
             has_long_commands: false,
             panicking_nodes: Vec::new(),
@@ -358,6 +361,8 @@ impl Settings {
         if settings.injected_faults.contains(&Fault::ChangeRelease) {
             let release = (options.seed % OLDER_RELEASES.len() as u64) as usize;
             settings.versions = OLDER_RELEASES[if bug.is_some() { 0 } else { release }];
+            let is_odd_round = options.seed / OLDER_RELEASES.len() as u64 % 2 == 1;
+            settings.holds_version = bug.is_none() && release + 1 == OLDER_RELEASES.len() && is_odd_round;
         }
         settings.choose_random_scripts(options);
         settings.choose_generated_requests(options);

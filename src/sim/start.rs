@@ -236,6 +236,9 @@ impl World {
             seed: if self.bug == Some(Bug::ReuseRequestNumbers) { 0 } else { seed },
         };
         let mut node = Node::new(setup, self.local_time(at));
+        if self.settings.holds_version {
+            quorate_group::hold_version(&mut node.group, self.settings.versions.latest);
+        }
         if self.settings.is_holder(at) {
             node.group.enable_local_reads(seed);
         }

@@ -278,13 +278,13 @@ impl fmt::Display for FileError {
             FileError::Damaged { file: PEERS } => write!(
                 formatter,
                 "the file {PEERS:?} is damaged. If no member has lost its disk, remove the file: the node \
-                 records its peers anew. Otherwise replace this node (see docs/operations.md)"
+                 records its peers anew. Otherwise replace this node (see docs/repair/damaged.md)"
             ),
             FileError::Damaged { file } => write!(
                 formatter,
                 "the file {file:?} is damaged. Replace this node: remove it from its cluster, and add it \
-                 again with an empty data directory (see docs/operations.md). If no other node has the \
-                 data, keep these files, and see docs/repair.md"
+                 again with an empty data directory. If no other node has the data, keep these files. See \
+                 docs/repair/damaged.md"
             ),
             FileError::Failed { file, error } => write!(
                 formatter,

@@ -27,6 +27,7 @@
 
 mod access_times;
 mod archive_state;
+mod backup_state;
 mod blocked;
 mod bucket;
 mod buckets;
@@ -85,6 +86,7 @@ pub mod version;
 
 pub use access_times::Usage;
 pub use archive_state::ArchiveState;
+pub use backup_state::{BackupAlert, BackupState, VerifiedBackup};
 pub use blocked::{BlockedClient, BlockedClients, BlockedId, BlockingEvent, GroupName, TooManyBlocked};
 pub use bytes::Bytes;
 pub use changes::{Change, Effect, OutdatedKey};

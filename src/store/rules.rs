@@ -297,4 +297,10 @@ rules! {
         /// No command of an entry runs after one that was refused at a limit which Redis lacks.
         RefusalEndsEntry,
     }
+    V10 {
+        /// Nodes tell each other the highest version that their settings let the cluster activate.
+        HeldVersions,
+        /// The cluster stores when a backup was last verified, and when the next one is due.
+        BackupReports,
+    }
 }

@@ -26,7 +26,7 @@ use super::types::{ClusterTime, Database, Origin, RequestId, WallOffset};
 use super::users::Users;
 use super::value::Value;
 use super::version::ClusterVersion;
-use crate::{ArchiveState, Rule, UniqueId};
+use crate::{ArchiveState, BackupState, Rule, UniqueId};
 
 /// The state that results from all applied log entries.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +39,7 @@ pub struct Store {
     version: ClusterVersion,
     unique_id: Option<UniqueId>,
     archive: Option<ArchiveState>,
+    pub(super) backups: BackupState,
     blocked: BlockedClients,
     subscribers: Subscribers,
     scripts: Scripts,
@@ -70,6 +71,7 @@ struct SnapshotInProgress {
     next: NextPart,
     settings: Settings,
     archive: Option<ArchiveState>,
+    backups: BackupState,
     users: Arc<Users>,
     /// The blocked clients, encoded.
     blocked: Option<Vec<u8>>,
@@ -94,6 +96,7 @@ enum NextPart {
     Header(Header),
     Settings,
     Archive,
+    Backups,
     Users,
     Blocked,
     Subscribers,
@@ -510,7 +513,8 @@ impl Store {
                 .fold(0, u64::wrapping_add);
         let shard = self.shard_digest.wrapping_add(self.sharing_digest()).wrapping_add(self.relay.digest());
         let archive = self.archive.map_or(0, |it| it.complete_until.0 ^ it.damaged_at.0.rotate_left(32));
-        digest.wrapping_add(others).wrapping_add(version.into()).wrapping_add(shard).wrapping_add(archive)
+        let reports = archive.wrapping_add(self.backups.digest());
+        digest.wrapping_add(others).wrapping_add(version.into()).wrapping_add(shard).wrapping_add(reports)
     }
 
     /// The replies to a request that has taken effect, if they are still remembered.
@@ -538,6 +542,7 @@ impl Store {
             next,
             settings,
             archive: self.archive,
+            backups: self.backups,
             users,
             blocked,
             subscribers: self.subscribers.snapshot(),
@@ -562,6 +567,7 @@ impl Store {
                 NextPart::Header(header) => Some(header.encode()),
                 NextPart::Settings => Block::of_settings(&snapshot.settings),
                 NextPart::Archive => snapshot.archive.map(Block::of_archive),
+                NextPart::Backups => Block::of_backups(snapshot.backups),
                 NextPart::Users => Block::of_users(&snapshot.users),
                 NextPart::Blocked => snapshot.blocked.take(),
                 NextPart::Subscribers => Block::of_subscribers(&mut snapshot.subscribers, snapshot.bytes),
@@ -580,7 +586,8 @@ impl Store {
                 (NextPart::UniqueId(_, header), _) => snapshot.next = NextPart::Header(header),
                 (NextPart::Header(_), _) => snapshot.next = NextPart::Settings,
                 (NextPart::Settings, _) => snapshot.next = NextPart::Archive,
-                (NextPart::Archive, _) => snapshot.next = NextPart::Users,
+                (NextPart::Archive, _) => snapshot.next = NextPart::Backups,
+                (NextPart::Backups, _) => snapshot.next = NextPart::Users,
                 (NextPart::Users, _) => snapshot.next = NextPart::Blocked,
                 (NextPart::Blocked, _) | (NextPart::Subscribers, Some(_)) => {
                     snapshot.next = NextPart::Subscribers;
@@ -660,7 +667,7 @@ impl PartialEq for Store {
         let Store { databases, sessions, users, version, blocked, scripts, shard, .. } = self;
         (databases, sessions, users, version)
             == (&other.databases, &other.sessions, &other.users, &other.version)
-            && (self.unique_id, self.archive) == (other.unique_id, other.archive)
+            && (self.unique_id, self.archive, self.backups) == (other.unique_id, other.archive, other.backups)
             && (blocked, scripts, shard) == (&other.blocked, &other.scripts, &other.shard)
             && (&self.tokens, &self.subscribers) == (&other.tokens, &other.subscribers)
             && (&self.versions, &self.relay.positions) == (&other.versions, &other.relay.positions)

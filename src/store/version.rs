@@ -8,7 +8,8 @@
 //! * When all members are connected and support a higher version, the leader appends the internal command
 //!   `_version` to the log. The version is **active** from that entry on, on every node, and also after a
 //!   restart and in snapshots. It never decreases.
-//! * Until then, every node can return to the previous release. Afterwards the previous release refuses the
+//! * The setting `cluster-version-max` of any member holds the version: the leader activates no higher one.
+//! * Until the activation, every node can return to the previous release. Afterwards that release refuses the
 //!   data directory, and the cluster rejects nodes that do not support the active version.
 //! * A new cluster starts with the highest version that the first connected members support.
 //!

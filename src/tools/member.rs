@@ -16,8 +16,8 @@ use crate::options::{addresses, connect, seconds};
 use crate::table::aligned;
 
 const NOTES: &str = "\
-Start a new node with 'quorate serve --join' and an empty directory. docs/operations.md has the steps. \
-A node with --auto-membership adds and replaces itself.
+Start a new node with 'quorate serve --join' and an empty directory. docs/manual-membership.md has the \
+steps. A node with --auto-membership adds and replaces itself.
 
 Exit codes: 0 success, 1 the change was rejected or is not complete, 64 invalid arguments, 74 connection \
 failed or lost";

@@ -39,6 +39,7 @@ for id in 2 1; do ask xnack jobs workers fail ids 1 $id; done
 archiver=$!
 until "$program" cli --connect unix:c1 info persistence | grep -q archive_age; do sleep 0.1; done
 kill $archiver
+"$program" backup nightly.backup --alert-after 26h --connect unix:c2
 ask acl setuser chooser resetpass '>changed'
 "$program" cli --connect unix:c2 subscribe news >subscribed 2>&1 &
 pids="$pids $!"

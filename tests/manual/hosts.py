@@ -94,8 +94,16 @@ class Host:
             settings = self.root / "service.toml"
             settings.write_text(self.translate(self.settings.read_text("utf-8")), "utf-8")
             with open(self.root / "log", "ab") as log:
-                self.node = subprocess.Popen([self.program, "serve", "--config", settings], env={},
+                self.node = subprocess.Popen([self.program, "serve", "--config", settings],
+                                             env=self._variables_of_unit(),
                                              stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def _variables_of_unit(self) -> dict[str, str]:
+        """Only the unit of this build reads the file."""
+        file = self.settings.with_name("upgrade.env")
+        if not file.exists() or not self.program.samefile(build.BINARY):
+            return {}
+        return dict(line.split("=", 1) for line in file.read_text("utf-8").splitlines())
 
     def power_off(self) -> None:
         if self.node:

@@ -90,7 +90,7 @@ class DashboardChecks:
         self._shows(lines("writes"), ["", ""])
         self._contains(text("#writes svg"), "no data")
         self._contains(tile("Write latency"), NO_DATA)
-        self._contains(tile("Last backup"), NO_DATA + "none in the last")
+        self._contains(tile("Last backup"), NO_DATA + "none was verified")
 
     def with_load(self) -> None:
         """Every node's page shows the whole cluster, as INFO describes it."""
@@ -135,7 +135,7 @@ class DashboardChecks:
         node = self._nodes[1]
         subprocess.run([build.BINARY, "backup", "--connect", "127.0.0.1:%d" % node.client_port,
                         os.path.join(self._folder, "backup")], check=True, capture_output=True)
-        self._contains(tile("Last backup"), "from node %d" % node.id)
+        self._contains(tile("Last backup"), ", verified")
         port = http_ports([node], ETCD_PORT)[0]
 
         def post(path: str, body: Dict[str, Any]) -> Any:
@@ -172,7 +172,7 @@ class DashboardChecks:
         self._contains(text("#busiest"), "No data from node 2, node 3.")
         self._shows(texts("#rate .legend b") + ".slice(1)", [NO_DATA] * 2)
         self._shows(texts("#etcd tbody tr:first-child td"), ["watches", "0", NO_DATA, NO_DATA, "0"])
-        self._contains(tile("Last backup"), "not all nodes report it")
+        self._contains(tile("Last backup"), ", verified")
 
     def failover(self) -> None:
         """The leader is paused, so that it stays away for as long as the check needs."""

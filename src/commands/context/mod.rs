@@ -52,8 +52,8 @@ pub use slow_log::SlowCommand;
 pub use stand_in::{SavePoint, StandIn, declares_database, stand_in_with_databases};
 pub use statistics::{
     CommandCounts, FileHealth, KeyCounts, LeaderChange, LeaseStatistics, MemberHealth, RecentLatencies,
-    Rejection, SharedStatistics, Statistics, record_input, record_output, show_empty_shard, show_group,
-    show_server, update_rdb_saves,
+    Rejection, SharedStatistics, Statistics, backup_reports, record_input, record_output, show_empty_shard,
+    show_group, show_server, update_rdb_saves,
 };
 pub use subscriptions::{
     Kind as SubscriptionKind, Scope, SharedSubscriptions, SubscriptionCounts, Subscriptions,

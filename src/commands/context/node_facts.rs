@@ -5,8 +5,8 @@
 use std::cell::{Cell, OnceCell};
 
 use quorate_base::time::{Instant, Span};
-use quorate_store::Store;
 use quorate_store::scripts::{InterpreterBytes, function_count, interpreter_bytes};
+use quorate_store::{BackupState, Store};
 
 /// The interpreters are measured at most this often, because there is one for each library.
 const MEASUREMENT_INTERVAL: Span = Span::milliseconds(100);
@@ -18,6 +18,7 @@ pub(crate) struct NodeFacts {
     pub(crate) is_loading: Cell<bool>,
     pub(crate) scripts: Cell<ScriptTotals>,
     pub(crate) snapshots: Cell<SaveTimes>,
+    pub(crate) backups: Cell<BackupState>,
     /// As `redis-server`: the saves of the RDB file.
     pub(crate) rdb_file: Cell<SaveTimes>,
     /// Empty in a simulation.

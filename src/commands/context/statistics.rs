@@ -12,7 +12,7 @@ use std::rc::Rc;
 use quorate_base::histogram::{FineHistogram, Histogram};
 use quorate_base::time::{Instant, Span, WallClock};
 use quorate_raft::{NodeId, Term};
-use quorate_store::{ArchiveState, Databases, Store};
+use quorate_store::{ArchiveState, BackupState, Databases, Store};
 use quorate_wire::resp::errors::ErrorKind;
 use smallvec::SmallVec;
 
@@ -160,7 +160,13 @@ pub fn show_group(
 ) {
     statistics.facts.is_loading.set(is_loading);
     statistics.facts.snapshots.set(snapshots);
+    statistics.facts.backups.set(BackupState::of(store));
     statistics.facts.count_scripts(now, store);
+}
+
+/// What the cluster knows about its backups.
+pub fn backup_reports(node: &super::NodeInfo) -> BackupState {
+    node.statistics.borrow().facts.backups.get()
 }
 
 /// Updates the saves of the RDB file.

@@ -16,7 +16,7 @@ const REMOVED: &str =
     "it was removed. To make it a member again, run 'quorate member add', or empty its data directory";
 
 const UNKNOWN: &str = "its log does not name this member. It runs on an older copy of its directory, or \
-    this node was removed before an upgrade; see 'Which nodes have the data?' in docs/operations.md";
+    this node was removed before an upgrade; see 'Which nodes have the data?' in docs/repair/which-data.md";
 
 /// The parts of a node that leads, in one turn.
 pub(super) struct Changes<'a> {

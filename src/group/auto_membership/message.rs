@@ -18,7 +18,8 @@ pub const INQUIRIES: ClusterId = ClusterId(u64::from_be_bytes(*b"\0inquiry"));
 /// The longest inquiry or answer, in bytes. It is the limit for the first frame of any connection.
 pub const MESSAGE_BYTES_MAX: usize = 1 << 10;
 
-/// The reason with which a node refuses the directory of another cluster.
+/// The reason with which a node refuses the directory of another cluster. Other releases compare this text,
+/// so it never changes.
 pub const OTHER_CLUSTER: &str = "the two nodes have the data of different clusters. Empty the directory of \
     the node whose data is not needed; see 'Which nodes have the data?' in docs/operations.md";
 

@@ -14,7 +14,7 @@ const ELECTION_TIMEOUTS: u64 = 4;
 const REPEAT_INTERVAL: Span = Span::milliseconds(60_000);
 
 const WITHOUT_MAJORITY: &str = "Start the nodes that are down, and check that all disks are mounted. If \
-    half or more of the nodes have lost their data, see 'The majority is lost' in docs/operations.md";
+    half or more of the nodes have lost their data, see 'The majority is lost' in docs/repair/majority.md";
 
 /// The last reason to wait.
 #[derive(Debug)]

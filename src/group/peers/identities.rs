@@ -491,7 +491,7 @@ impl fmt::Display for Rejection {
                 "{}, or with another data directory. It lacks entries that it had acknowledged, so node {} \
                  is not accepted. If it was just removed and added again, wait until all nodes have received \
                  that change. Before you remove or empty any node, see 'Which nodes have the data?' in \
-                 docs/operations.md",
+                 docs/repair/which-data.md",
                 lost_data_reason(*id),
                 id.0
             ),
@@ -500,7 +500,7 @@ impl fmt::Display for Rejection {
                 "node {by} remembers another data directory of node {node}. If node {node} was removed and \
                  added again, wait until both nodes have received that change from the leader. If not, node \
                  {node} has lost its data. Before you remove or empty any node, see 'Which nodes have the \
-                 data?' in docs/operations.md",
+                 data?' in docs/repair/which-data.md",
                 by = by.0,
                 node = node.0
             ),

@@ -139,6 +139,9 @@ pub enum PeerMessage {
     Lease(LeaseMessage, ClusterTime),
     /// The databases and hashes of the keys that a holder of a lease has read. Needs cluster version 8.
     Accesses(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<(u8, u32)>),
+    /// The highest cluster version that the sender lets the leader activate. Sent on every new connection.
+    /// Needs cluster version 10.
+    VersionMax(ClusterVersion),
 }
 
 /// A message about the repair of a log.

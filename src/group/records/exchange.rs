@@ -105,6 +105,7 @@ impl Group {
         peers: &mut Peers,
     ) {
         let (active, measured) = (self.version(), self.resources.own());
+        let version_max = self.version_max(peers);
         let own = self.records.entry(self.id());
         let facts = Facts {
             is_disk_full: Some(self.is_disk_full),
@@ -113,6 +114,7 @@ impl Group {
             disk: measured.disk,
             memory: measured.memory,
             unresponsive,
+            version_max: Some(version_max),
         };
 
         for (node, record) in self.records.records.iter_mut().filter(|(node, _)| is_receiver(*node)) {
@@ -147,6 +149,7 @@ fn message(fact: Fact<'_>, supported: ClusterVersion, active: ClusterVersion) ->
         Fact::DiskCapacity(bytes) => (Rule::DiskCapacities, PeerMessage::DiskCapacity(bytes)),
         Fact::Memory(report) => (Rule::MemoryPool, PeerMessage::Memory(report)),
         Fact::Unresponsive(it) => (Rule::UnresponsiveReports, PeerMessage::Unresponsive(it.to_vec())),
+        Fact::VersionMax(it) => (Rule::HeldVersions, PeerMessage::VersionMax(it)),
     };
     supported.has(rule).then_some(message)
 }

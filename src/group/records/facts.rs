@@ -3,6 +3,7 @@
 
 use quorate_raft::{NodeId, Term};
 use quorate_replica::MemoryReport;
+use quorate_store::ClusterVersion;
 
 /// The capacity of a disk is sent again when it has changed by more than this fraction.
 const DISK_TOLERANCE_DIVISOR: u64 = 64;
@@ -16,6 +17,7 @@ pub(super) enum Fact<'a> {
     DiskCapacity(u64),
     Memory(MemoryReport),
     Unresponsive(&'a [NodeId]),
+    VersionMax(ClusterVersion),
 }
 
 /// The facts about a node, or the last of each kind that another node has got. `None` stands for none.
@@ -27,6 +29,7 @@ pub(super) struct Facts {
     pub(super) disk: Option<u64>,
     pub(super) memory: Option<MemoryReport>,
     pub(super) unresponsive: Option<Unresponsive>,
+    pub(super) version_max: Option<ClusterVersion>,
 }
 
 /// The followers from which a leader gets no replies.
@@ -52,6 +55,7 @@ impl Facts {
 
         update(&mut self.memory, &present.memory, |it| send(Fact::Memory(*it)));
         update(&mut self.unresponsive, &present.unresponsive, |it| send(Fact::Unresponsive(&it.nodes)));
+        update(&mut self.version_max, &present.version_max, |it| send(Fact::VersionMax(*it)));
     }
 }
 

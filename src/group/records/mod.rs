@@ -20,6 +20,7 @@ use quorate_base::time::{Instant, Span};
 use quorate_commands::Condition;
 use quorate_raft::{Index, NodeId};
 use quorate_replica::{MemoryReport, NodeReport};
+use quorate_store::ClusterVersion;
 
 use self::facts::Facts;
 use crate::StateReport;
@@ -52,6 +53,8 @@ pub(crate) enum Report {
     State(Instant, StateReport),
     /// It has had this committed entry on its disk (R41).
     Acknowledged(Index),
+    /// The highest cluster version that it lets the leader activate.
+    VersionMax(ClusterVersion),
 }
 
 #[derive(Debug, Default)]
@@ -76,6 +79,7 @@ struct RunningProcess {
     has_caches: bool,
     executed: Option<Index>,
     state: Option<Dated<StateReport>>,
+    version_max: Option<ClusterVersion>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -122,6 +126,7 @@ impl PeerRecords {
             Report::Unresponsive(nodes) => record.unresponsive = nodes,
             Report::State(at, value) => record.process.state = Some(Dated { at, value }),
             Report::Acknowledged(index) => record.acknowledged = record.acknowledged.max(Some(index)),
+            Report::VersionMax(version) => record.process.version_max = Some(version),
         }
     }
 
@@ -211,6 +216,10 @@ impl PeerRecords {
 
     pub(crate) fn executed(&self, node: NodeId) -> Option<Index> {
         self.records.get(node)?.process.executed
+    }
+
+    pub(crate) fn version_max(&self, node: NodeId) -> Option<ClusterVersion> {
+        self.records.get(node)?.process.version_max
     }
 
     pub(crate) fn acknowledged(&self, node: NodeId) -> Option<Index> {

@@ -22,6 +22,7 @@ use super::records::Problem;
 use super::source::{self, Entries};
 use super::writer::{CopiedBase, Writer};
 use crate::backup::{Download, RETRY_INTERVAL, Snapshot, TIMEOUT, latest_index};
+use crate::backup_reports::Reporter;
 use crate::place::Place;
 
 /// How often new entries are requested and synced.
@@ -92,6 +93,7 @@ struct Follower {
     writer: Writer,
     health: Health,
     access: Access,
+    reporter: Reporter,
     clock: Clock,
     base: NextBase,
     base_retry: Span,
@@ -104,7 +106,7 @@ struct Follower {
 }
 
 /// Runs until the archive cannot be continued. `keep` is the retention time in milliseconds.
-pub(crate) fn follow(place: &Place, keep: u64, addresses: &[Address], access: Access) -> Failure {
+pub(crate) fn follow(place: &Place, keep: u64, addresses: &[Address], reporter: Reporter) -> Failure {
     let writer = match Writer::open(place, keep) {
         Ok(writer) => writer,
         Err(failure) => return failure,
@@ -113,7 +115,8 @@ pub(crate) fn follow(place: &Place, keep: u64, addresses: &[Address], access: Ac
     let mut follower = Follower {
         writer,
         health: Health::default(),
-        access,
+        access: reporter.access.clone(),
+        reporter,
         clock,
         base,
         base_retry,
@@ -295,6 +298,7 @@ impl Follower {
             && self.writer.next.is_some_and(|next| next.first > base.index)
         {
             self.writer.add_base(base).inspect_err(|_| base.output.discard())?;
+            report_base(self.reporter.clone(), address.clone(), base.bytes);
             self.writer.archive.shard_note(base.index).inspect(|note| warn!("{note}"));
             (self.base, self.base_retry) = (NextBase::Idle(now.monotonic), BASE_RETRY_MIN);
         }
@@ -324,11 +328,22 @@ impl Follower {
                 return Err(Failure::io(format!("{address} belongs to another cluster")));
             }
             let snapshot = source::await_snapshot(&mut client, index).map_err(failure)?;
-            let (index, download) = (snapshot.index(), Download::new(client, snapshot));
+            let (index, download) = (snapshot.index(), Download::new(address.clone(), client, snapshot));
             let bytes = download.bytes().unsigned_abs();
             Ok(CopiedBase { index, bytes, output: download.copy_unnamed(&archive.base_path(index))? })
         })
     }
+}
+
+/// Reports a base backup on a thread of its own, so that the entries do not wait. The alert begins with it:
+/// an archive that has never worked has its own.
+fn report_base(reporter: Reporter, node: Address, bytes: u64) {
+    thread::spawn(move || {
+        if let Err(note) = reporter.record_backup(&node, bytes).and_then(|()| reporter.expect_backups(&node))
+        {
+            info!("{note}");
+        }
+    });
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use bolt::{Bolt, invalid};
 use quorate_base::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_console::Failure;
 use quorate_store::etcd::{KeyVersion, LeaseId};
-use quorate_store::{Bytes, ClusterTime, Database, Expiry, Key, Keyspace, Revision, Store};
+use quorate_store::{Bytes, ClusterTime, ClusterVersion, Database, Expiry, Key, Keyspace, Revision, Store};
 use quorate_wire::protobuf::{Message, Value};
 use ring::digest;
 
@@ -26,11 +26,16 @@ const REVISION_BYTES: usize = 17;
 
 /// Loads the keys and leases, which begin again `now`. Returns the store, and what it does not contain.
 /// `None` if this is not such a file.
-pub fn load(path: &Path, now: ClusterTime) -> Result<Option<(Store, Report)>, Failure> {
+pub fn load(
+    path: &Path,
+    now: ClusterTime,
+    held: Option<ClusterVersion>,
+) -> Result<Option<(Store, Report)>, Failure> {
     // Opening a pipe would disturb the program that writes to it.
     let file = path.is_file().then(|| File::open(path).ok()).flatten();
     let Some(file) = file.filter(bolt::is_database) else { return Ok(None) };
-    let loaded = check_sum(&file).and_then(|()| Bolt::open(file)).and_then(|mut bolt| read(&mut bolt, now));
+    let loaded =
+        check_sum(&file).and_then(|()| Bolt::open(file)).and_then(|mut bolt| read(&mut bolt, now, held));
     loaded.map(Some).map_err(|error| match error.kind() {
         ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => Failure::damaged(
             format!("{} is not a complete file of 'etcdctl snapshot save': {error}", path.display()),
@@ -73,7 +78,7 @@ fn parse_revision(bytes: &[u8]) -> io::Result<u64> {
         .ok_or_else(|| invalid("a revision is not valid"))
 }
 
-fn read(bolt: &mut Bolt, now: ClusterTime) -> io::Result<(Store, Report)> {
+fn read(bolt: &mut Bolt, now: ClusterTime, held: Option<ClusterVersion>) -> io::Result<(Store, Report)> {
     let (mut leases, mut keys, mut revision) = (BTreeMap::new(), BTreeMap::new(), 1);
     let mut report = Report::default();
     bolt.visit("lease", &mut |_, lease| {
@@ -110,7 +115,7 @@ fn read(bolt: &mut Bolt, now: ClusterTime) -> io::Result<(Store, Report)> {
         report.omit(&format!("the user {name:?} of etcd; create users with ACL SETUSER"));
         Ok(())
     })?;
-    let mut store = Store::latest();
+    let mut store = crate::import::new_store(held);
     store.advance(now);
     store.databases_mut().change(Database::ETCD, |space| {
         let versions = put_all(space, keys, &mut report);

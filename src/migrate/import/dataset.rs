@@ -10,7 +10,7 @@ use quorate_commands::{Batch, CommandError, ObjectBuilder, Update, visit};
 use quorate_console::Failure;
 use quorate_rdb::Part;
 use quorate_runtime::Clock;
-use quorate_store::{ClusterTime, Database, Expiry, Key, Object, Store, Value};
+use quorate_store::{ClusterTime, ClusterVersion, Database, Expiry, Key, Object, Store, Value};
 
 use super::Report;
 use super::expiry::Expiries;
@@ -38,8 +38,8 @@ pub(super) struct Dataset {
 }
 
 impl Dataset {
-    pub(super) fn new(now: u64) -> Dataset {
-        let mut store = Store::latest();
+    pub(super) fn new(now: u64, held: Option<ClusterVersion>) -> Dataset {
+        let mut store = crate::import::new_store(held);
         store.advance(ClusterTime(now - 1));
         let (database, transaction) = (0, None);
         Dataset {

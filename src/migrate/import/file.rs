@@ -347,8 +347,12 @@ pub(super) fn copy(
 
 /// Loads files into memory: an RDB file, or all commands of append-only files. `now` is the Unix time in
 /// milliseconds.
-pub(super) fn load(files: &Files, now: u64) -> Result<Dataset, Failure> {
-    let mut dataset = Dataset::new(now);
+pub(super) fn load(
+    files: &Files,
+    now: u64,
+    held: Option<quorate_store::ClusterVersion>,
+) -> Result<Dataset, Failure> {
+    let mut dataset = Dataset::new(now, held);
     let paths = match files {
         Files::Rdb(path) => std::slice::from_ref(path),
         Files::AppendOnly(paths) => paths,

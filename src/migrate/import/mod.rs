@@ -45,7 +45,7 @@ pub use options::command;
 use options::{ImportOptions, Source};
 use quorate_console::{EXIT_FAILED, Failure, show_progress};
 use quorate_runtime::Clock;
-use quorate_store::{ClusterTime, Store};
+use quorate_store::{ClusterTime, ClusterVersion, Store, SupportedVersions};
 pub(super) use report::Report;
 use report::{Imported, number_of_keys, printable};
 use requests::{STATISTICS, extended};
@@ -87,13 +87,26 @@ fn import(options: ImportOptions) -> Result<ExitCode, Failure> {
     Ok(if report.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 
+/// The oldest cluster version that can store everything that an import loads.
+const VERSION_MIN: ClusterVersion = ClusterVersion::V7;
+
+/// The empty store of a cluster that begins with imported data. `held` is the setting `cluster-version-max`.
+pub fn new_store(held: Option<ClusterVersion>) -> Store {
+    let latest = SupportedVersions::default().latest;
+    Store::with_version(held.map_or(latest, |held| held.clamp(VERSION_MIN, latest)))
+}
+
 /// Loads a file of Redis into memory, for `quorate restore`. Keys expire from `now` on. Returns the store,
 /// and what it does not contain. `None` if this is not such a file.
-pub fn load(path: &Path, now: ClusterTime) -> Result<Option<(Store, Report)>, Failure> {
+pub fn load(
+    path: &Path,
+    now: ClusterTime,
+    held: Option<ClusterVersion>,
+) -> Result<Option<(Store, Report)>, Failure> {
     if file::is_backup(path) {
         return Ok(None);
     }
-    load_files(Files::find(path), now).map(Some)
+    load_files(Files::find(path), now, held).map(Some)
 }
 
 /// Like [`load`], for the RDB file, append-only file or manifest that Redis would load at its start.
@@ -101,14 +114,19 @@ pub fn load_at_start(
     path: &Path,
     is_append_only: bool,
     now: ClusterTime,
+    held: Option<ClusterVersion>,
 ) -> Result<(Store, Report), Failure> {
     // Redis creates its append-only file before the first write.
     let is_new = is_append_only && path.metadata().is_ok_and(|metadata| metadata.len() == 0);
-    load_files(if is_new { Ok(Files::AppendOnly(Vec::new())) } else { Files::find(path) }, now)
+    load_files(if is_new { Ok(Files::AppendOnly(Vec::new())) } else { Files::find(path) }, now, held)
 }
 
-fn load_files(files: Result<Files, Failure>, now: ClusterTime) -> Result<(Store, Report), Failure> {
-    let mut dataset = files.and_then(|files| file::load(&files, now.0)).map_err(as_one_line)?;
+fn load_files(
+    files: Result<Files, Failure>,
+    now: ClusterTime,
+    held: Option<ClusterVersion>,
+) -> Result<(Store, Report), Failure> {
+    let mut dataset = files.and_then(|files| file::load(&files, now.0, held)).map_err(as_one_line)?;
     dataset.report().copied = dataset.keys();
     Ok(dataset.into_store())
 }
@@ -125,7 +143,8 @@ fn import_file(path: &Path, mut target: Target, keeps_existing: bool) -> Result<
         }
     }
     let now = Clock::start().present().wall.0;
-    let dataset = if matches!(files, Files::AppendOnly(_)) { Some(file::load(&files, now)?) } else { None };
+    let dataset =
+        if matches!(files, Files::AppendOnly(_)) { Some(file::load(&files, now, None)?) } else { None };
     target.check_is_quorate()?;
     let clock = Clock::start();
     let statistics = target.run_on_each(STATISTICS)?;

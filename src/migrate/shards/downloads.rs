@@ -107,7 +107,7 @@ fn await_snapshots(
                 waiting.push(node);
                 continue;
             };
-            let mut download = Download::new(node.client, snapshot);
+            let mut download = Download::new(node.address, node.client, snapshot);
             let state = download.read_shard().map_err(|failure| prefixed(&place, failure))?;
             let state = state.filter(|it| (it.id, it.set) == (id, set));
             let state = state.ok_or_else(|| Failure::io(format!("{place} is no node of that shard")))?;

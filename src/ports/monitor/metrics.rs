@@ -12,8 +12,8 @@ use quorate_commands::{
     Condition, FileHealth, KeyCounts, MemberHealth, NodeHealth, NodeInfo, ProcessInfo, ShardCounts,
     Statistics,
 };
-use quorate_store::ArchiveState;
 use quorate_store::shards::Shard;
+use quorate_store::{ArchiveState, BackupState};
 use quorate_wire::http::{Response, Status};
 
 /// The response to a request for the metrics.
@@ -25,6 +25,7 @@ pub(super) fn response(node: &NodeInfo) -> Response {
     metrics.clients(node, &statistics);
     metrics.storage(node, process);
     statistics.archive().into_iter().for_each(|state| metrics.archive(state, node));
+    metrics.backups(quorate_commands::backup_reports(node));
     node.shard.iter().for_each(|shard| metrics.shard(shard));
     metrics.process(process);
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
@@ -236,6 +237,17 @@ impl Metrics {
         self.gauge("quorate_archive_age_seconds", state.age(node.clock.time), help);
         let help = "When a file of the archive was last found damaged or missing, since 1970; 0 if never.";
         self.gauge("quorate_archive_damage_timestamp_seconds", state.damaged_at.0 / 1_000, help);
+    }
+
+    fn backups(&mut self, state: BackupState) {
+        if let Some(last) = state.last {
+            let help = "When a backup was last verified, since 1970.";
+            self.gauge("quorate_backup_timestamp_seconds", last.at.0 / 1_000, help);
+        }
+        if let Some(due) = state.due() {
+            let help = "When the next backup must be verified, according to --alert-after, since 1970.";
+            self.gauge("quorate_backup_due_timestamp_seconds", due.0 / 1_000, help);
+        }
     }
 
     fn budget(&mut self, memory: MemoryUse) {

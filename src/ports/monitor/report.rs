@@ -75,7 +75,8 @@ pub(super) struct Report {
     clients_limit: Option<usize>,
     key_memory: Option<MemoryReport>,
     budget: Option<BudgetReport>,
-    /// The latest backup that was read from this node; empty if there was none since its start.
+    /// The latest verified backup of the cluster; empty if there is none. Releases up to 0.7.0 report the
+    /// latest snapshot that was read from them.
     backups: Option<Vec<BackupReport>>,
     etcd: Option<EtcdCounts>,
     /// With `leases`: whether the node holds one, and its numbers of local and remote reads.

@@ -631,6 +631,9 @@ impl Session {
             Special::RaftBackup if request.get(1).is_some_and(|it| it.eq_ignore_ascii_case(b"archive")) => {
                 self.report_archive(request, node, batch, output);
             }
+            Special::RaftBackup if request.get(1).is_some_and(is_backup_report) => {
+                self.report_backup(request, node, batch, output);
+            }
             Special::RaftBackup => return self.back_up(request, batch, output),
         }
         Handled::Done
@@ -693,6 +696,25 @@ impl Session {
             self.reject(&CommandError::syntax(), output);
         } else {
             let command = commands::find_name(b"_archive").expect("it is in the table");
+            self.add(None, command, &arguments, node, batch, output);
+        }
+    }
+
+    /// `RAFT.BACKUP VERIFIED` and `RAFT.BACKUP ALERT`
+    fn report_backup(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) {
+        let arguments: Vec<&[u8]> = request.iter().skip(1).collect();
+        if !node.version.has(Rule::BackupReports) {
+            self.reject(&CommandError::new("reports about backups need cluster version 10"), output);
+        } else if arguments.len() != 2 {
+            self.reject(&CommandError::syntax(), output);
+        } else {
+            let command = commands::find_name(b"_backup").expect("it is in the table");
             self.add(None, command, &arguments, node, batch, output);
         }
     }
@@ -919,4 +941,9 @@ impl Session {
 fn sets_password(command: &Command, words: &[&[u8]]) -> bool {
     command.flags.has(Flags::SETS_CONFIG)
         && matches!(words, [_, _, name, _] if name.eq_ignore_ascii_case(b"requirepass"))
+}
+
+/// Whether this first argument of `RAFT.BACKUP` begins a report about backups.
+fn is_backup_report(word: &[u8]) -> bool {
+    word.eq_ignore_ascii_case(b"verified") || word.eq_ignore_ascii_case(b"alert")
 }

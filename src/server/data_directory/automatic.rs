@@ -80,7 +80,7 @@ fn check_log_is_unused(data: &Path, identity: wal::Identity) -> Result<(), Failu
         wal::create(disk, identity, space::initial_log_sizes()).map_err(|error| {
             let mut failure = wal_failure(&error);
             if matches!(error, wal::OpenError::AlreadyExists { .. }) {
-                failure.message += ". If this node has lost its file 'identity', see docs/repair.md";
+                failure.message += ". If this node has lost its file 'identity', see docs/repair/damaged.md";
             }
             failure
         })?;

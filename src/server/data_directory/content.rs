@@ -169,7 +169,7 @@ fn no_node(data: &Path) -> Failure {
 fn lost_log(data: &Path) -> Failure {
     Failure::damaged(format!(
         "{} contains no log. Bring its files back, or replace this node; see 'The log is missing' in \
-         docs/repair.md",
+         docs/repair/damaged.md",
         data.join(LOG_DIRECTORY).display()
     ))
 }

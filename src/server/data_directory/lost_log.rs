@@ -53,7 +53,7 @@ pub(super) fn give_up_identity(
         if reported.insert(*other, cause.clone()).as_ref() != Some(&cause) {
             warn!(
                 "the log is missing, and only a leader can replace this node; node {}: {cause}. See 'The log \
-                 is missing' in docs/repair.md",
+                 is missing' in docs/repair/damaged.md",
                 other.0
             );
         }

@@ -35,7 +35,7 @@ use quorate_node::ListenerRole;
 use quorate_raft::{NodeId, VOTERS_MAX};
 use quorate_runtime::Placement;
 use quorate_storage::node_files::IDENTITY;
-use quorate_store::EvictionPolicy;
+use quorate_store::{ClusterVersion, EvictionPolicy};
 use sources::Given;
 pub use sources::flags;
 use value::{Unit, Value};
@@ -66,6 +66,7 @@ pub struct Settings {
     pub(super) join: bool,
     pub(super) auto_membership: bool,
     pub(super) sharded: bool,
+    pub(super) cluster_version_max: u16,
     pub(super) election_timeout: Span,
     pub(super) first_election_delay: Span,
     pub(super) heartbeat: Span,
@@ -223,6 +224,12 @@ static SETTINGS: &[Setting] = &[
         value: Value::Switch(|settings| &mut settings.sharded),
         default: DefaultValue::Text("false"),
         help: "serve no keys while the cluster is empty and was not added as a shard",
+    },
+    Setting {
+        name: "cluster-version-max",
+        value: Value::Number(Unit::One, 0..=65_535, |settings| &mut settings.cluster_version_max),
+        default: DefaultValue::Text("0"),
+        help: "highest cluster version to activate, so that an upgrade can be undone; 0 for no limit",
     },
     Setting {
         name: "election-timeout",
@@ -436,6 +443,11 @@ pub fn parse(
 }
 
 impl Settings {
+    /// The highest cluster version to activate, if the settings name one.
+    pub fn held_version(&self) -> Option<ClusterVersion> {
+        (self.cluster_version_max > 0).then_some(ClusterVersion(self.cluster_version_max))
+    }
+
     fn parse(given: &Given) -> Result<Settings, Failure> {
         let mut settings = Settings::default();
         for Setting { name, value, default, .. } in SETTINGS {

@@ -75,6 +75,7 @@ fn only_the_data_directory_is_required() {
         join: false,
         auto_membership: false,
         sharded: false,
+        cluster_version_max: 0,
         election_timeout: Span::milliseconds(1_000),
         first_election_delay: Span::milliseconds(200),
         heartbeat: Span::milliseconds(100),
@@ -116,6 +117,7 @@ fn every_flag_sets_its_field() {
                 --bootstrap --election-timeout 300 --heartbeat 100 --snapshot-bytes 2m \
                 --value-bytes-max 300k --maxmemory 3g --maxmemory-policy allkeys-lru --clients-max 7 \
                 --memory-budget 4g --tcp-keepalive 60 --unixsocketperm 0660 --sharded \
+                --cluster-version-max 9 \
                 --placement fused --leases --local-reads --tls-cert /c.pem --tls-key k.pem --tls-ca ca.pem \
                 --tls-client-certificates optional --password-file /p --reset-password \
                 --watch-password --users-file /u --http-tls-only --shutdown-wait 20s \
@@ -140,6 +142,7 @@ fn every_flag_sets_its_field() {
         join: false,
         auto_membership: false,
         sharded: true,
+        cluster_version_max: 9,
         election_timeout: Span::milliseconds(300),
         first_election_delay: Span::milliseconds(7),
         heartbeat: Span::milliseconds(100),

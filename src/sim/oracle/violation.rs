@@ -42,6 +42,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("S25", "No node rejects a message of a correct node as invalid."),
     ("S26", "A command that needs a cluster version is in the log only after the version was activated."),
     ("S27", "A script needs the same number of steps and the same memory on every node."),
+    ("S28", "No cluster version is activated above the one that the nodes hold."),
     ("D1", "A vote or an acknowledgement is sent only after the vote or the entries are on disk."),
     ("D2", "A client gets OK for a write only after it is committed."),
     ("D3", "After a restart a node has everything that was on disk, and nothing that was never written."),

@@ -101,7 +101,7 @@ pub enum ReadError {
 
 /// Advice for a node with an unusable log. The other nodes have its data.
 const ADVICE_TO_REPLACE: &str = "Do not change the files. Remove this node from the cluster and add a new \
-                                 one with an empty directory; for a single node, see docs/repair.md";
+                                 one with an empty directory; for a single node, see docs/repair/damaged.md";
 
 /// Advice for an administrator whose disk has no space for `bytes` more bytes.
 fn advice_to_free(bytes: u64) -> String {

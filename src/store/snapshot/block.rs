@@ -7,6 +7,7 @@ use quorate_base::codec::{self, DecodeError};
 use quorate_base::limits::LIST_DEPTH_MAX;
 
 use crate::archive_state::ArchiveState;
+use crate::backup_state::BackupState;
 use crate::blocked::BlockedClients;
 use crate::deleted::DeletedKeys;
 use crate::entry::{Entry, EntryRef, Revision};
@@ -49,6 +50,7 @@ const KIND_ARCHIVE: u8 = 22;
 const KIND_SHARD_ADDITIONS: u8 = 23;
 pub(crate) const KIND_ANNEX: u8 = 24;
 const KIND_SUBSCRIBERS: u8 = 25;
+const KIND_BACKUPS: u8 = 26;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -161,6 +163,11 @@ impl Block {
     /// Encodes the reports about the archive as one block.
     pub(crate) fn of_archive(state: ArchiveState) -> Vec<u8> {
         [vec![KIND_ARCHIVE], state.encode()].concat()
+    }
+
+    /// Encodes the reports about backups as one block. `None` if there are none.
+    pub(crate) fn of_backups(state: BackupState) -> Option<Vec<u8>> {
+        (state != BackupState::default()).then(|| codec::encode(&(KIND_BACKUPS, state)))
     }
 
     /// Encodes the settings of the cluster as one block. `None` if none was changed.
@@ -408,6 +415,7 @@ pub(super) enum Content<'a> {
     Version(ClusterVersion),
     UniqueId(UniqueId),
     Archive(ArchiveState),
+    Backups(BackupState),
     Settings(Box<Settings>),
     Extension(&'a [u8]),
     Deleted(Database, DeletedKeys),
@@ -468,6 +476,7 @@ impl<'a> Content<'a> {
             KIND_SHARING => codec::decode(rest).map(Content::Sharing),
             KIND_UNIQUE_ID => UniqueId::decode(rest).map(Content::UniqueId).ok_or(DecodeError),
             KIND_ARCHIVE => ArchiveState::decode(rest).map(Content::Archive).ok_or(DecodeError),
+            KIND_BACKUPS => codec::decode(rest).map(Content::Backups),
             KIND_PIECE => Ok(Content::Piece(rest)),
             KIND_SETTINGS => Settings::decode(rest).map(Box::new).map(Content::Settings),
             KIND_EXTENSION => Ok(Content::Extension(rest)),

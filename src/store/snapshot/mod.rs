@@ -57,6 +57,7 @@
 //!   FLUSHALL, in the encoding of `util::codec`; omitted without both.
 //! * 24, only in the parts of a move: see `store::shards::part`.
 //! * 25, after type 9: numbers of subscribers, in the encoding of `util::codec`; see `store::subscribers`.
+//! * 26, after type 22: the [`BackupState`](crate::BackupState), in the same encoding; omitted if empty.
 //!
 //! Keys are in any order, each once. Replies are sorted by sequence number. A [`Restorer`] checks all lengths
 //! and counts, and compares the digest of the result.

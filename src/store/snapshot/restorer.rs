@@ -7,6 +7,7 @@ use quorate_base::time::WallClock;
 
 use super::block::{Content, DecodedPiece, Header, Reader};
 use crate::archive_state::ArchiveState;
+use crate::backup_state::BackupState;
 use crate::blocked::BlockedClients;
 use crate::databases::Databases;
 use crate::entry::{Entry, EntryRef};
@@ -36,6 +37,7 @@ pub struct Restorer {
     version: ClusterVersion,
     unique_id: Option<UniqueId>,
     archive: Option<ArchiveState>,
+    backups: Option<BackupState>,
     blocked: BlockedClients,
     subscribers: Subscribers,
     scripts: Option<Scripts>,
@@ -98,10 +100,8 @@ impl Restorer {
             (Content::Tokens(time, records), Some(_)) => {
                 self.tokens.add_encoded(time, records).ok_or(DecodeError)
             }
-            (Content::Archive(state), Some(_)) if self.archive.is_none() => {
-                self.archive = Some(state);
-                Ok(())
-            }
+            (Content::Archive(state), Some(_)) => set_once(&mut self.archive, state),
+            (Content::Backups(state), Some(_)) => set_once(&mut self.backups, state),
             (Content::Settings(settings), Some(_)) if *self.databases.settings() == Settings::default() => {
                 self.databases.set_settings(*settings);
                 Ok(())
@@ -205,6 +205,7 @@ impl Restorer {
         }
         store.set_unique_id(self.unique_id);
         store.set_archive(self.archive);
+        self.backups.unwrap_or_default().save(&mut store);
         *store.tokens_mut() = self.tokens;
         *store.subscribers_mut() = self.subscribers;
         store.set_shard(self.shard.map(|shard| *shard));
@@ -216,6 +217,15 @@ impl Restorer {
             Err(DecodeError)
         }
     }
+}
+
+/// Stores the content of a block that a snapshot has at most once.
+fn set_once<T>(place: &mut Option<T>, content: T) -> Result<(), DecodeError> {
+    if place.is_some() {
+        return Err(DecodeError);
+    }
+    *place = Some(content);
+    Ok(())
 }
 
 #[cfg(test)]

@@ -28,5 +28,5 @@ pub(super) fn warning(owner: &str, seconds: u64) -> String {
         0 => "expires within a day".to_owned(),
         days => format!("expires within {} days", days + 1),
     };
-    format!("WARNING: the certificate of {owner} {when}; see 'New certificates' in docs/security.md.")
+    format!("WARNING: the certificate of {owner} {when}; see docs/run/secure.md.")
 }

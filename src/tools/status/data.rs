@@ -43,7 +43,7 @@ pub(super) fn condition_warning(address: &Address, report: &Report) -> Option<St
         _ if report.number("file_damages") > Some(0) => "has found damaged files: check its disk".to_owned(),
         _ => return None,
     };
-    Some(format!("WARNING: the node at {address} {problem}; see docs/repair.md."))
+    Some(format!("WARNING: the node at {address} {problem}; see docs/repair/damaged.md."))
 }
 
 /// Why writes that add data get `OOM`, if they do.
@@ -68,7 +68,7 @@ pub(super) fn cause_warning(report: &Report) -> Option<String> {
 pub(super) fn refusals_warning(address: &Address, report: &Report) -> Option<String> {
     let kinds = report.fields.get("lasting_refusals").filter(|kinds| !kinds.is_empty())?;
     let kinds = kinds.replace(',', ", ").replace('_', " ");
-    Some(format!("WARNING: the node at {address} keeps refusing {kinds}; see docs/memory.md."))
+    Some(format!("WARNING: the node at {address} keeps refusing {kinds}; see docs/repair/full.md."))
 }
 
 /// The capacity of the disks, if it stops the growth of the data before `maxmemory` does.
@@ -84,7 +84,7 @@ pub(super) fn disk_warning(report: &Report) -> Option<String> {
     let (used, limit) = (report.number("used_memory")?, disk_limit(report)?);
     (used > limit / 100 * WARNING_PERCENT).then(|| {
         let (used, limit) = (megabytes(used), megabytes(limit));
-        format!("WARNING: the data needs {used}, and the disks can hold {limit}; see docs/memory.md.")
+        format!("WARNING: the data needs {used}, and the disks can hold {limit}; see docs/repair/full.md.")
     })
 }
 
@@ -113,7 +113,7 @@ pub(super) fn memory_warning(report: &Report) -> Option<String> {
     let is_low = capacity > 1 && used > capacity / 100 * WARNING_PERCENT;
     (is_low && report.number("maxmemory") == Some(0)).then(|| {
         let (used, capacity) = (megabytes(used), megabytes(capacity));
-        format!("WARNING: the data needs {used}. Writes are refused at {capacity}; see docs/memory.md.")
+        format!("WARNING: the data needs {used}. Writes are refused at {capacity}; see docs/repair/full.md.")
     })
 }
 
@@ -137,6 +137,19 @@ pub(super) fn archive_lines(report: &Report) -> Vec<(&'static str, String)> {
         (RED, format!("WARNING: {text} {} ago. 'quorate archive verify' shows what is left.", ago(age)))
     });
     age.into_iter().chain(damage).collect()
+}
+
+/// The line about the latest backup, with its color. There is none if none was made or is expected.
+pub(super) fn backup_line(report: &Report) -> Option<(&'static str, String)> {
+    let ago = |seconds| format!("{} ago", humantime::format_duration(Duration::from_secs(seconds)));
+    let last = report.number("backup_age_seconds").map(ago);
+    if report.number("backup_overdue_seconds").is_none_or(|seconds| seconds == 0) {
+        return Some((PLAIN, format!("last verified backup: {}", last?)));
+    }
+
+    let cause =
+        last.map_or("none was ever verified".to_owned(), |ago| format!("the last was verified {ago}"));
+    Some((RED, format!("WARNING: a backup is overdue: {cause}; see docs/run/back-up.md.")))
 }
 
 #[cfg(test)]

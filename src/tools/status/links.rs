@@ -56,11 +56,14 @@ fn failures(report: &Report) -> impl Iterator<Item = LinkFailure<'_>> {
 fn lacks_leader(report: &Result<Report, Problem>) -> bool {
     match report {
         Ok(report) => report.leader().is_none(),
-        // LOADING: the node needs a leader to set the first password of the cluster, or to learn that it is
-        // set.
-        Err(Problem::Rejected(error)) => ErrorKind::Loading.matches(error.as_bytes()),
         Err(problem) => *problem == Problem::NoLeader,
     }
+}
+
+/// Whether a node needs the leader to set the first password, or to learn that it is set. Every node of a new
+/// cluster passes through this state.
+fn is_starting(report: &Result<Report, Problem>) -> bool {
+    matches!(report, Err(Problem::Rejected(error)) if ErrorKind::Loading.matches(error.as_bytes()))
 }
 
 /// Explains why nodes that run know no leader, or have no connection with it.
@@ -93,11 +96,15 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
         let uptime = report.as_ref().ok().and_then(|report| report.number("uptime_in_seconds"));
         let has_other_data = report.as_ref().is_ok_and(|report| !ids(report, "foreign_nodes").is_empty());
         if found.iter().any(|failure| failure.is_rejection || has_other_data) {
-            warnings.push(not_accepted(address));
+            warnings.push(not_accepted(address, report));
         } else if !found.is_empty() {
             warnings.push(not_connected(address));
+        } else if is_starting(report) {
+            warnings.push(format!(
+                "the node at {address} waits for the leader. If this lasts, see docs/repair/node-down.md."
+            ));
         } else if lacks_leader(report) && uptime.is_none_or(|seconds| seconds >= START_SECONDS) {
-            warnings.push(not_accepted(address) + " Or the network drops its packets.");
+            warnings.push(not_accepted(address, report) + " Or the network drops its packets.");
         }
         warnings.extend(found.iter().map(LinkFailure::describe));
     }
@@ -116,10 +123,17 @@ fn not_connected(address: &Address) -> String {
     )
 }
 
-fn not_accepted(address: &Address) -> String {
+fn not_accepted(address: &Address, report: &Result<Report, Problem>) -> String {
+    let is_empty = |it: &Report| it.number("last") == Some(0) && it.text("file_condition") != "incomplete";
+    if report.as_ref().is_ok_and(is_empty) {
+        return format!(
+            "WARNING: the leader does not accept the node at {address}, which has no data. If it should have \
+             some, mount its disk; see docs/repair/node-down.md."
+        );
+    }
     format!(
         "WARNING: the leader does not accept the node at {address}. It may have the only copy of the data: \
-         before you replace it, see 'Which nodes have the data?' in docs/operations.md."
+         before you replace it, see 'Which nodes have the data?' in docs/repair/which-data.md."
     )
 }
 
@@ -142,6 +156,27 @@ mod tests {
     use quorate_client::parse_info;
 
     use super::*;
+
+    #[test]
+    fn a_new_node_is_not_said_to_have_the_only_copy() {
+        let report = |fields: &str| Ok(Report::new(parse_info(&fields.replace(' ', "\r\n"))));
+        let warning = |other| {
+            let rows = [report("node:1 leader:1"), other].map(|it| (Address::Unix("c".into()), it));
+            warnings(&rows).concat()
+        };
+
+        assert!(warning(report("node:2 leader:none last:7")).contains("only copy"));
+        for (other, part) in [
+            (report("node:2 leader:none last:0"), "which has no data"),
+            (
+                Err(Problem::Rejected("LOADING it waits for its first password".into())),
+                "waits for the leader",
+            ),
+        ] {
+            let text = warning(other);
+            assert!(text.contains(part) && !text.contains("only copy"), "{text}");
+        }
+    }
 
     #[test]
     fn a_node_that_follows_its_leader_is_not_called_rejected() {

@@ -73,12 +73,22 @@ pub(super) fn describe_without_leader(rows: &[Row]) -> Option<String> {
     let members: Vec<String> = report.members().map(|(id, _, role)| format!("{id} ({role})")).collect();
     (!members.is_empty()).then(|| {
         format!(
-            "term: {term}\nmembers: {}\nvoters that have replied: {replying} of {}; a leader needs {}",
+            "term: {term}\nmembers: {}\nvoters that have replied: {replying} of {}; a leader needs {}\n{}",
             members.join(", "),
             voters.len(),
-            voters.len() / 2 + 1
+            voters.len() / 2 + 1,
+            next_step(replying, voters.len())
         )
     })
+}
+
+/// What an administrator does about a cluster without a leader.
+fn next_step(replying: usize, voters: usize) -> &'static str {
+    if replying > voters / 2 {
+        "If no leader is elected within seconds, see docs/repair/which-data.md."
+    } else {
+        "Start or reconnect the other voters. If half or more are lost for good, see docs/repair/majority.md."
+    }
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ mod query;
 mod ready;
 mod settings;
 mod shards;
+mod versions;
 mod wanted;
 
 const NOTES: &str = "\
@@ -358,7 +359,7 @@ impl Health {
         match self.tolerated {
             None if self.has_leader => {
                 "the cluster cannot store writes: too many voters are down, far behind, in repair or \
-                 have full or hanging disks"
+                 have full or hanging disks; see docs/repair/node-down.md"
                     .into()
             }
             None => "the nodes do not form one working cluster".to_owned(),
@@ -421,6 +422,11 @@ fn to_json(rows: &[Row]) -> serde_json::Value {
         "tolerated_failures": health.tolerated,
         "archive_age_seconds": number("archive_age_seconds"),
         "archive_damage_seconds_ago": number("archive_damage_seconds_ago"),
+        "backup_age_seconds": number("backup_age_seconds"),
+        "backup_overdue_seconds": number("backup_overdue_seconds"),
+        "cluster_version": versions::active(rows),
+        "version_held_by": versions::holders(rows),
+        "releases": versions::releases(rows),
         "is_healthy": health.exit_code() == 0,
         "last_leader_change": last_leader_change(rows).map(change),
         "term": members::latest_term(rows),
@@ -482,6 +488,9 @@ fn describe(rows: &[Row], has_colors: bool) -> String {
     add(if leader.is_some() { PLAIN } else { RED }, &format!("leader: {}", describe_leader(rows)));
     if leader.is_none() {
         members::describe_without_leader(rows).iter().for_each(|lines| add(PLAIN, lines));
+        if rows.iter().all(|(_, report)| matches!(report, Err(Problem::Unreachable(_)))) {
+            add(PLAIN, "Check the addresses, and start the nodes; see docs/repair/node-down.md.");
+        }
     }
     warnings(rows).iter().for_each(|warning| add(RED, warning));
     settings::warnings(rows).iter().for_each(|warning| add(YELLOW, warning));
@@ -502,9 +511,12 @@ fn describe(rows: &[Row], has_colors: bool) -> String {
         };
         add(color, &health.describe());
         best_report(rows).into_iter().flat_map(data::archive_lines).for_each(|(color, it)| add(color, &it));
+        if let Some((color, line)) = best_report(rows).and_then(data::backup_line) {
+            add(color, &line);
+        }
     }
-    if let Some(version) = reports(rows).filter_map(|report| report.number("cluster_version")).max() {
-        add(PLAIN, &format!("cluster version: {version}"));
+    for (color, line) in versions::lines(rows) {
+        add(color, &line);
     }
     members_without_row(rows).iter().for_each(|(color, line)| add(color, line));
     text
@@ -541,7 +553,7 @@ fn warnings(rows: &[Row]) -> Vec<String> {
         let clusters: Vec<String> = clusters.iter().map(|nodes| nodes.join(", ")).collect();
         warnings.push(format!(
             "WARNING: these nodes belong to different clusters: {}. Before you stop any of them, see \
-             'Which nodes have the data?' in docs/operations.md.",
+             'Which nodes have the data?' in docs/repair/which-data.md.",
             clusters.join(" | ")
         ));
     }
@@ -553,7 +565,7 @@ fn warnings(rows: &[Row]) -> Vec<String> {
     }
     let stalled = reports(rows).filter_map(|report| report.fields.get("stalled_disks"));
     for id in stalled.flat_map(|ids| ids.split(',')).collect::<BTreeSet<_>>() {
-        warnings.push(format!("WARNING: the disk of node {id} hangs; see docs/operations.md."));
+        warnings.push(format!("WARNING: the disk of node {id} hangs; see docs/repair/node-down.md."));
     }
     warnings.extend(best_report(rows).and_then(data::cause_warning));
     warnings.extend(best_report(rows).and_then(data::memory_warning));

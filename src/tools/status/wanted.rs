@@ -49,7 +49,7 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
     for (foreign, finders) in finders.iter().filter(|(foreign, _)| !foreign.is_empty()) {
         warnings.push(format!(
             "WARNING: {} found the data of another cluster on {}. It may be the only copy: before you \
-             empty a directory, see 'Two clusters run' in docs/operations.md.",
+             empty a directory, see 'Two clusters run' in docs/repair/two-clusters.md.",
             node_list(finders),
             node_list(foreign)
         ));
@@ -66,7 +66,7 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
         warnings.push(format!(
             "WARNING: the node at {address} is superseded {cause}. It keeps its data, and does not serve. To \
              let it join the others, empty its directory. To save its writes, or to continue with its data, \
-             see 'Two clusters run' in docs/operations.md."
+             see 'Two clusters run' in docs/repair/two-clusters.md."
         ));
     }
     warnings
@@ -77,7 +77,7 @@ fn describe_voters_ahead(report: &Report) -> Option<String> {
     (!ahead.is_empty()).then(|| {
         format!(
             "WARNING: node {} lacks committed entries of {}, and elects no leader without them. If that \
-             lasts, see 'Which nodes have the data?' in docs/operations.md.",
+             lasts, see 'Which nodes have the data?' in docs/repair/which-data.md.",
             report.text("node"),
             node_list(&ahead)
         )

@@ -12,7 +12,7 @@ from .. import pages
 from ..hosts import HEALTHY, Hosts
 
 # tests/developer/last_release.py builds it.
-RELEASE_0_6_0 = Path(build.REPOSITORY, "target/releases/67f7793c/quorate")
+RELEASE_0_7_0 = Path(build.REPOSITORY, "target/releases/90c9d7b4/quorate")
 
 
 class Guide(unittest.TestCase):
@@ -117,18 +117,25 @@ class Run(Guide):
         self.hosts.follow("run/restore.md")
         self.assertEqual([self.cli("get day", host) for host in (1, 2, 3)], ["monday"] * 3)
 
-    def test_an_upgrade_keeps_the_data(self):
-        """Without the program of 0.6.0, the nodes only restart."""
-        is_upgrade = RELEASE_0_6_0.exists()
-        self.hosts.install(str(RELEASE_0_6_0) if is_upgrade else build.BINARY)
-        self.cli("set greeting hello")
+    def test_an_upgrade_keeps_the_data_and_the_way_back(self):
+        if not RELEASE_0_7_0.exists():
+            self.skipTest("0.7.0 is not built (tests/developer/last_release.py)")
+        self.hosts.install(str(RELEASE_0_7_0))
         self.cli("raft.transfer 1")
         for host in (1, 2, 3):
             (self.hosts[host].home / "NEW.deb").symlink_to(build.BINARY)
-        *first, last = pages.blocks("run/upgrade.md", "sh")
-        statuses = [self.hosts.run(block) for block in first]
-        self.assertIn(f"cluster version: {8 if is_upgrade else 9}", statuses[-1])
-        self.hosts.run(last)
+            (self.hosts[host].home / "OLD.deb").symlink_to(RELEASE_0_7_0)
+        back_up, hold, upgrade, complete = pages.blocks("run/upgrade.md", "sh")
+
+        self.hosts.run(back_up)
+        self.hosts.run(hold)
+        self.assertIn("cluster version: 9\nthe version is held", self.hosts.run(upgrade))
+        self.cli("set greeting hello")
+        self.assertNotIn("held", self.hosts.run(upgrade.replace("NEW.deb", "OLD.deb")))
+        self.assertEqual(self.cli("get greeting"), "hello")
+
+        self.hosts.run(upgrade)
+        self.hosts.run(complete)
         [version] = re.findall(r"`(cluster version: \d+)`", pages.text("run/upgrade.md"))
         self.hosts[1].repeat("quorate status", version)
         self.assertEqual(self.cli("get greeting"), "hello")

@@ -29,9 +29,14 @@ impl Archiver {
 
     /// Like [`Archiver::start`], without waiting.
     pub(crate) fn spawn(nodes: &Nodes, ids: &[u16], keep: &str) -> Archiver {
+        Archiver::spawn_with(nodes, ids, &["--keep", keep])
+    }
+
+    /// Like [`Archiver::spawn`], with any options.
+    pub(crate) fn spawn_with(nodes: &Nodes, ids: &[u16], options: &[&str]) -> Archiver {
         let addresses: Vec<String> = ids.iter().map(|id| format!("unix:c{id}")).collect();
         let mut command = Command::new(crate::nodes::program());
-        command.args(["backup", "--follow", "archive", "--keep", keep, "--connect", &addresses.join(",")]);
+        command.args(["backup", "--follow", "archive", "--connect", &addresses.join(",")]).args(options);
         let log = File::create(nodes.folder.join("archiver")).expect("a file of this test");
         command.current_dir(&nodes.folder).stdin(Stdio::null()).stderr(log);
         Archiver(command.spawn().expect("the binary starts"))
@@ -170,9 +175,10 @@ fn a_gap_is_reported_until_it_is_older_than_the_retention_time() {
     let position: u64 = await_listing(&nodes, &["--key", "c"])[0][0].parse().expect("a position");
     wait_until("a base backup follows the gap", || verify(&nodes).1.matches("can be restored").count() == 2);
     let (code, text) = verify(&nodes);
-    assert!(code == Some(1) && text.contains(&format!(" to {} are missing", position - 1)), "{text}");
+    // The report of the last backup lies between its snapshot and that write.
+    assert!(code == Some(1) && text.contains(&format!(" to {} are missing", position - 2)), "{text}");
     assert!(log_of_archiver(&nodes).contains("WARN gap: positions"));
-    let in_gap = (position - 2).to_string();
+    let in_gap = (position - 3).to_string();
     let (code, text) = program(&nodes, &["restore", "archive", "--until", &in_gap, "--data", "d2"]);
     assert!(code == Some(1) && text.contains("gap: positions") && !nodes.data(2).exists(), "{text}");
     drop(archiver);

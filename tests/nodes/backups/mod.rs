@@ -5,6 +5,7 @@ mod archive_health;
 mod archive_origin;
 pub(crate) mod backup;
 mod backup_places;
+mod backup_reports;
 mod restore_if_empty;
 mod restored_revisions;
 mod s3;

@@ -2,6 +2,7 @@
 //!
 //! Meanwhile the cluster executes generated requests for all commands, and the nodes compare their data.
 
+mod held_version;
 mod origins;
 
 use std::path::{Path, PathBuf};
@@ -10,6 +11,7 @@ use quorate_base::prng::Prng;
 use quorate_commands::{Flags, generator};
 use quorate_store::{ClusterVersion, Rule, Store, SupportedVersions};
 
+use crate::backups::backup::succeed;
 use crate::client::Reply;
 use crate::helpers::load::{Load, Outcome};
 use crate::membership::auto_membership::lose_disk;
@@ -23,13 +25,18 @@ use crate::shards::slots::{sizes, under_load};
 const OLD_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/3a6c1e92/quorate");
 /// Release 0.6.0.
 const PREVIOUS_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/67f7793c/quorate");
+/// Release 0.7.0.
+const LAST_PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/releases/90c9d7b4/quorate");
 const OLD_VERSION: ClusterVersion = ClusterVersion::V7;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Release {
     Old,
     Previous,
+    Last,
     New,
+    /// This build, with the cluster version of `Last` as `cluster-version-max`.
+    Holding,
 }
 
 impl Release {
@@ -37,8 +44,14 @@ impl Release {
         match self {
             Release::Old => OLD_PROGRAM.into(),
             Release::Previous => PREVIOUS_PROGRAM.into(),
-            Release::New => crate::nodes::program().into(),
+            Release::Last => LAST_PROGRAM.into(),
+            Release::New | Release::Holding => crate::nodes::program().into(),
         }
+    }
+
+    /// The name and the value of the variable that the program gets. Earlier releases refuse it.
+    fn variable(self) -> Option<(&'static str, &'static str)> {
+        (self == Release::Holding).then_some(("QUORATE_CLUSTER_VERSION_MAX", "9"))
     }
 
     /// Says that the test is skipped otherwise.
@@ -53,7 +66,8 @@ impl Release {
 
 /// Selects the program for the next starts.
 fn select(nodes: &mut Nodes, release: Release) {
-    nodes.set_prelude(&format!("exec '{}' \"$@\"", release.program().display()));
+    let variable = release.variable().map(|(name, value)| format!("{name}={value} ")).unwrap_or_default();
+    nodes.set_prelude(&format!("exec env {variable}'{}' \"$@\"", release.program().display()));
 }
 
 /// Restarts a node while clients write to the others. With values of another size than in earlier calls, a
@@ -166,6 +180,51 @@ fn release_0_6_0_is_upgraded_and_restored_under_load() {
     // From now on, the previous release refuses the data, and does not damage it.
     nodes.kill(2);
     select(&mut nodes, Previous);
+    let (code, log) = nodes.start_refused(2, &[]);
+    assert!(code == Some(64) && log.contains("needs a later release"), "{code:?}: {log}");
+
+    select(&mut nodes, New);
+    nodes.restart(2);
+    written.assert_kept(&mut nodes.client(2));
+}
+
+#[test]
+#[ignore = "slow"] // It needs another build.
+fn release_0_7_0_is_upgraded_and_restored_under_load() {
+    use Release::{Last, New};
+    if !Last.is_built() {
+        return;
+    }
+    let mut nodes = Nodes::new("release-0-7-0", 3).with_election_timeout(20_000);
+    let mut prng = Prng::new(1);
+    select(&mut nodes, Last);
+    nodes.start_all();
+
+    for (bytes, (id, release)) in [(1, New), (2, New), (1, Last), (3, New)].into_iter().enumerate() {
+        assert_eq!(nodes.client(id).run(&["SAVE"]), Reply::ok());
+        replace(&mut nodes, id, release, bytes);
+        assert_eq!(nodes.client(id).run(&["RAFT.TRANSFER", &id.to_string()]), Reply::ok());
+
+        send_all_commands(&nodes, id % 3 + 1, &mut prng);
+        assert_equal_data(&nodes);
+        assert_eq!(nodes.info(id, "cluster_version"), "9");
+    }
+
+    // Neither release can record a backup yet, which must not fail it.
+    for (id, cause) in [(1, "its release is older than 0.8.0"), (2, "need cluster version 10")] {
+        let text =
+            succeed(&nodes, &["backup", "--connect", &format!("unix:c{id}"), "--alert-after=1h", "copy"]);
+        assert!(text.contains(cause) && text.contains("verified"), "{text}");
+    }
+
+    let written = replace(&mut nodes, 1, New, 10);
+    wait_until("the new version is active", || (1..=3).all(|id| nodes.has_latest_version(id)));
+    send_all_commands(&nodes, 2, &mut prng);
+    assert_equal_data(&nodes);
+
+    // From now on, the last release refuses the data, and does not damage it.
+    nodes.kill(2);
+    select(&mut nodes, Last);
     let (code, log) = nodes.start_refused(2, &[]);
     assert!(code == Some(64) && log.contains("needs a later release"), "{code:?}: {log}");
 

@@ -7,7 +7,7 @@ use crate::nodes::{Nodes, wait_until};
 
 /// The latest cluster versions of the two releases.
 const OLD: u16 = 4;
-const NEW: u16 = 9;
+const NEW: u16 = 10;
 
 /// A command that needs the version of the new release.
 const SCRIPT: [&str; 4] = ["EVAL", "return redis.call('incr', KEYS[1])", "1", "runs"];

@@ -1,6 +1,6 @@
 //! Several clusters that share the slots.
 
-mod backups;
+pub(crate) mod backups;
 mod clients;
 mod imports;
 mod moves;

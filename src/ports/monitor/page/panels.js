@@ -57,16 +57,14 @@ function memoryTile(memory) {
   return tile(name, bytes(memory.used), meter, `${Math.round(share * 100)}% of ${bytes(memory.limit)}`,
     evicts ? `, ${compact(memory.evicted_keys)} evicted (${memory.policy})` : "")
 }
-// A node knows only the backups that were read from it since its start.
-function backupTile({ reports, members, now }) {
-  const all = reports.flatMap(report => (report.backups ?? []).map(it => ({ ...it, node: report.node })))
-  const last = all.sort((one, other) => other.at - one.at)[0], name = "Last backup"
-  if (last) {
-    const age = duration((now - last.at) / 1000).split(" ").slice(0, 2).join(" ")
-    return tile(name, age + " ago", `${bytes(last.bytes)} from node ${last.node}`)
-  }
-  if (members.some(member => !member.report?.backups)) return tile(name, NO_DATA, "not all nodes report it")
-  return tile(name, NO_DATA, "none in the last " + duration(Math.min(...reports.map(it => it.uptime))))
+// Before cluster version 10, nodes do not know whether a snapshot that was read has become a backup.
+function backupTile({ reports, now }) {
+  const name = "Last backup", informed = reports.filter(report => report.cluster_version >= 10)
+  if (!informed.length) return tile(name, NO_DATA, "needs cluster version 10")
+  const last = informed.flatMap(report => report.backups).sort((one, other) => other.at - one.at)[0]
+  if (!last) return tile(name, NO_DATA, "none was verified")
+  const age = duration((now - last.at) / 1000).split(" ").slice(0, 2).join(" ")
+  return tile(name, age + " ago", `${bytes(last.bytes)}, verified`)
 }
 function showTiles(cluster) {
   const { reports, newest } = cluster, last = reports.map(lastSample)

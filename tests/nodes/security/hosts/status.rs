@@ -63,7 +63,11 @@ fn dead_nodes_have_ids_and_a_minority_shows_its_term_and_members() {
     // Now the node has not applied the entry with the password, and knows no client addresses.
     nodes.kill(1);
     nodes.start(1, &[]);
-    await_status(&nodes, &[1, 2, 3], &minority);
+    let text = await_status(&nodes, &[1, 2, 3], &minority);
+    assert!(
+        text.contains("Start or reconnect the other voters") && text.contains("repair/majority.md"),
+        "{text}"
+    );
     let mut client = nodes.client(1);
     assert!(client.run_once(&["AUTH", "wrong"]).is_error(""));
     assert!(client.run_once(&["INFO"]).is_error(""), "a wrong password shows nothing");

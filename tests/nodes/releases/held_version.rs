@@ -1,0 +1,62 @@
+//! The setting `cluster-version-max` among nodes of this build.
+
+use crate::backups::backup::succeed;
+use crate::client::Reply;
+use crate::nodes::{Nodes, wait_until};
+
+const HOLD: [&str; 2] = ["--cluster-version-max", "9"];
+const STATUS: [&str; 3] = ["status", "--connect", "unix:c1,unix:c2,unix:c3"];
+
+fn restart(nodes: &mut Nodes, id: u16, options: &[&str]) {
+    nodes.signal(id, "TERM");
+    assert_eq!(nodes.wait_for_exit(id).0, Some(0));
+    nodes.start(id, options);
+    nodes.await_ready(id);
+}
+
+#[test]
+fn one_member_holds_the_version_and_a_higher_one_stays() {
+    let mut nodes = Nodes::new("hold", 3).with_long_timeouts();
+    (1..=3).for_each(|id| nodes.start(id, &HOLD));
+    (1..=3).for_each(|id| nodes.await_ready(id));
+    wait_until("all are voters", || nodes.info(nodes.leader(), "tolerated_failures") == "1");
+
+    restart(&mut nodes, 1, &[]);
+    restart(&mut nodes, 2, &[]);
+    assert_eq!(nodes.client(1).run(&["RAFT.TRANSFER", "1"]), Reply::ok());
+    // The leader decides in each turn. After these writes, it has had turns with all nodes connected.
+    for id in 1..=3 {
+        assert_eq!(nodes.client(id).run(&["SET", "a", "1"]), Reply::ok());
+    }
+    wait_until("all are connected", || nodes.info(1, "tolerated_failures") == "1");
+    assert_eq!(nodes.client(1).run(&["SET", "a", "2"]), Reply::ok());
+    let text = succeed(&nodes, &STATUS);
+    assert!(text.contains("version: 9\nthe version is held by cluster-version-max on node 3;"), "{text}");
+
+    restart(&mut nodes, 3, &[]);
+    wait_until("the new version is active", || (1..=3).all(|id| nodes.has_latest_version(id)));
+
+    // Neither a node with data nor an empty one is kept out.
+    restart(&mut nodes, 2, &HOLD);
+    nodes.kill(3);
+    std::fs::remove_dir_all(nodes.data(3)).unwrap();
+    nodes.start(3, &HOLD);
+    nodes.await_ready(3);
+    assert_eq!(nodes.client(3).run(&["GET", "a"]), Reply::bulk("2"));
+    assert!(nodes.has_latest_version(2) && nodes.has_latest_version(3));
+    wait_until("all are voters", || nodes.info(nodes.leader(), "tolerated_failures") == "1");
+    let text = succeed(&nodes, &STATUS);
+    assert!(text.contains("cluster-version-max is lower on nodes 2, 3, but version"), "{text}");
+}
+
+#[test]
+fn a_new_node_starts_with_any_number() {
+    for (held, active) in [("1", Some("3")), ("8", Some("8")), ("0", None), ("65535", None)] {
+        let nodes = Nodes::new("any-hold", 1).with(&["--cluster-version-max", held]).started();
+        assert_eq!(nodes.client(1).run(&["SET", "a", "1"]), Reply::ok());
+        match active {
+            Some(version) => assert_eq!(nodes.info(1, "cluster_version"), version),
+            None => assert!(nodes.has_latest_version(1), "{held}"),
+        }
+    }
+}

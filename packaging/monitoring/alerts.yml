@@ -117,7 +117,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has found damage in its files."
-          action: "It repairs them by itself. Check its disk; see docs/repair.md."
+          action: "It repairs them by itself. Check its disk; see docs/repair/damaged.md."
 
       - alert: QuorateBugFound
         expr: >
@@ -126,7 +126,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} had wrong data, or could not execute a command."
-          action: "Read its log, and report the bug; see docs/repair.md."
+          action: "Read its log, and report the bug; see docs/repair/damaged.md."
 
       - alert: QuorateShardProblem
         expr: max by (job) (quorate_shard_problem) == 1
@@ -201,6 +201,15 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           action: "Replace the file. The node reads it again without a restart."
+
+      # The metric exists only after 'quorate backup --alert-after AGE', which also sets the age.
+      - alert: QuorateBackupMissing
+        expr: time() - max by (job) (quorate_backup_due_timestamp_seconds) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A backup of {{ $labels.job }} is overdue by {{ $value | humanizeDuration }}."
+          action: "Read the log of the backup job; see docs/run/back-up.md. If it was stopped for good, send RAFT.BACKUP ALERT OFF."
 
       # An archive that has never worked ends in 1970, or is not reported at all.
       - alert: QuorateArchiveMissing

@@ -282,7 +282,7 @@ tests:
           - exp_labels: { job: quorate, instance: a, severity: warning }
             exp_annotations:
               summary: "a has found damage in its files."
-              action: "It repairs them by itself. Check its disk; see docs/repair.md."
+              action: "It repairs them by itself. Check its disk; see docs/repair/damaged.md."
 
   - name: QuorateBugFound
     interval: 15s
@@ -295,7 +295,7 @@ tests:
           - exp_labels: { job: quorate, instance: a, severity: warning }
             exp_annotations:
               summary: "a had wrong data, or could not execute a command."
-              action: "Read its log, and report the bug; see docs/repair.md."
+              action: "Read its log, and report the bug; see docs/repair/damaged.md."
 
   - name: QuorateMemoryLow
     interval: 15s
@@ -417,6 +417,28 @@ tests:
               action: "Read the log of quorate backup --follow. If no archive is wanted, see docs/backups.md."
       - eval_time: 1h
         alertname: QuorateArchiveOld
+
+  - name: QuorateBackupMissing
+    interval: 1m
+    input_series:
+      # The nodes restart one after the other.
+      - { series: 'quorate_backup_due_timestamp_seconds{job="quorate", instance="a"}', values: "3600x100 stale _x19" }
+      - { series: 'quorate_backup_due_timestamp_seconds{job="quorate", instance="b"}', values: "3600x60 stale _x20 3600x39" }
+      # A node that is cut off gets no reports.
+      - { series: 'quorate_backup_due_timestamp_seconds{job="quorate-2", instance="c"}', values: "60x120" }
+      - { series: 'quorate_backup_due_timestamp_seconds{job="quorate-2", instance="d"}', values: "90000x120" }
+      # A single backup before an upgrade.
+      - { series: 'quorate_backup_timestamp_seconds{job="quorate-3", instance="e"}', values: "1x120" }
+    alert_rule_test:
+      - eval_time: 59m
+        alertname: QuorateBackupMissing
+      - eval_time: 2h
+        alertname: QuorateBackupMissing
+        exp_alerts:
+          - exp_labels: { job: quorate, severity: critical }
+            exp_annotations:
+              summary: "A backup of quorate is overdue by 1h 0m 0s."
+              action: "Read the log of the backup job; see docs/run/back-up.md. If it was stopped for good, send RAFT.BACKUP ALERT OFF."
 
   - name: QuorateArchiveOld
     interval: 15s

@@ -38,6 +38,7 @@ storage:
   className: ""
 
 # Further settings of docs/configuration.md, such as {maxmemory: 512Mi, maxmemory-policy: allkeys-lru}.
+# cluster-version-max keeps the way back from an upgrade open. It is omitted for tags up to 0.7.0, which would refuse it.
 settings:
   # Kubernetes kills a pod 60 s after its deletion.
   shutdown-wait: 20s
@@ -133,6 +134,8 @@ backup:
   # Such as s3://bucket/prefix. Shard N is archived in its folder shard-N. Empty: no backups.
   url: ""
   keep: 7days
+  # QuorateBackupMissing fires if the last base backup is older. One is taken at least daily. Empty: the alert is not turned on.
+  alertAfter: 26h
   # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_REGION or AWS_ENDPOINT_URL. Its keys are also files in /s3,
   # as for AWS_CA_BUNDLE=/s3/ca.crt. It can be empty if the serviceAccount has a role.
   secret: ""

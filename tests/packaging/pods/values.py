@@ -135,6 +135,17 @@ def check_sharded() -> None:
     expect("the pods of the first shard beside a second one", first_pods[1], first_pods[0])
 
 
+def check_what_0_7_0_refuses() -> None:
+    values = "settings.cluster-version-max=9 backup.url=s3://b/c backup.secret=s"
+    for tag, is_set in (("0.6.0", False), ("0.7.0", False), ("v0.7.0", False), ("0.7.0-1", False),
+                        ("0.8.0", True), ("0.10.0-rc1", True)):
+        done = render(f"{values} image.tag={tag}")
+        parts = ("QUORATE_CLUSTER_VERSION_MAX", "--alert-after=26h")
+        found = [part in done.stdout for part in parts]
+        expect(f"the tag {tag} gets the setting and the option: {done.stderr}",
+               (done.returncode, found), (0, [is_set, is_set]))
+
+
 def check_table_of_settings() -> None:
     schema = json.loads(Path(CHART, "values.schema.json").read_bytes())
     reserved = schema["properties"]["settings"]["propertyNames"]["not"]["enum"]
@@ -154,6 +165,7 @@ def check_values() -> None:
     check_dependencies()
     check_two_uses()
     check_sharded()
+    check_what_0_7_0_refuses()
     check_table_of_settings()
     for values, part in VALID:
         done = render(values)

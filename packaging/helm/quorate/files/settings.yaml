@@ -2,6 +2,7 @@
 settings:
   redis-version: any
   etcd: any
+  cluster-version-max: 0 to 65535
   election-timeout: 50 to 60000 ms
   heartbeat: 1 to 20000 ms
   first-election-delay: 1 to 60000 ms

@@ -228,3 +228,10 @@ volumeMounts:
 - {name: QUORATE_TLS_CA, value: /tls/ca.crt}
 {{- end }}
 {{- end }}
+
+{{/* (list $ RELEASE): "true" if the image's tag is a later release. An earlier one does not start with a setting that it lacks. */}}
+{{- define "quorate.isAfter" -}}
+{{- $root := first . }}
+{{- $version := regexFind "^(0|[1-9][0-9]*)(\\.(0|[1-9][0-9]*)){2}" ($root.Values.image.tag | toString | trimPrefix "v") | default $root.Chart.AppVersion }}
+{{- if not (semverCompare (print "<=" (last .)) $version) }}true{{ end }}
+{{- end }}

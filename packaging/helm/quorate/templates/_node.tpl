@@ -147,7 +147,9 @@ env:
 {{- if ($values.etcd).enabled }}
 - {name: QUORATE_ETCD, value: "{{ include "quorate.listen" (list $root $scheme 2379) }}"}
 {{- end }}
-{{- range $name, $value := $values.settings }}
+{{- $settings := $values.settings }}
+{{- if not (include "quorate.isAfter" (list $root "0.7.0")) }}{{ $settings = omit $settings "cluster-version-max" }}{{ end }}
+{{- range $name, $value := $settings }}
 - name: QUORATE_{{ $name | upper | replace "-" "_" }}
   value: {{ include "quorate.literal" (include "quorate.settingText" $value) }}
 {{- end }}

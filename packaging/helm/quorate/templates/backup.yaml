@@ -35,6 +35,9 @@ spec:
             - --follow
             - {{ $archive }}
             - {{ printf "--keep=%s" $.Values.backup.keep | quote }}
+            {{- if and $.Values.backup.alertAfter (include "quorate.isAfter" (list $ "0.7.0")) }}
+            - {{ printf "--alert-after=%s" $.Values.backup.alertAfter | quote }}
+            {{- end }}
             - --connect={{ include "quorate.shard.clients" $shard }}
           {{- include "quorate.lastingContainer" $ | nindent 10 }}
           {{- with $.Values.backup.secret }}

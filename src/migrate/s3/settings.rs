@@ -113,12 +113,13 @@ pub(super) fn agent(has_tls: bool, route: Route, variables: Variables<'_>) -> Re
     Ok(config.build().new_agent())
 }
 
-/// The proxy for a server. The variable for its scheme comes before the one for all schemes.
+/// The proxy for a server. The variable for its scheme comes before the one for all schemes. Those
+/// that name a SOCKS proxy are ignored.
 fn proxy(has_tls: bool, variables: Variables<'_>) -> Result<Option<Proxy>, Failure> {
     let [upper, lower] = if has_tls { ["HTTPS_PROXY", "https_proxy"] } else { ["HTTP_PROXY", "http_proxy"] };
-    let Some((variable, url)) = first(variables, &[upper, lower, "ALL_PROXY", "all_proxy"]) else {
-        return Ok(None);
-    };
+    let names = [upper, lower, "ALL_PROXY", "all_proxy"].into_iter();
+    let mut set = names.filter_map(|name| first(variables, &[name]));
+    let Some((variable, url)) = set.find(|(_, url)| !is_socks(url)) else { return Ok(None) };
 
     // The message omits the value, which may contain a password.
     let invalid = |_| usage(format!("{variable} must be http://[USER:PASSWORD@]HOST[:PORT]"));
@@ -136,6 +137,11 @@ fn proxy(has_tls: bool, variables: Variables<'_>) -> Result<Option<Proxy>, Failu
     let exceptions = first(variables, &["NO_PROXY", "no_proxy"]).unwrap_or_default().1;
     let builder = exceptions.split(',').map(str::trim).fold(builder, ProxyBuilder::no_proxy);
     builder.build().map(Some).map_err(invalid)
+}
+
+/// Whether this is the URL of a SOCKS proxy. ureq is built without that protocol, and would panic.
+fn is_socks(url: &str) -> bool {
+    url.split_once("://").is_some_and(|(scheme, _)| scheme.to_ascii_lowercase().starts_with("socks"))
 }
 
 /// The CAs in a variable, or else those of the system, or else the built-in ones of Mozilla.
@@ -169,7 +175,7 @@ mod tests {
         let host = |has_tls, variables: &[_]| {
             proxy_of(has_tls, Route::ThroughProxy, variables).unwrap().map(|it| it.host().to_owned())
         };
-        let all = ("all_proxy", "socks5://all.test");
+        let all = ("all_proxy", "http://all.test");
         let secure = ("https_proxy", "http://secure.test:3128");
         let plain = ("HTTP_PROXY", "plain.test:3128");
 
@@ -178,6 +184,8 @@ mod tests {
         assert_eq!(host(false, &[secure, plain]).unwrap(), "plain.test");
         assert_eq!(host(true, &[all, plain]).unwrap(), "all.test");
         assert_eq!(host(true, &[plain]), None);
+        assert_eq!(host(true, &[("https_proxy", "socks5://socks.test"), all]).unwrap(), "all.test");
+        assert_eq!(host(true, &[("all_proxy", "SOCKS4a://socks.test")]), None);
         assert_eq!(proxy_of(true, Route::Direct, &[all, secure]), Ok(None));
     }
 

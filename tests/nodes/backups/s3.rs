@@ -1,6 +1,7 @@
 //! Backups and archives in a bucket, with a mock of S3. `s3_servers` has the tests with real servers.
 
 use std::fs::{self, File};
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
@@ -224,4 +225,20 @@ fn sigterm_ends_an_archiver_that_is_the_first_process_of_a_container() {
     let child = fs::read_to_string(format!("/proc/{0}/task/{0}/children", parent.0.id())).unwrap();
     assert!(Command::new("kill").args(["-TERM", child.trim()]).status().unwrap().success());
     assert_eq!(parent.end().0, Some(143));
+}
+
+#[test]
+fn a_socks_proxy_is_ignored() {
+    let (nodes, mock) = (Nodes::new("s3-socks", 1).started(), Mock::start());
+    let tools = Tools::new(&nodes, &mock.endpoint);
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = proxy.local_addr().unwrap();
+
+    for variable in ["all_proxy", "HTTP_PROXY"] {
+        for scheme in ["socks5", "socks5h", "socks4"] {
+            let tools = tools.with(variable, &format!("{scheme}://{address}"));
+            tools.expect(&["backup", "s3://b/file"], 0, "verified");
+            tools.with("no_proxy", "127.0.0.1").expect(&["archive", "verify", "s3://b/file"], 0, "no damage");
+        }
+    }
 }

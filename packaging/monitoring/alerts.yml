@@ -146,8 +146,9 @@ groups:
 
       - alert: QuorateMemoryLow
         expr: >
-          quorate_memory_used_bytes / (quorate_memory_capacity_bytes > 0) > 0.8
+          quorate_memory_used_bytes / (quorate_memory_capacity_bytes > 1) > 0.8
           and quorate_is_leader == 1
+          unless quorate_memory_limit_bytes > 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -166,6 +167,7 @@ groups:
         expr: >
           quorate_memory_used_bytes / (quorate_disk_capacity_bytes > 0) > 0.8
           and quorate_is_leader == 1
+          unless (quorate_memory_limit_bytes > 0) <= quorate_disk_capacity_bytes
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -297,9 +297,22 @@ tests:
               summary: "a had wrong data, or could not execute a command."
               action: "Read its log, and report the bug; see docs/repair/damaged.md."
 
+  - name: a cache that maxmemory keeps below its capacities causes no alert
+    interval: 15s
+    input_series:
+      - { series: 'quorate_memory_limit_bytes{job="quorate", instance="a"}', values: "160x300" }
+      - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "160x300" }
+      - { series: 'quorate_memory_capacity_bytes{job="quorate", instance="a"}', values: "182x300" }
+      - { series: 'quorate_disk_capacity_bytes{job="quorate", instance="a"}', values: "182x300" }
+      - { series: 'quorate_is_leader{job="quorate", instance="a"}', values: "1x300" }
+    alert_rule_test:
+      - { eval_time: 1h, alertname: QuorateMemoryLow }
+      - { eval_time: 1h, alertname: QuorateDiskCapacityLow }
+
   - name: QuorateMemoryLow
     interval: 15s
     input_series:
+      - { series: 'quorate_memory_limit_bytes{job="quorate", instance="a"}', values: "0x300" }
       - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "90x300" }
       - { series: 'quorate_memory_capacity_bytes{job="quorate", instance="a"}', values: "100x300" }
       - { series: 'quorate_is_leader{job="quorate", instance="a"}', values: "1x300" }
@@ -329,6 +342,7 @@ tests:
   - name: QuorateDiskCapacityLow
     interval: 15s
     input_series:
+      - { series: 'quorate_memory_limit_bytes{job="quorate", instance="a"}', values: "200x300" }
       - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "90x300" }
       - { series: 'quorate_disk_capacity_bytes{job="quorate", instance="a"}', values: "100x300" }
       - { series: 'quorate_is_leader{job="quorate", instance="a"}', values: "1x300" }

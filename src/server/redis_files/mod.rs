@@ -5,11 +5,13 @@
 //! |---|---|
 //! | `volume` | Which files has the node written, and how has it stopped? |
 //! | `note` | Which files has it seen last, and is the data directory its own? |
+//! | `history` | Does one state of the data directory precede another? |
 //! | `saver` | When is the RDB file written? |
 //! | `output` | How is it written, within the memory and the disk? |
 //! | `fit` | Could a node with imported data accept writes? |
 
 mod fit;
+mod history;
 mod note;
 mod output;
 mod saver;

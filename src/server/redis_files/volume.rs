@@ -159,12 +159,17 @@ impl Volume {
 
     pub(super) fn describe(&self, path: &Path) -> io::Result<Description> {
         let file = path.metadata()?;
-        let identity = self.data.join(IDENTITY).metadata()?;
         Ok(Description {
             content: format!("content {} {:016x}", file.len(), checksum(path)?),
             file: format!("file {} {} {}", file.ino(), file.mtime(), file.mtime_nsec()),
-            volume: format!("volume {} {} {}", identity.ino(), identity.ctime(), identity.ctime_nsec()),
+            volume: self.describe_volume()?,
         })
+    }
+
+    /// A line that changes with a copy of the volume.
+    pub(super) fn describe_volume(&self) -> io::Result<String> {
+        let identity = self.data.join(IDENTITY).metadata()?;
+        Ok(format!("volume {} {} {}", identity.ino(), identity.ctime(), identity.ctime_nsec()))
     }
 
     fn read_record(&self) -> io::Result<String> {
@@ -187,6 +192,11 @@ impl Volume {
 
     /// `None` if the node may have writes that the author of a file did not know of.
     pub fn last_stop(&self) -> Option<Stop> {
+        // A mark may be left from the earlier copy.
+        if self.is_mixed() {
+            return None;
+        }
+
         let unsaved = self.data.join(UNSAVED).metadata().ok().map(|mark| Stop::Unsaved(mark.mtime()));
         unsaved.or(self.data.join(SAVED).exists().then_some(Stop::Saved))
     }
@@ -229,11 +239,13 @@ impl Volume {
 
     /// Called before the node accepts writes. A full disk is no error.
     pub(super) fn begin(&self) -> io::Result<()> {
+        let has_stopped = self.last_stop().is_some();
         forget_stop(&self.data)?;
         self.remove_unfinished();
         self.place_guard()?;
 
-        if let Err(error) = self.write_note().and_then(|()| self.write_record(&self.describe_own_dump()?)) {
+        let noted = self.write_first_note(has_stopped);
+        if let Err(error) = noted.and_then(|()| self.write_record(&self.describe_own_dump()?)) {
             warn!("cannot describe the files in {}: {error}", self.directory.display());
         }
         Ok(())

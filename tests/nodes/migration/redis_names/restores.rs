@@ -156,6 +156,102 @@ fn a_copy_that_is_unpacked_over_the_volume_is_refused() {
     }
 }
 
+/// Copies the files of a volume over those of another one. A running server is paused meanwhile.
+fn copy(from: &Volume, server: Option<&Server>, to: &Volume) {
+    let signal = |name| server.map(|it| format!("kill -{name} {}", it.0.id())).unwrap_or_default();
+    let files = "$(ls | grep -vx -e s -e output)";
+    shell(from, &format!("{}\ncp -a {files} '{}'\n{}", signal("STOP"), to.0.0.display(), signal("CONT")));
+}
+
+#[test]
+fn a_volume_that_is_copied_again_into_one_folder_starts_with_the_newest_data() {
+    for options in BOTH_MODES {
+        for how in ["", "nosave", "kill"] {
+            let (volume, folder) = (Volume::new("redis-copied"), Volume::new("redis-copies"));
+            let (server, mut client) = volume.start(options);
+            succeed(&mut client, &["SET source first"]);
+            copy(&volume, Some(&server), &folder);
+
+            succeed(&mut client, &["SET source saved", "SAVE", "SET source newest"]);
+            end(&volume, server, how);
+            copy(&volume, None, &folder);
+
+            end(&folder, start_with(&folder, options, "newest"), "");
+            shell(&folder, "test $(ls -d quorate.* quorate/rdb-names.* | wc -l) = 2");
+        }
+    }
+}
+
+#[test]
+fn a_copy_continues_an_earlier_one_after_restarts_and_deleted_segments() {
+    let options = "QUORATE_SNAPSHOT_BYTES=1m";
+    let (volume, folder) = (Volume::new("redis-copied"), Volume::new("redis-copies"));
+    let (server, mut client) = volume.start(options);
+    succeed(&mut client, &["SET source first", "SAVE"]);
+    copy(&volume, Some(&server), &folder);
+    drop(server);
+
+    // The folder keeps the beginning of the first segment, directly before the second one.
+    let (server, mut client) = volume.start(options);
+    wait_until("the first segment is deleted", || {
+        succeed(&mut client, &[&format!("SET filler {}", "v".repeat(100_000)), "SAVE"]);
+        !volume.path("quorate/log/0000000000000001.wal").exists()
+    });
+    succeed(&mut client, &["SET source newest"]);
+    end(&volume, server, "");
+    copy(&volume, None, &folder);
+
+    end(&folder, start_with(&folder, options, "newest"), "");
+    start_with(&folder, options, "newest");
+}
+
+#[test]
+fn a_stop_in_an_earlier_copy_allows_no_restore_over_later_writes() {
+    let (volume, folder) = (Volume::new("redis-copied"), Volume::new("redis-copies"));
+    end(&volume, volume.start("").0, "");
+    copy(&volume, None, &folder);
+
+    let (server, mut client) = volume.start("");
+    succeed(&mut client, &["SET source newest"]);
+    drop(server);
+    copy(&volume, None, &folder);
+
+    folder.write("dump.rdb", rdb(0, "without the last write"));
+    folder.check_refusal("", 1, "its last writes would be lost");
+    shell(&folder, "rm dump.rdb");
+    start_with(&folder, "", "newest");
+}
+
+#[test]
+fn a_copy_over_another_history_is_refused() {
+    for (is_related, how) in [(true, ""), (true, "kill"), (false, "")] {
+        let (volume, other) = (Volume::new("redis-copied"), Volume::new("redis-other"));
+        let (server, mut client) = volume.start("");
+        succeed(&mut client, &["SET source common"]);
+        if is_related {
+            copy(&volume, Some(&server), &other);
+        }
+        succeed(&mut client, &["SET source original"]);
+        end(&volume, server, how);
+
+        let (server, mut client) = other.start("");
+        succeed(&mut client, &["SET source other"]);
+        end(&other, server, "");
+
+        let mixed = Volume::new("redis-copies");
+        for (first, second, expected) in [(&volume, &other, "other"), (&other, &volume, "original")] {
+            shell(&mixed, "rm -rf ./*");
+            copy(first, None, &mixed);
+            copy(second, None, &mixed);
+            mixed.check_refusal("", 1, "into an empty directory");
+
+            shell(&mixed, "rm -r ./*");
+            copy(second, None, &mixed);
+            start_with(&mixed, "", expected);
+        }
+    }
+}
+
 #[test]
 fn a_file_is_restored_also_if_its_note_comes_with_it() {
     let volume = Volume::new("redis-with-note");

@@ -1,7 +1,7 @@
 //! The server: its time, role and databases. `settings` has CONFIG GET and CONFIG SET.
 
 use quorate_base::time::Span;
-use quorate_store::{Database, Databases, Keyspace, Store, Value};
+use quorate_store::{Database, Databases, Keyspace, ScriptTime, Store, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use super::arguments::{Arguments, to_integer, to_option};
@@ -348,8 +348,6 @@ fn config_rewrite(call: &mut Call<'_, '_>) {
 /// The reply to TIME: cluster time, converted to Unix time. In a log entry it is the entry's timestamp,
 /// equal on all nodes; in a read it is the present time. All databases have the same clock.
 fn time_in_script(store: &Store) -> Value {
-    let keys = store.databases().get(Database::default());
-    let milliseconds = keys.wall_offset().wall(keys.now()).0;
-    let parts = [milliseconds / 1_000, milliseconds % 1_000 * 1_000];
+    let parts = ScriptTime::wall_clock(store);
     Value::Array(parts.iter().map(|part| Value::bytes(part.to_string().as_bytes())).collect())
 }

@@ -65,6 +65,7 @@ mod restored;
 mod room;
 mod rules;
 mod script_calls;
+mod script_clock;
 mod script_reads;
 pub mod scripts;
 mod session;
@@ -107,6 +108,7 @@ pub use object::{
 pub use old_items::OldItems;
 pub use room::{HISTORY_BYTES_MIN, Room, RoomUsage};
 pub use rules::Rule;
+pub use script_clock::ScriptTime;
 pub use script_reads::{ScriptReads, UndeclaredKeys};
 pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};
 pub use snapshot::{KeyReader, Restorer, find_shard};

@@ -302,5 +302,9 @@ rules! {
         HeldVersions,
         /// The cluster stores when a backup was last verified, and when the next one is due.
         BackupReports,
+        /// Each call of a script in the log sees a later microsecond than the one before.
+        DistinctScriptTimes,
+        /// A script that was just sent is the last to be removed, also if loaded ones fill the room.
+        NewestScriptsStay,
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! They are part of the replicated state, so that every node can execute them, also after a change of leader
 //! or a restart. Programs that generate a new text for each call must not fill the memory, so old scripts are
-//! removed: first those that were only sent with EVAL and never called by their hash. Clients send a removed
-//! script again.
+//! removed, and clients send them again. Those that were only sent with EVAL, and never called by their hash,
+//! have a smaller limit of their own, so that they cannot displace the others.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,6 +19,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::bytes::Bytes;
 pub use super::script_calls::{ScriptCall, ScriptCalls};
+use crate::{Rule, Store};
+
+/// Scripts that are not shared can take this many bytes from those that are.
+const UNSHARED_BYTES_MAX: usize = SCRIPTS_BYTES_MAX / 4;
 
 /// The SHA-1 hash of a script's text, by which clients call it.
 pub type ScriptHash = [u8; 20];
@@ -27,7 +31,7 @@ pub type ScriptHash = [u8; 20];
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Scripts {
     scripts: BTreeMap<ScriptHash, StoredScript>,
-    /// The hashes of the scripts in the order in which they are removed.
+    /// The hashes of the scripts by their age: first those that are not shared, and then the others.
     removal: BTreeMap<(bool, u64), ScriptHash>,
     /// The libraries of functions, by name.
     libraries: BTreeMap<Box<str>, Library>,
@@ -95,7 +99,8 @@ impl Scripts {
         self.scripts.iter().filter(|(_, script)| script.is_shared).map(|(hash, _)| *hash)
     }
 
-    /// Adds a script, or marks it as shared. Removes old scripts if there are too many.
+    /// Adds a script, or marks it as shared. Removes old scripts if there are too many: first all that are not
+    /// shared. This is the rule before cluster version 10.
     pub fn add(&mut self, hash: ScriptHash, text: &[u8], is_shared: bool) {
         let known = self.scripts.get(&hash);
         if known.is_some_and(|known| known.is_shared || !is_shared) {
@@ -106,6 +111,44 @@ impl Scripts {
         self.next += 1;
         self.insert(hash, script);
         self.trim(SCRIPTS_BYTES_MAX);
+    }
+
+    /// Adds a script, or makes it the newest. Removes the oldest scripts if there are too many.
+    fn add_as_newest(&mut self, hash: ScriptHash, text: &[u8], is_shared: bool) {
+        self.remove(&hash);
+        self.insert(hash, StoredScript { text: text.into(), number: self.next, is_shared });
+        self.next += 1;
+
+        while let Some(oldest) = self.next_to_remove() {
+            self.remove(&oldest);
+        }
+    }
+
+    /// Whether a script is in the older half of its kind, and these have nearly reached a limit.
+    fn is_near_removal(&self, script: &StoredScript) -> bool {
+        let count_min = UNSHARED_SCRIPTS_MAX / 4 * 3;
+        let is_crowded = self.script_bytes > SCRIPTS_BYTES_MAX / 4 * 3
+            || !script.is_shared && self.scripts.len() > count_min && self.unshared() > count_min;
+        let is_old =
+            |((_, oldest), _): (&(bool, u64), _)| script.number - oldest < self.next - 1 - script.number;
+
+        is_crowded && self.removal.range((script.is_shared, 0)..).next().is_some_and(is_old)
+    }
+
+    /// The script that has to go, if a limit is exceeded.
+    fn next_to_remove(&self) -> Option<ScriptHash> {
+        let has_too_many = self.unshared() > UNSHARED_SCRIPTS_MAX;
+        if !has_too_many && self.script_bytes <= SCRIPTS_BYTES_MAX {
+            return None;
+        }
+
+        let unshared = || self.removal.range(..(true, 0));
+        let bytes: usize = unshared().map(|(_, hash)| self.scripts[hash].text.len() + SCRIPT_OVERHEAD).sum();
+        let may_remove_shared = !has_too_many && bytes <= UNSHARED_BYTES_MAX;
+        let oldest_shared = self.removal.range((true, 0)..).next().filter(|_| may_remove_shared);
+
+        let candidates = unshared().next().into_iter().chain(oldest_shared);
+        candidates.min_by_key(|((_, number), _)| *number).map(|(_, hash)| *hash)
     }
 
     /// Removes old scripts while there are too many, or they have more than this size, in bytes.
@@ -264,6 +307,23 @@ impl Scripts {
             }
         }
         Ok(decoded)
+    }
+}
+
+/// Whether a call with the text of this script has to store it, so that a call by its hash can follow.
+pub fn must_be_kept(store: &Store, hash: &ScriptHash) -> bool {
+    let scripts = store.scripts();
+    let Some(script) = scripts.scripts.get(hash) else { return true };
+
+    store.version().has(Rule::NewestScriptsStay) && scripts.is_near_removal(script)
+}
+
+/// Stores a script that a client or another shard has sent, by the rule of the cluster's version.
+pub fn keep(store: &mut Store, hash: ScriptHash, text: &[u8], is_shared: bool) {
+    if store.version().has(Rule::NewestScriptsStay) {
+        store.scripts_mut().add_as_newest(hash, text, is_shared);
+    } else {
+        store.scripts_mut().add(hash, text, is_shared);
     }
 }
 

@@ -15,6 +15,7 @@ use super::event_classes::EventClasses;
 use super::excerpt::Precomputed;
 use super::messages::{Message, Messages};
 use super::room::{Room, RoomUsage};
+use super::script_clock::ScriptTime;
 use super::scripts::{Interpreter, Scripts};
 use super::session::ClientSessions;
 use super::settings::Settings;
@@ -43,6 +44,7 @@ pub struct Store {
     blocked: BlockedClients,
     subscribers: Subscribers,
     scripts: Scripts,
+    pub(super) script_time: ScriptTime,
     /// `None` unless this cluster is one of several shards. Shared like the users.
     shard: Option<Arc<Shard>>,
     /// The digest of `shard`; 0 without one.
@@ -78,6 +80,7 @@ struct SnapshotInProgress {
     subscribers: SubscribersSnapshot,
     /// The scripts and functions, encoded.
     scripts: Option<Vec<u8>>,
+    script_time: ScriptTime,
     shard: Option<Arc<Shard>>,
     /// What the shard has exchanged with others, encoded.
     sharing: Option<Vec<u8>>,
@@ -101,6 +104,7 @@ enum NextPart {
     Blocked,
     Subscribers,
     Scripts,
+    ScriptTime,
     /// The block of the shard with this number.
     Shard(usize),
     Sharing,
@@ -510,7 +514,7 @@ impl Store {
         let others =
             [self.users.digest(), self.blocked.digest(), self.scripts.digest(), self.subscribers.digest()]
                 .into_iter()
-                .fold(0, u64::wrapping_add);
+                .fold(self.script_time.0, u64::wrapping_add);
         let shard = self.shard_digest.wrapping_add(self.sharing_digest()).wrapping_add(self.relay.digest());
         let archive = self.archive.map_or(0, |it| it.complete_until.0 ^ it.damaged_at.0.rotate_left(32));
         let reports = archive.wrapping_add(self.backups.digest());
@@ -547,6 +551,7 @@ impl Store {
             blocked,
             subscribers: self.subscribers.snapshot(),
             scripts,
+            script_time: self.script_time,
             shard,
             sharing,
             tokens,
@@ -572,6 +577,7 @@ impl Store {
                 NextPart::Blocked => snapshot.blocked.take(),
                 NextPart::Subscribers => Block::of_subscribers(&mut snapshot.subscribers, snapshot.bytes),
                 NextPart::Scripts => snapshot.scripts.take(),
+                NextPart::ScriptTime => Block::of_script_time(snapshot.script_time),
                 NextPart::Shard(number) => snapshot.shard.as_ref().and_then(|it| Block::of_shard(it, number)),
                 NextPart::Sharing => snapshot.sharing.take(),
                 NextPart::Keys => self.databases.next_snapshot_block(),
@@ -593,7 +599,8 @@ impl Store {
                     snapshot.next = NextPart::Subscribers;
                 }
                 (NextPart::Subscribers, None) => snapshot.next = NextPart::Scripts,
-                (NextPart::Scripts, _) => snapshot.next = NextPart::Shard(0),
+                (NextPart::Scripts, _) => snapshot.next = NextPart::ScriptTime,
+                (NextPart::ScriptTime, _) => snapshot.next = NextPart::Shard(0),
                 (NextPart::Shard(number), Some(_)) => snapshot.next = NextPart::Shard(number + 1),
                 (NextPart::Shard(_), None) => snapshot.next = NextPart::Sharing,
                 (NextPart::Sharing, _) => snapshot.next = NextPart::Keys,
@@ -670,6 +677,7 @@ impl PartialEq for Store {
             && (self.unique_id, self.archive, self.backups) == (other.unique_id, other.archive, other.backups)
             && (blocked, scripts, shard) == (&other.blocked, &other.scripts, &other.shard)
             && (&self.tokens, &self.subscribers) == (&other.tokens, &other.subscribers)
+            && self.script_time == other.script_time
             && (&self.versions, &self.relay.positions) == (&other.versions, &other.relay.positions)
     }
 }

@@ -60,6 +60,7 @@ ask once token-2 incr visits
 ask eval "redis.call('set', 'receivers', redis.call('publish', 'news', 'hello'))" 0
 ask zadd times 1798968599044502016 now
 ask eval "redis.call('set', 'score', redis.call('zscore', 'times', 'now'))" 0
+ask eval "redis.call('set', 'time', table.concat(redis.call('time'), '.'))" 0
 if ask eval "redis.call('flushall') redis.call('get', ('x'):rep(70000))" 0 2>/dev/null; then exit 1; fi
 kill -9 $pids
 wait || true

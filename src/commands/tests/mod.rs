@@ -27,6 +27,7 @@ mod replay;
 mod room;
 mod script_costs;
 mod script_isolation;
+mod script_order;
 mod scripts;
 mod sharing;
 mod snapshots;

@@ -268,7 +268,7 @@ impl Store {
                     return self.put_libraries(before).and(Err(cause));
                 }
             }
-            ItemName::Script(hash) => self.scripts_mut().add(*hash, &items[0].content, true),
+            ItemName::Script(hash) => crate::scripts::keep(self, *hash, &items[0].content, true),
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ use crate::key::{Key, KeyRef};
 use crate::object::{ObjectType, Removed, Score};
 use crate::old_parts::OldParts;
 use crate::recent_deletions::RecentDeletions;
+use crate::script_clock::ScriptTime;
 use crate::scripts::Scripts;
 use crate::session::Placement;
 use crate::settings::Settings;
@@ -51,6 +52,7 @@ const KIND_SHARD_ADDITIONS: u8 = 23;
 pub(crate) const KIND_ANNEX: u8 = 24;
 const KIND_SUBSCRIBERS: u8 = 25;
 const KIND_BACKUPS: u8 = 26;
+const KIND_SCRIPT_TIME: u8 = 27;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -194,6 +196,11 @@ impl Block {
     /// Encodes scripts and functions as one block. `None` if none was ever loaded.
     pub(crate) fn of_scripts(scripts: &Scripts) -> Option<Vec<u8>> {
         (!scripts.is_empty()).then(|| [&[KIND_SCRIPTS][..], &scripts.encode()].concat())
+    }
+
+    /// Encodes the time of the last script as one block. `None` before the first one.
+    pub(crate) fn of_script_time(time: ScriptTime) -> Option<Vec<u8>> {
+        (time != ScriptTime::default()).then(|| [&[KIND_SCRIPT_TIME][..], &time.0.to_le_bytes()].concat())
     }
 
     /// The block of a shard with this number: first its state, then each piece that has arrived, and then
@@ -421,6 +428,7 @@ pub(super) enum Content<'a> {
     Deleted(Database, DeletedKeys),
     RecentDeletions(&'a [u8]),
     Scripts(Scripts),
+    ScriptTime(ScriptTime),
     Shard(Box<Shard>),
     Piece(&'a [u8]),
     ShardAdditions((Recovery, Option<ClusterTime>)),
@@ -471,6 +479,7 @@ impl<'a> Content<'a> {
             KIND_BLOCKED => BlockedClients::decode(rest).map(Content::Blocked),
             KIND_SUBSCRIBERS => Ok(Content::Subscribers(rest)),
             KIND_SCRIPTS => Scripts::decode(rest).map(Content::Scripts),
+            KIND_SCRIPT_TIME => ScriptTime::decode(rest).map(Content::ScriptTime).ok_or(DecodeError),
             KIND_SHARD => codec::decode(rest).map(Content::Shard),
             KIND_SHARD_ADDITIONS => codec::decode(rest).map(Content::ShardAdditions),
             KIND_SHARING => codec::decode(rest).map(Content::Sharing),

@@ -58,6 +58,7 @@
 //! * 24, only in the parts of a move: see `store::shards::part`.
 //! * 25, after type 9: numbers of subscribers, in the encoding of `util::codec`; see `store::subscribers`.
 //! * 26, after type 22: the [`BackupState`](crate::BackupState), in the same encoding; omitted if empty.
+//! * 27, after type 12: the [`ScriptTime`](crate::ScriptTime) (u64); omitted if it is 0.
 //!
 //! Keys are in any order, each once. Replies are sorted by sequence number. A [`Restorer`] checks all lengths
 //! and counts, and compares the digest of the result.

@@ -14,6 +14,7 @@ use crate::entry::{Entry, EntryRef};
 use crate::key::{Key, KeyRef};
 use crate::keyspace::Keyspace;
 use crate::object::Builder;
+use crate::script_clock::ScriptTime;
 use crate::scripts::Scripts;
 use crate::session::ClientSessions;
 use crate::settings::Settings;
@@ -41,6 +42,7 @@ pub struct Restorer {
     blocked: BlockedClients,
     subscribers: Subscribers,
     scripts: Option<Scripts>,
+    script_time: ScriptTime,
     shard: Option<Box<Shard>>,
     sharing: Option<(Versions, RelayPositions)>,
     /// A collection of which only some elements were read; the next record has more of them.
@@ -122,6 +124,10 @@ impl Restorer {
                 Ok(())
             }
             (Content::Subscribers(part), Some(_)) => self.subscribers.restore(part),
+            (Content::ScriptTime(time), Some(_)) if self.script_time == ScriptTime::default() => {
+                self.script_time = time;
+                Ok(())
+            }
             (Content::Scripts(scripts), Some(_)) if self.scripts.is_none() => {
                 self.scripts = Some(scripts);
                 Ok(())
@@ -208,6 +214,7 @@ impl Restorer {
         self.backups.unwrap_or_default().save(&mut store);
         *store.tokens_mut() = self.tokens;
         *store.subscribers_mut() = self.subscribers;
+        store.script_time = self.script_time;
         store.set_shard(self.shard.map(|shard| *shard));
         let (versions, positions) = self.sharing.unwrap_or_default();
         (store.versions, store.relay) = (versions, Relay::of(positions));

@@ -1,6 +1,6 @@
 //! Scripts that could end all nodes, or give them different data.
 
-use crate::client::Reply;
+use crate::client::{Reply, command};
 use crate::nodes::{Nodes, heavy_test, wait_until};
 
 /// A cluster in which scripts are allowed.
@@ -143,4 +143,31 @@ fn statistics_count_the_commands_and_the_keys_of_scripts() {
     }
     let hot_keys = format!("{:?}", client.run(&["HOTKEYS", "GET"]));
     assert!(hot_keys.contains(r#""by-net-bytes", ["hot", "#) && !hot_keys.contains("cold"), "{hot_keys}");
+}
+
+#[test]
+fn a_rate_limiter_admits_only_its_limit_of_a_burst() {
+    let nodes = Nodes::for_clients("scripts-burst").started();
+    wait_until("the version is active", || nodes.has_latest_version(1));
+    let script = "if redis.call('zcard', KEYS[1]) >= 10 then return 0 end local time = redis.call('time') \
+                  redis.call('zadd', KEYS[1], time[1], time[1] .. '.' .. time[2]) return 1";
+
+    let mut client = nodes.client(1);
+    client.send(&command(&["EVAL", script, "1", "window"]).repeat(200)).unwrap();
+    let admitted = (0..200).filter(|_| client.read_reply().unwrap() == Reply::Integer(1)).count();
+    assert_eq!(admitted, 10);
+}
+
+#[test]
+fn a_script_is_found_after_its_eval_although_loaded_ones_fill_the_room() {
+    let nodes = Nodes::for_clients("scripts-full").started();
+    wait_until("the version is active", || nodes.has_latest_version(1));
+    let script = |number: usize| format!("return {number} --{}", "x".repeat(500_000));
+
+    let mut client = nodes.client(1);
+    let hashes: Vec<String> = (0..40).map(|it| client.run(&["SCRIPT", "LOAD", &script(it)]).text()).collect();
+    assert!(client.run(&["EVALSHA", &hashes[0], "0"]).is_error("NOSCRIPT"));
+
+    assert_eq!(client.run(&["EVAL", &script(0), "0"]), Reply::Integer(0));
+    assert_eq!(client.run(&["EVALSHA", &hashes[0], "0"]), Reply::Integer(0));
 }

@@ -6,7 +6,7 @@ use quorate_base::hexadecimal;
 use quorate_base::limits::COMMAND_BYTES_MAX;
 use quorate_lua as lua;
 use quorate_lua::{Arguments, Error, Host, LimitError, Machine, Name, format_general};
-use quorate_store::{ClusterVersion, Database, Rule, Store, Value};
+use quorate_store::{ClusterVersion, Database, Rule, ScriptTime, Store, Value};
 use quorate_wire::resp::number::format_double;
 use smallvec::SmallVec;
 
@@ -161,6 +161,8 @@ pub(super) struct ScriptHost<'a, 'b> {
     work: usize,
     /// The steps that were left at the first call of `os.clock`.
     clock_start: Option<usize>,
+    /// Whether the script has called TIME.
+    has_time: bool,
     /// Whether the script has executed a command that writes, or would have.
     pub(super) attempted_write: bool,
     /// The functions of the library that is being loaded. `None` unless a library is loaded.
@@ -190,6 +192,7 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             allows_oom,
             work: 0,
             clock_start: None,
+            has_time: false,
             attempted_write: false,
             registry: None,
             has_checked_permission: false,
@@ -222,6 +225,9 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             None => (command, arguments),
         };
         if let Some(reply) = command.properties.in_script {
+            if command.name == "time" {
+                self.take_time();
+            }
             return Ok(reply(self.access.store(), arguments));
         }
         let version = self.access.store().version();
@@ -265,6 +271,14 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             self.may_grow |= !command.flags.has(Flags::DENYOOM);
         }
         self.run(&invocation, steps)
+    }
+
+    /// Gives a call in the log its own time, which is then the same until the script ends.
+    fn take_time(&mut self) {
+        if let (Access::Write(store), false) = (&mut self.access, self.has_time) {
+            ScriptTime::advance(store);
+        }
+        self.has_time = true;
     }
 
     /// Executes a command that the script may call, and records its work.

@@ -2,7 +2,7 @@
 //!
 //! A script that may write is one log entry, and every node executes it. Its commands use the same functions
 //! as those of clients, with the same checks ([`execute`](super::execute)). Everything that a script can
-//! observe is equal on all nodes: the time is that of the log entry, and [`lua`](quorate_lua) counts its
+//! observe is equal on all nodes: the time follows from the log entry, and [`lua`](quorate_lua) counts its
 //! steps and its memory.
 //!
 //! A script that only reads needs no log entry. Its text does not say that, so the leader tries: it executes
@@ -44,7 +44,7 @@ use machine::{Call, Source};
 use quorate_base::hexadecimal;
 use quorate_base::limits::{SCRIPT_BYTES_MAX, SCRIPTS_BYTES_MAX};
 use quorate_base::portable::to_usize;
-use quorate_store::scripts::ScriptHash;
+use quorate_store::scripts::{self as stored, ScriptHash};
 use quorate_store::{Rule, Store, Value};
 use ring::digest;
 
@@ -114,7 +114,8 @@ fn find_source<'a>(
 }
 
 /// Stores the text of a script that EVAL calls, so that EVALSHA finds it. A script that is called by its hash
-/// (`text` is `None`) is marked as shared instead, which makes the store keep it longer.
+/// (`text` is `None`) is marked as shared instead, which makes the store keep it longer. So is an old one whose
+/// text is sent again.
 fn keep(store: &mut Store, hash: ScriptHash, text: Option<&[u8]>) -> Result<(), CommandError> {
     match text {
         Some(text) if store.scripts().get(&hash).is_none() => {
@@ -123,9 +124,10 @@ fn keep(store: &mut Store, hash: ScriptHash, text: Option<&[u8]>) -> Result<(), 
             // Without room for the text, the script still runs.
             add(store, hash, text, false);
         }
+        Some(text) if stored::must_be_kept(store, &hash) => stored::keep(store, hash, text, true),
         None if !store.scripts().is_shared(&hash) => {
             let text = store.scripts().get(&hash).cloned().ok_or_else(missing_script)?;
-            store.scripts_mut().add(hash, &text, true);
+            stored::keep(store, hash, &text, true);
         }
         _ => {}
     }
@@ -147,7 +149,7 @@ fn add(store: &mut Store, hash: ScriptHash, text: &[u8], is_shared: bool) -> boo
             return false;
         }
     }
-    store.scripts_mut().add(hash, text, is_shared);
+    stored::keep(store, hash, text, is_shared);
     true
 }
 
@@ -211,7 +213,7 @@ pub(super) fn read(store: &Store, invocation: &Invocation<'_>) -> Outcome {
 pub(super) fn may_only_read(store: &Store, invocation: &Invocation<'_>) -> bool {
     let args = invocation.arguments();
     let hash = match invocation.command.properties.script.filter(|_| !is_readonly(invocation)) {
-        Some(ScriptSource::Text) => Some(hash_of(args[0])).filter(|hash| store.scripts().get(hash).is_some()),
+        Some(ScriptSource::Text) => Some(hash_of(args[0])).filter(|hash| !stored::must_be_kept(store, hash)),
         Some(ScriptSource::Hash) => {
             hexadecimal::decode(args[0]).filter(|hash| store.scripts().is_shared(hash))
         }
@@ -238,7 +240,7 @@ pub fn keeping_scripts(store: &Store, reads: &Batch) -> Option<Batch> {
     let (mut batch, mut hashes) = (reads.for_same_client(), BTreeSet::new());
     for call in reads.commands().filter(|it| it.command.properties.script == Some(ScriptSource::Text)) {
         let (text, hash) = (call.words[0], hash_of_called(store, call.words[0]));
-        if store.scripts().get(&hash).is_none() && check_text(text).is_ok() && hashes.insert(hash) {
+        if stored::must_be_kept(store, &hash) && check_text(text).is_ok() && hashes.insert(hash) {
             batch.select(call.database);
             batch.add(&[b"_keep_script", text, b"0"]);
         }

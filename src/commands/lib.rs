@@ -82,6 +82,7 @@ mod settings;
 mod shards;
 mod sharing;
 mod shortage;
+mod sources;
 mod spec;
 mod subcommands;
 pub mod subscriber_counts;
@@ -125,10 +126,9 @@ pub use encoded_replies::{Encoding, accept_encoded_replies};
 pub use error::CommandError;
 pub use execute::idle_waits::{unblocked_by, with_fixed_ids, would_wait};
 pub use execute::{
-    Conflicts, KeyListing, Slots, apply, apply_some, change_nothing, common_slot, exceeds_key_limits,
-    fingerprint, is_remembered, keeping_scripts, known_replies, large, leading_reads, may_only_read,
-    must_wait, next_claim, prefetch, read, read_within, redirection, replies_without_change, slots_of,
-    stored_replies, with_logged_scripts,
+    Conflicts, KeyListing, Slots, apply, apply_some, change_nothing, common_slot, fingerprint, is_remembered,
+    keeping_scripts, known_replies, large, leading_reads, may_only_read, must_wait, next_claim, prefetch,
+    read, read_within, redirection, replies_without_change, slots_of, stored_replies, with_logged_scripts,
 };
 pub use fullness::{Fullness, refuse_growth, without_growth, without_growth_of, without_growth_on_disk};
 pub use growth::{Growth, copied_bytes, padding_of};
@@ -149,5 +149,6 @@ pub use sentinel::switch_master;
 pub use server::{Wait, parse_wait};
 pub use settings::saved_settings;
 pub use shards::{STILL_MOVING, publishes_to_all_shards, shard_operation, without_sealed};
+pub use sources::{may_change_key, visit_sources};
 pub use spec::{Categories, Command, Flags, KeyUse, Keys, Outcome, Run, Special};
 pub use table::{COMMANDS, find, find_again, find_name, find_named};

@@ -67,6 +67,19 @@ pub(crate) const LIMIT_ERRORS: [&str; 15] = [
     "ERR FUNCTION LOAD timeout",
 ];
 
+const REPLY_ERRORS: [&str; 4] = [
+    "ERR answer exceeds maximum allowed size",
+    "ERR payload exceeds maximum allowed size",
+    "ERR the reply of the script has too many levels",
+    "OOM nothing was done: this node has memory for a reply",
+];
+
+const MEMORY_ERRORS: [&str; 3] = [
+    "OOM nothing was done: ",
+    "ERR nothing was done: the script was stopped, because it needs too much memory",
+    "ERR Insufficient memory, transient memory for LCS",
+];
+
 impl Refusal {
     /// The kind of an error, or of the error for which a transaction was discarded.
     pub fn of(error: &str) -> Option<Refusal> {
@@ -75,6 +88,19 @@ impl Refusal {
 
         let mut all = BEGINNINGS.iter().copied().chain(others);
         all.find(|(_, beginning)| error.starts_with(beginning)).map(|(kind, _)| kind)
+    }
+
+    /// Whether an error says that the reply of a command, or one in its transaction, is too large.
+    pub fn is_for_reply(error: &str) -> bool {
+        let error = error.strip_prefix(DISCARDED).unwrap_or(error);
+        REPLY_ERRORS.iter().any(|beginning| error.starts_with(beginning))
+    }
+
+    /// Whether an error says that a command or its transaction needs too much memory. It does not say whether
+    /// the cause is the request or its result.
+    pub fn is_for_memory(error: &str) -> bool {
+        let error = error.strip_prefix(DISCARDED).unwrap_or(error);
+        MEMORY_ERRORS.iter().any(|beginning| error.starts_with(beginning))
     }
 
     /// Whether the command has reached a limit that Redis lacks, so that no application expects the error.

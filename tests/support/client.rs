@@ -74,6 +74,7 @@ fn may_repeat<W: AsRef<[u8]>>(words: &[W], reply: &Reply) -> bool {
     is_early
         || reply.is_error("TRYAGAIN")
         || reply.is_error("CLUSTERDOWN")
+        || reply.is_error("LOADING nothing was done")
         || is_plain_write && reply.is_error("UNCERTAIN")
 }
 

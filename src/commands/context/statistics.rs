@@ -13,7 +13,7 @@ use quorate_base::histogram::{FineHistogram, Histogram};
 use quorate_base::time::{Instant, Span, WallClock};
 use quorate_raft::{NodeId, Term};
 use quorate_store::{ArchiveState, BackupState, Databases, Store};
-use quorate_wire::resp::errors::ErrorKind;
+use quorate_wire::resp::errors::{ErrorKind, NO_FIRST_LEADER};
 use smallvec::SmallVec;
 
 use super::link_failures::LinkFailures;
@@ -311,6 +311,7 @@ impl Rejection {
             Some(ErrorKind::WrongPassword) => Rejection::WrongPassword,
             Some(ErrorKind::NoPermission) => Rejection::NoPermission,
             Some(ErrorKind::ClusterDown) => Rejection::NoLeader,
+            Some(ErrorKind::Loading) if error == NO_FIRST_LEADER => Rejection::NoLeader,
             Some(ErrorKind::TryAgain | ErrorKind::Loading) => Rejection::TryAgain,
             Some(ErrorKind::DiskFull) => Rejection::DiskFull,
             Some(ErrorKind::Uncertain) => Rejection::Uncertain,

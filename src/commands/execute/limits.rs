@@ -14,7 +14,7 @@ use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::memory_limit::{OUT_OF_MEMORY, does_not_fit};
 use crate::refusal::{LIMIT_ERRORS, Refusal};
-use crate::spec::{Command, Flags, Run};
+use crate::spec::{Flags, Run};
 
 /// The size of a reply to a command with [`Flags::SHORT_REPLY`] that succeeds, in bytes. The longest is the
 /// id of a stream entry.
@@ -32,7 +32,7 @@ pub(super) fn aborts_transaction(error: &CommandError) -> bool {
 }
 
 /// Whether the commands behind one with this reply return to their client's node, which refuses the writes
-/// among them. A request with an id has one result for all its commands.
+/// to its keys. A request with an id has one result for all its commands.
 #[inline]
 pub(super) fn ends_entry(store: &Store, update: &Update<'_>, reply: &Value) -> bool {
     matches!(reply, Value::Error(error) if Refusal::of(error).is_some_and(Refusal::is_at_own_limit))
@@ -47,14 +47,6 @@ pub(crate) fn may_reach_limit(invocation: &Invocation<'_>) -> bool {
         || words.len() > KEYS_PER_COMMAND_MAX
         // With the option GET, SET returns a value.
         || words.iter().any(|word| word.len() > KEY_BYTES_MAX || word.eq_ignore_ascii_case(b"get"))
-}
-
-/// Whether a command has so many arguments, or such a long key, that it probably fails at a limit.
-pub fn exceeds_key_limits(command: &Command, arguments: &[&[u8]]) -> bool {
-    let is_long = |word: &[u8]| word.len() > KEY_BYTES_MAX;
-    let has_long_key = || command.keys_among(arguments).into_iter().flatten().any(|(key, _)| is_long(key));
-
-    arguments.len() > KEYS_PER_COMMAND_MAX || arguments.iter().copied().any(is_long) && has_long_key()
 }
 
 /// Whether a read among writes has failed for lack of room. Outside of the log, only one node builds its

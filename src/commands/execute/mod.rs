@@ -47,7 +47,7 @@ pub use cached_scripts::with_logged_scripts;
 pub(super) use checks::check;
 pub use conflicts::Conflicts;
 pub use key_listing::KeyListing;
-pub use limits::{exceeds_key_limits, leading_reads};
+pub use limits::leading_reads;
 use once::Once;
 pub use once::{fingerprint, is_remembered, stored_replies};
 use quorate_base::limits::{

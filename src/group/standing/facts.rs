@@ -69,6 +69,11 @@ impl ClusterView<'_> {
         self.group.may(duty, self.peers)
     }
 
+    /// Whether this node has yet to become ready for the first time, and is expected to.
+    pub fn is_loading(&self) -> bool {
+        self.group.is_loading(self.peers)
+    }
+
     /// What keeps this node from a duty.
     pub fn obstacle(&self, duty: Duty) -> Option<Obstacle> {
         self.group.obstacle(duty, self.peers)

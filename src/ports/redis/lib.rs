@@ -29,6 +29,7 @@ mod session_tests;
 mod shard_logins;
 mod shard_subscribers;
 mod shared_replies;
+mod sources;
 mod subscriber_reports;
 mod subscribers;
 pub mod up_to_date;

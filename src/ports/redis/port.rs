@@ -12,6 +12,7 @@ use quorate_group::{
 use quorate_raft::{Index, NodeId};
 use quorate_store::shards::Shard;
 use quorate_store::{PasswordHash, Value};
+use quorate_wire::resp::errors::{NO_FIRST_LEADER, NO_LEADER};
 
 use crate::client::Client;
 use crate::clients::Clients;
@@ -65,6 +66,8 @@ pub struct RedisPort {
     pub(crate) shard_logins: ShardLogins,
     pub(crate) others: OtherNodes,
     pub(crate) reports: SubscriberReports,
+    /// Whether a request of a client has succeeded since the start.
+    has_served: bool,
     /// The password in the settings. Until it is replicated, it lets a client read the state of this node.
     pub first_password: Option<PasswordHash>,
 }
@@ -84,6 +87,7 @@ impl RedisPort {
             shard_logins: ShardLogins::default(),
             others: OtherNodes::default(),
             reports: SubscriberReports::new(seed),
+            has_served: false,
             first_password: None,
         }
     }
@@ -198,6 +202,24 @@ impl RedisPort {
                     cluster.submit_for_session(now, client, reads, reads_own_node)
                 });
             }
+        }
+    }
+
+    /// Looks at an outcome before this node has served. Applications wait for a Redis that is loading, but
+    /// exit after `CLUSTERDOWN`, which a single server never sends.
+    #[cold]
+    fn report_loading(&mut self, client: ConnectionId, outcome: &mut Outcome, cluster: &ClusterView<'_>) {
+        let Some(connection) = self.clients.get_mut(client).filter(|it| !it.is_catching_up()) else { return };
+        let Outcome::Failed(error) = outcome else {
+            // BLPOP can also time out without a leader.
+            self.has_served = cluster.reaches_leader();
+            return;
+        };
+
+        let is_single = connection.state().role == ListenerRole::Single && cluster.store().shard().is_none();
+        if is_single && *error == NO_LEADER && cluster.is_loading() {
+            *error = NO_FIRST_LEADER.into();
+            connection.session.fence.stop_all_commands();
         }
     }
 
@@ -366,13 +388,17 @@ impl ClientPort for RedisPort {
         mut outcome: Outcome,
         cluster: &mut ClusterView<'_>,
     ) {
-        let Some(connection) = self.clients.get(client) else { return };
-        if connection.pipeline.awaits_scripts() {
+        if self.clients.get(client).is_some_and(|connection| connection.pipeline.awaits_scripts()) {
             // The outcome is ignored, so that EVAL_RO also works while writes are refused.
             self.ready_readers.push(client);
             return self.submit_reads_after_scripts(now, cluster);
         }
 
+        if !self.has_served {
+            self.report_loading(client, &mut outcome, cluster);
+        }
+
+        let Some(connection) = self.clients.get(client) else { return };
         if let Some(shard) = cluster.store().shard().filter(|_| connection.state().is_tls) {
             outcome.values_mut().into_iter().flatten().for_each(|reply| redirect_to_tls(shard, reply));
         }

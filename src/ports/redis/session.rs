@@ -27,7 +27,7 @@ use quorate_group::{AdminRequest, Administration, Barrier, ClientBatch};
 use quorate_raft::NodeId;
 use quorate_store::shards::SlotSet;
 use quorate_store::{Bytes, DEFAULT_USER, Key, RequestId, Rule, Token, Users, Value};
-use quorate_wire::resp::errors::{AFTER_REFUSAL, ErrorKind};
+use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::{ReplyWriter, Request};
 
 use crate::client_commands::ClientsRequest;
@@ -42,6 +42,7 @@ use crate::session::local_login::LocalLogin;
 use crate::session::replies::QueuedReply;
 use crate::session::roles::execution;
 use crate::session::transaction::{LOCAL_REPLY_BYTES, Transaction, certain_replicas};
+use crate::write_fence::WriteFence;
 use crate::{login, membership_commands};
 
 /// The protocol state of a client connection.
@@ -62,6 +63,7 @@ pub(super) struct Session {
     /// How often each command was sent since the last batch ended, for the statistics.
     pub(super) counts: CommandCounts,
     pub(super) errors: Errors,
+    pub(super) fence: WriteFence,
     pub(super) barrier: Barrier,
     /// A command about all client connections, to be answered before anything else is handled.
     pub(super) clients_request: Option<Box<ClientsRequest>>,
@@ -128,6 +130,7 @@ impl Session {
             last_command: None,
             counts: CommandCounts::default(),
             errors: Errors::default(),
+            fence: WriteFence::default(),
             barrier: Barrier::default(),
             clients_request: None,
             questions: Vec::new(),
@@ -650,8 +653,10 @@ impl Session {
         let mut local_login = self.local_login.take();
         local_login.iter_mut().for_each(|login| login.reset());
         let is_restricted = self.is_restricted;
+        let fence = std::mem::take(&mut self.fence);
         *self =
             Session { state, local_login, is_restricted, counts, errors, questions, ..Session::new(0, "") };
+        self.fence = fence;
         self.admit(node);
         if was_subscriber {
             self.ask_other_nodes(node, || ClientsQuestion::Confirm);
@@ -732,11 +737,13 @@ impl Session {
 
     /// `MIGRATE host port key database timeout [option ...]`
     fn migrate(&mut self, request: Request<'_>, batch: &mut ClientBatch, output: &mut Vec<u8>) {
-        if self.errors.fence.is_up() {
-            return self.reject(&CommandError(AFTER_REFUSAL.into()), output);
+        let words = Words::new(request.iter());
+        let command = commands::find_name(b"migrate").expect("it is in the table");
+        if let Some(error) = self.fence.error_for(self.state.database, command, &words[1..]) {
+            return self.reject(&CommandError(error.into()), output);
         }
 
-        let mut migration = match Migration::new(&Words::new(request.iter()), &self.state) {
+        let mut migration = match Migration::new(&words, &self.state) {
             Ok(migration) => migration,
             Err(error) => return self.reject(&error, output),
         };

@@ -12,7 +12,6 @@ use quorate_store::{ClusterTime, Store, Value};
 use quorate_wire::resp::OwnedRequest;
 
 use super::session::{Handled, Session};
-use super::write_fence::WriteFence;
 
 /// The session of one client, and a store that executes its batches at once.
 struct TestClient {
@@ -75,7 +74,6 @@ impl TestClient {
             self.node.users = Arc::clone(self.store.users());
         }
         // The client reads these replies before it sends more.
-        self.session.errors.fence = WriteFence::Down;
         String::from_utf8(output).expect("answers are text here").replace("\r\n", " ")
     }
 

@@ -351,7 +351,7 @@ impl<'p> Workload<'p> {
 /// Whether an error guarantees that the request was not and will not be executed. These are the codes of
 /// quorate. With other servers, [`ErrorClass::Retryable`](super::ErrorClass) codes may not be a guarantee.
 fn is_not_executed(code: &[u8]) -> bool {
-    matches!(code, b"TRYAGAIN" | b"CLUSTERDOWN" | b"MISCONF")
+    matches!(code, b"TRYAGAIN" | b"CLUSTERDOWN" | b"LOADING" | b"MISCONF")
 }
 
 /// The duration in nanoseconds. The result is limited, so that sums of times do not overflow.

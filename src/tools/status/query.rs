@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_client::{Access, Client, InvalidReply, Reply, parse_info};
 use quorate_net::{Address, TlsConnector};
-use quorate_wire::resp::errors::{ErrorKind, NO_LEADER};
+use quorate_wire::resp::errors::{ErrorKind, NO_FIRST_LEADER, NO_LEADER};
 
 /// How long `quorate status` waits for a reply. A node that knows no leader takes up to 8 seconds to reply to
 /// AUTH.
@@ -46,7 +46,7 @@ impl Problem {
     fn of_reply(error: &[u8]) -> Problem {
         let text = String::from_utf8_lossy(error).into_owned();
         // The text after the semicolon differs between releases.
-        if text.split(';').next() == NO_LEADER.split(';').next() {
+        if [NO_LEADER, NO_FIRST_LEADER].iter().any(|it| text.split(';').next() == it.split(';').next()) {
             return Problem::NoLeader;
         }
         match ErrorKind::of(&text) {

@@ -19,7 +19,11 @@ pub const EMPTY_SHARD: &str =
 pub const NO_LEADER: &str =
     "CLUSTERDOWN nothing was done: no leader is known; an election is in progress, or a majority is down";
 
-/// The reply to a write that was sent behind a command which has reached a limit.
+/// Replaces [`NO_LEADER`] for clients of a single server, until their node has served for the first time.
+pub const NO_FIRST_LEADER: &str =
+    "LOADING nothing was done: no leader is known; this node has started, and waits for a majority";
+
+/// The reply to a write behind a command whose result has not fit, if it would change a key of that command.
 pub const AFTER_REFUSAL: &str =
     "ERR nothing was done: an earlier command of this connection was refused at a limit";
 

@@ -20,11 +20,13 @@ type Words = Vec<String>;
 const COUNTERS: [&str; 2] = ["first", "second"];
 
 /// The rows of limits.md that are not in [`limits`].
-const OTHER_ROWS: [&str; 5] = [
+const OTHER_ROWS: [&str; 6] = [
     // Redis has the same limit, and its transactions continue after the error.
     "databases",
     // Neither a transaction nor a script can have a token; see `once.rs`.
     "tokens and replies of `ONCE`",
+    // No command fails at this limit; see `scripts.rs`.
+    "stored scripts",
     // These have tests of their own below.
     "argument that disconnects the client",
     "arguments of a command",
@@ -125,18 +127,6 @@ fn check_data(client: &mut Client, count: i64, case: &str) {
     assert_eq!(pipeline(client, &lines.map(words)), expected, "{case}");
 }
 
-/// Checks the replies to the increments around a refused command, and that the data agrees with them. Those
-/// behind it run if they arrive after its error.
-#[track_caller]
-fn check_increments(client: &mut Client, replies: &[Reply], position: usize, case: &str) {
-    for (at, (reply, counter)) in replies.iter().zip(COUNTERS).enumerate() {
-        let is_refused = at >= position && reply.is_error(AFTER_REFUSAL);
-        assert!(is_refused || *reply == Reply::Integer(1), "{case}: {reply:?}");
-        assert_eq!(client.run(&["incrby", counter, &u8::from(is_refused).to_string()]), Reply::Integer(1));
-    }
-    check_data(client, 1, case);
-}
-
 /// A cluster with this memory in each node, and its leader and a follower.
 fn start(name: &str, budget: &str) -> (Nodes, [u16; 2]) {
     let options = ["--memory-budget", budget, "--value-bytes-max", "3m"];
@@ -171,7 +161,8 @@ fn try_all_positions(name: &str, is_small: bool) {
             }
             let mut replies = pipeline(client, &commands);
             assert!(replies.remove(position).is_error(""), "pipeline, {case}");
-            check_increments(client, &replies, position, &format!("pipeline, {case}"));
+            assert_eq!(replies, [1, 1].map(Reply::Integer), "pipeline, {case}");
+            check_data(client, 1, &format!("pipeline, {case}"));
         }
     }
     let state = |id| [nodes.info(id, "applied"), nodes.info(id, "used_memory")];
@@ -296,32 +287,40 @@ fn a_refused_read_of_500_000_jobs_is_not_followed_by_their_deletion() {
 }
 
 #[test]
-fn a_refused_value_is_not_followed_by_the_deletion_of_its_source() {
-    let nodes = Nodes::for_clients("limits-refused-value").with(&["--value-bytes-max", "64k"]).started();
-    let mut client = nodes.client(1);
-    let replies = run_all(&mut client, &format!("set old 1|set new {}|del old", "x".repeat(70_000)));
+fn a_request_that_is_too_large_fails_no_write_of_another_caller() {
+    let nodes = cluster("limits-shared", &["--memory-budget", "64m", "--value-bytes-max", "12m"]);
+    let finish = "eval return(redis.call('rpush',KEYS[1],#ARGV[1])) 1 done";
+    let [long_key, large, too_large] = [70_000, 11 << 20, 13 << 20].map(|bytes| "x".repeat(bytes));
 
-    assert!(replies[0] == Reply::ok() && replies[2].is_error(AFTER_REFUSAL), "{replies:?}");
-    assert_eq!(run(&mut client, "del old"), Reply::Integer(1));
+    for id in both_roles(&nodes) {
+        let mut client = nodes.client(id);
+        for refused in [format!("get {long_key}"), format!("{finish} {large}"), format!("set a {too_large}")]
+        {
+            let replies = run_all(&mut client, &format!("{refused}|set session x|{finish} ok|del done"));
+
+            assert!(replies[0].is_error(""), "{refused:.40}: {replies:?}");
+            assert_eq!(replies[1..], [Reply::ok(), Reply::Integer(1), Reply::Integer(1)], "{refused:.40}");
+        }
+    }
 }
 
 #[test]
-fn a_refused_command_stops_the_writes_in_its_own_log_entry() {
-    let nodes = cluster("limits-same-entry", &[]);
+fn a_copy_that_does_not_fit_stops_the_deletion_of_its_source_in_its_own_log_entry() {
+    let nodes = cluster("limits-same-entry", &["--memory-budget", "64m"]);
     wait_until("the version is active", || (1..=3).all(|id| nodes.has_latest_version(id)));
+    let mut client = nodes.client(nodes.leader());
+    for first in (0..2_200).step_by(100) {
+        let members: Words = words("sadd old").into_iter().chain((first..first + 100).map(job)).collect();
+        assert_eq!(client.run(&members), Reply::Integer(100));
+    }
 
-    let long_string = ["setrange", "new", "500000000", "x"];
-    let endless_script = ["eval", "redis.call('set', 'new', 1) while true do end", "0"];
     for id in both_roles(&nodes) {
-        for refused in [&long_string[..], &endless_script] {
-            let mut client = nodes.client(id);
-            let requests = [&["set", "old", "1"], refused, &["del", "old"], &["exists", "old", "new"]];
-            client.send(&requests.map(command).concat()).unwrap();
+        for copy in ["copy old new", "sunionstore new old", "sort old alpha store new"] {
+            let lines = format!("set a 1|{copy}|del old|del a|exists old new");
+            let replies = run_all(&mut nodes.client(id), &lines);
 
-            let [set, error, deletion, count] = requests.map(|_| client.read_reply().unwrap());
-            assert!(set == Reply::ok() && error.is_error("ERR"), "{set:?}, {error:?}");
-            assert!(deletion.is_error(AFTER_REFUSAL), "{deletion:?} after {error:?}");
-            assert_eq!([count, run(&mut client, "del old")], [1, 1].map(Reply::Integer));
+            assert!(replies[1].is_error("OOM") && replies[2].is_error(AFTER_REFUSAL), "{replies:?}");
+            assert_eq!(replies[3..], [1, 1].map(Reply::Integer));
         }
     }
 }

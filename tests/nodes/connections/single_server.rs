@@ -1,6 +1,7 @@
 //! Listeners with the role `single`: clients and subscribers of all nodes, also while nodes fail.
 
 use crate::client::{Client, Reply, command};
+use crate::helpers::lines::send;
 use crate::nodes::{Nodes, info_field, wait_until};
 
 /// Starts a node with a second socket, which has the role `single`.
@@ -160,4 +161,31 @@ fn invalidations_monitors_pauses_and_settings_reach_the_clients_of_other_nodes()
     assert_eq!(run(&mut admin, "GET a"), Reply::bulk("2"));
     run(&mut admin, "CLIENT UNPAUSE");
     assert_eq!(writer.read_reply().expect("a reply"), Reply::ok());
+}
+
+#[test]
+fn a_restarted_node_is_loading_and_runs_nothing_behind_a_refused_command() {
+    let mut nodes = Nodes::new("single-loading", 3).started();
+    (1..=3).for_each(|id| nodes.kill(id));
+    nodes.start(1, &["--client", "single=unix:s1"]);
+    assert!(nodes.client(1).run_once(&["GET", "a"]).is_error("CLUSTERDOWN"), "an address without a role");
+
+    // This pipeline needs several batches. The later ones would wait, and get the leader.
+    let mut client = Client::connect(&nodes.folder.join("s1")).expect("the node listens");
+    let increments = "|incr a".repeat(3_000);
+    send(&mut client, &format!("incr a|keys *|get a|blpop q 0{increments}|multi|incr a|exec"));
+    assert!(client.read_reply().unwrap().is_error("LOADING"));
+    nodes.start(2, &[]);
+
+    let replies: Vec<Reply> = (0..3_006).map(|_| client.read_reply().unwrap()).collect();
+    let others: Vec<&Reply> = replies.iter().filter(|reply| !reply.is_error("LOADING")).collect();
+    assert_eq!(others, [&Reply::ok(), &Reply::Status("QUEUED".into())]);
+    let mut client = Client::connect(&nodes.folder.join("s1")).expect("the node listens");
+    assert_eq!(client.run(&["INCR", "a"]), Reply::Integer(1));
+
+    // A majority that is lost later is another matter.
+    nodes.kill(2);
+    wait_until("there is no leader", || nodes.info(1, "leader") == "none");
+    let mut client = Client::connect(&nodes.folder.join("s1")).expect("the node listens");
+    assert!(client.run_once(&["GET", "a"]).is_error("CLUSTERDOWN"));
 }

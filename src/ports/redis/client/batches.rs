@@ -123,9 +123,14 @@ impl Client {
 
 /// After the outcome.
 impl Client {
+    /// Whether the connection waits at the barrier. Its client does not see that outcome.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        matches!(self.state, State::CatchingUp(_))
+    }
+
     /// Ends the wait at the barrier with this outcome. Returns whether the connection has waited there.
     pub(crate) fn end_catch_up(&mut self, outcome: &Outcome) -> bool {
-        let has_waited = matches!(self.state, State::CatchingUp(_));
+        let has_waited = self.is_catching_up();
 
         if has_waited {
             self.session.barrier.end(outcome);
@@ -139,11 +144,16 @@ impl Client {
     pub(crate) fn end_attempt(&mut self, outcome: Outcome) -> NextStep {
         let number = self.state.request().expect("an outcome ends a request");
         let attempt = self.state.end_attempt();
-        let step = next_step(&attempt, self.room.reply_bytes, self.pipeline.take_later(), outcome);
+        let later = self.pipeline.take_later();
+        let step = next_step(&attempt, self.room.reply_bytes, later, outcome, &mut self.session.fence);
 
-        if let NextStep::Block = step {
-            self.state = State::Blocked(BlockReason::Element(number, attempt.room));
-            self.timing.cancel();
+        match step {
+            NextStep::Reply(_) | NextStep::Refuse(_) => self.session.fence.sources.clear(),
+            NextStep::Repeat(..) => {}
+            NextStep::Block => {
+                self.state = State::Blocked(BlockReason::Element(number, attempt.room));
+                self.timing.cancel();
+            }
         }
         step
     }

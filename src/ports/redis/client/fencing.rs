@@ -1,15 +1,15 @@
-//! Finds the requests that have arrived before an error is sent; see [`WriteFence`].
+//! Finds the requests that have arrived before an error is sent; see [`crate::write_fence`].
 
 use super::Client;
-use crate::write_fence::WriteFence;
+use crate::write_fence::FencePhase;
 
 impl Client {
     /// To be called once in a turn, after the replies are written and before they are sent.
     #[inline]
     pub(crate) fn advance_fence(&mut self) {
-        match self.session.errors.fence {
-            WriteFence::Raised if !self.session.awaits_reply() => self.begin_receiving(),
-            WriteFence::Receiving { backlog_bytes } => self.continue_receiving(backlog_bytes),
+        match self.session.fence.phase {
+            FencePhase::Raised if !self.session.awaits_reply() => self.begin_receiving(),
+            FencePhase::Receiving { backlog_bytes } => self.continue_receiving(backlog_bytes),
             _ => {}
         }
     }
@@ -18,7 +18,7 @@ impl Client {
     #[inline]
     pub(crate) fn mark_sent(&mut self, count: usize) {
         self.output.mark_sent(count);
-        self.session.errors.fence.note_sent(count, || self.input.unparsed_bytes());
+        self.session.fence.note_sent(count, || self.input.unparsed_bytes());
     }
 
     #[cold]
@@ -31,7 +31,7 @@ impl Client {
 
         self.output.hold();
         self.input.begin_backlog();
-        self.session.errors.fence = WriteFence::Receiving { backlog_bytes: self.input.backlog_bytes() };
+        self.session.fence.phase = FencePhase::Receiving { backlog_bytes: self.input.backlog_bytes() };
     }
 
     /// Releases the output when the socket is empty, or the last turn had no room for its requests.
@@ -39,7 +39,7 @@ impl Client {
     fn continue_receiving(&mut self, bytes_before: usize) {
         let backlog_bytes = self.input.backlog_bytes();
         if backlog_bytes > bytes_before && self.input.fills_backlog() {
-            self.session.errors.fence = WriteFence::Receiving { backlog_bytes };
+            self.session.fence.phase = FencePhase::Receiving { backlog_bytes };
             return;
         }
 
@@ -50,9 +50,9 @@ impl Client {
 
     fn begin_sending(&mut self) {
         // After CLIENT REPLY OFF, there is nothing to send.
-        self.session.errors.fence = match self.output.unsent_bytes() {
-            0 => WriteFence::Sent { input_bytes: self.input.unparsed_bytes() },
-            output_bytes => WriteFence::Sending { output_bytes },
+        self.session.fence.phase = match self.output.unsent_bytes() {
+            0 => FencePhase::Sent { input_bytes: self.input.unparsed_bytes() },
+            output_bytes => FencePhase::Sending { output_bytes },
         };
     }
 }

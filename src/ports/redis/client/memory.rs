@@ -145,7 +145,7 @@ impl Client {
     #[inline]
     fn queued_bytes(&self) -> usize {
         let large_replies = self.output.large_replies.as_ref().map_or(0, |queue| queue.own_bytes());
-        self.pipeline.bytes() + self.session.held_bytes() + large_replies
+        self.pipeline.bytes() + self.session.held_bytes() + self.session.fence.sources.bytes() + large_replies
     }
 
     /// What counts in [`ClientMemory`](crate::client_memory::ClientMemory).

@@ -3,15 +3,14 @@
 use std::borrow::Cow;
 
 use quorate_base::limits::READ_REPLY_BYTES;
-use quorate_commands::{Invocation, Run, leading_reads};
+use quorate_commands::{Run, leading_reads};
 use quorate_group::{ClientBatch, Outcome};
 use quorate_store::Value;
 use quorate_wire::resp::errors::{AFTER_REFUSAL, DISCARDED, ErrorKind};
 
-use super::pipeline::LaterCommands;
 use super::state::Attempt;
 use crate::reservations::ReplySize;
-use crate::write_fence::stops_writes;
+use crate::write_fence::WriteFence;
 
 /// What a connection does after an outcome.
 #[derive(Debug)]
@@ -33,21 +32,31 @@ pub(crate) struct Repetition {
     /// The room that the reply to `batch` needs, if the share of the connection is too small.
     pub(super) room: Option<ReplySize>,
     /// The commands after `batch`, if that is executed alone.
-    pub(super) later: Option<LaterCommands>,
+    pub(super) later: Option<Box<ClientBatch>>,
 }
 
 impl Repetition {
     /// Lets the first `count` commands run alone, if there are any, and others follow.
-    fn separate(&mut self, count: usize, follows_refusal: bool) {
-        let commands = &self.batch.request.batch;
-        // A part that runs alone is one command, or has no writes. Only a false reply needs another division.
-        if count == 0 || count >= commands.len() || self.later.is_some() {
+    fn separate(&mut self, count: usize) {
+        if count == 0 || count >= self.batch.request.batch.len() {
             return;
         }
 
-        let batch = Box::new(ClientBatch::new(commands.without_first(count)));
-        self.later = Some(LaterCommands { batch, follows_refusal });
-        *self.batch = ClientBatch::new(commands.first(count));
+        self.join();
+        let commands = &self.batch.request.batch;
+        self.later = Some(Box::new(ClientBatch::new(commands.without_first(count))));
+        self.batch.request.batch = commands.first(count);
+    }
+
+    /// Puts the later commands back into the batch.
+    fn join(&mut self) {
+        let Some(later) = self.later.take() else { return };
+        let commands = &mut self.batch.request.batch;
+
+        for it in later.request.batch.commands() {
+            commands.select(it.database);
+            commands.push_marked(it.mark(), it.command, &it.arguments()).expect("it was in this batch");
+        }
     }
 }
 
@@ -57,28 +66,32 @@ impl Repetition {
 pub(super) fn next_step(
     attempt: &Attempt,
     reserved: Option<usize>,
-    later: Option<LaterCommands>,
+    later: Option<Box<ClientBatch>>,
     mut outcome: Outcome,
+    fence: &mut WriteFence,
 ) -> NextStep {
     if let Some(reads) = &attempt.reads {
         outcome = without_refused_reads(reads, outcome);
     }
 
-    let (values, batch, later, follows_refusal) = match (outcome, later) {
+    if let Some(values) = outcome.values_mut() {
+        fence.note_replies(values);
+    }
+
+    let (mut values, batch, later) = match (outcome, later) {
         (Outcome::Done(values), None) => return NextStep::Reply(values),
-        (Outcome::Done(values), Some(later)) => (values, later.batch, None, later.follows_refusal),
-        (Outcome::Partial(values, rest), later) => (values, rest, later, false),
+        (Outcome::Done(values), Some(later)) => (values, later, None),
+        (Outcome::Partial(values, rest), later) => (values, rest, later),
         // If the first commands have failed, those after them get the same error.
         (Outcome::Failed(error), _) => return NextStep::Refuse(error),
         (Outcome::Blocked, _) => return NextStep::Block,
     };
 
     let mut repetition = Repetition { batch, room: None, later };
-    if follows_refusal || values.iter().any(|it| matches!(it, Value::Error(error) if stops_writes(error))) {
-        match &mut repetition.later {
-            Some(later) => later.follows_refusal = true,
-            None if repetition.batch.is_write() => return without_writes(values, repetition),
-            None => {}
+    if fence.is_up() {
+        values.extend(refuse_stopped_writes(&mut repetition, fence));
+        if repetition.batch.is_empty() {
+            return NextStep::Reply(values);
         }
     }
 
@@ -94,40 +107,36 @@ fn choose_room(attempt: &Attempt, reserved: Option<usize>, has_progressed: bool,
 
     if rest.batch.has_large_reply && reserved.is_none_or(|bytes| bytes < READ_REPLY_BYTES) {
         rest.room = Some(ReplySize::Long);
-        return rest.separate(usize::from(is_stuck && reads == 0), false);
+        return rest.separate(usize::from(is_stuck && reads == 0));
     }
 
     // The reply to these reads was too large for a log entry.
-    rest.separate(reads, false);
+    rest.separate(reads);
     // A write only has to be sent again.
     if !rest.batch.is_write() {
         rest.room = room_for_reads(attempt.room, has_progressed);
     }
 }
 
-/// Refuses the writes at the start of the commands that follow a refusal. The reads behind them run alone.
+/// Removes the first commands while the fence stops them, and returns their errors. Those up to the next
+/// stopped one run alone, because replies are written in order.
 #[cold]
-fn without_writes(mut values: Vec<Value>, mut rest: Repetition) -> NextStep {
-    let commands = &rest.batch.request.batch;
-    let count_before = values.len();
-    for write in commands.commands().take_while(|it| it.command.is_write()) {
+fn refuse_stopped_writes(rest: &mut Repetition, fence: &mut WriteFence) -> Vec<Value> {
+    rest.join();
+
+    let mut errors = Vec::new();
+    for write in rest.batch.request.batch.commands().take_while(|it| fence.stops(it)) {
         let prefix = if let Run::Transaction = write.command.run { DISCARDED } else { "" };
-        values.push(Value::Error(format!("{prefix}{AFTER_REFUSAL}").into()));
+        errors.push(Value::Error(format!("{prefix}{AFTER_REFUSAL}").into()));
+    }
+    if !errors.is_empty() {
+        fence.note_replies(&errors);
+        *rest.batch = ClientBatch::new(rest.batch.request.batch.without_first(errors.len()));
     }
 
-    *rest.batch = ClientBatch::new(commands.without_first(values.len() - count_before));
-    if rest.batch.is_empty() {
-        return NextStep::Reply(values);
-    }
-
-    if rest.batch.is_write() {
-        // A script that only reads can still need a log entry, so it gets a part of its own.
-        let is_plain_read =
-            |it: &Invocation<'_>| !it.command.is_write() && !matches!(it.command.run, Run::Script { .. });
-        let reads = rest.batch.request.batch.commands().take_while(is_plain_read).count();
-        rest.separate(reads.max(1), true);
-    }
-    NextStep::Repeat(values, rest)
+    let allowed = rest.batch.request.batch.commands().take_while(|it| !fence.stops(it)).count();
+    rest.separate(allowed);
+    errors
 }
 
 /// If one of these reads has exceeded a limit that can be higher, treats it and the later ones as not
@@ -172,6 +181,16 @@ mod tests {
             batch.add(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>());
         }
         Box::new(ClientBatch::new(batch))
+    }
+
+    /// The step on a connection whose fence is down.
+    fn next_step(
+        attempt: &Attempt,
+        reserved: Option<usize>,
+        later: Option<Box<ClientBatch>>,
+        outcome: Outcome,
+    ) -> NextStep {
+        super::next_step(attempt, reserved, later, outcome, &mut WriteFence::default())
     }
 
     /// The number of replies and the repetition.
@@ -231,29 +250,45 @@ mod tests {
         repetition.batch.request.batch.commands().map(|it| it.command.name).collect()
     }
 
-    #[test]
-    fn the_writes_behind_a_refusal_get_errors_and_the_reads_between_them_run() {
-        let attempt = Attempt::default();
-        let refusal = Value::Error(ErrorKind::ReplyTooLong.text().into());
-        let rest = batch(&["del a", "del b", "get a", "get b", "del c"]);
-
-        let outcome = Outcome::Partial(vec![refusal], rest);
-        let (count, reads) = repeated(next_step(&attempt, None, None, outcome));
-        assert_eq!((count, names(&reads)), (3, vec!["get", "get"]));
-
-        let outcome = Outcome::Partial(vec![Value::Nil], batch(&["get b"]));
-        let (_, read) = repeated(next_step(&attempt, None, reads.later, outcome));
-        let step = next_step(&attempt, None, read.later, Outcome::Done(vec![Value::Nil]));
-        let wanted = [Value::Nil, Value::Error(AFTER_REFUSAL.into())];
-        assert!(matches!(&step, NextStep::Reply(values) if *values == wanted), "{step:?}");
+    /// The fence of a connection whose batch begins with `LRANGE a`.
+    fn fence_after_read() -> WriteFence {
+        let mut fence = WriteFence::default();
+        for read in batch(&["lrange a 0 -1"]).request.batch.commands() {
+            fence.sources.add(0, read.database, read.command, &read.arguments());
+        }
+        fence
     }
 
     #[test]
-    fn the_errors_of_redis_stop_no_write() {
-        for error in ["OOM command not allowed when used memory > 'maxmemory'.", "ERR no such key"] {
-            let outcome = Outcome::Partial(vec![Value::Error(error.into())], batch(&["del a", "get a"]));
-            let (count, rest) = repeated(next_step(&Attempt::default(), None, None, outcome));
+    fn the_writes_to_a_source_get_errors_and_the_commands_between_them_run() {
+        let mut fence = fence_after_read();
+        let mut step =
+            |later, outcome| super::next_step(&Attempt::default(), None, later, outcome, &mut fence);
+        let refusal = Value::Error(ErrorKind::ReplyTooLong.text().into());
 
+        let rest = batch(&["del a", "del b a", "get a", "del b", "del a"]);
+        let (count, others) = repeated(step(None, Outcome::Partial(vec![refusal], rest)));
+        assert_eq!((count, names(&others)), (3, vec!["get", "del"]));
+
+        let (_, last) = repeated(step(others.later, Outcome::Partial(vec![Value::Nil], batch(&["del b"]))));
+        assert_eq!(names(&last), ["del"]);
+
+        let end = step(last.later, Outcome::Done(vec![Value::Nil]));
+        let wanted = [Value::Nil, Value::Error(AFTER_REFUSAL.into())];
+        assert!(matches!(&end, NextStep::Reply(values) if *values == wanted), "{end:?}");
+    }
+
+    #[test]
+    fn other_errors_stop_no_write() {
+        for error in [
+            "OOM command not allowed when used memory > 'maxmemory'.",
+            "ERR no such key",
+            "ERR key exceeds maximum allowed size",
+        ] {
+            let outcome = Outcome::Partial(vec![Value::Error(error.into())], batch(&["del a", "get a"]));
+            let step = super::next_step(&Attempt::default(), None, None, outcome, &mut fence_after_read());
+
+            let (count, rest) = repeated(step);
             assert_eq!((count, names(&rest)), (1, vec!["del", "get"]));
         }
     }
@@ -265,6 +300,6 @@ mod tests {
         let (_, first) = repeated(next_step(&Attempt::default(), None, None, outcome));
 
         assert_eq!((names(&first), first.room), (vec!["lpop"], Some(Long)));
-        assert!(first.later.is_some_and(|later| !later.follows_refusal));
+        assert_eq!(first.later.map(|later| later.request.batch.len()), Some(1));
     }
 }

@@ -20,17 +20,9 @@ enum Item {
     /// The batch that is submitted next, and the room that its reply needs.
     Next(Box<ClientBatch>, Option<ReplySize>),
     /// The rest of a batch whose first commands are executed alone.
-    Later(LaterCommands),
+    Later(Box<ClientBatch>),
     /// A request that the session could not handle yet.
     Deferred(OwnedRequest),
-}
-
-/// The rest of a batch whose first commands are executed alone.
-#[derive(Clone, Debug)]
-pub(super) struct LaterCommands {
-    pub(super) batch: Box<ClientBatch>,
-    /// Whether an earlier command of the batch has reached a limit, so that the writes must not run.
-    pub(super) follows_refusal: bool,
 }
 
 impl Pipeline {
@@ -53,12 +45,12 @@ impl Pipeline {
         self.0.push_front(Item::Next(batch, room));
     }
 
-    pub(super) fn take_later(&mut self) -> Option<LaterCommands> {
+    pub(super) fn take_later(&mut self) -> Option<Box<ClientBatch>> {
         let item = self.0.pop_front_if(|item| matches!(item, Item::Later(_)));
         if let Some(Item::Later(later)) = item { Some(later) } else { None }
     }
 
-    pub(super) fn put_later(&mut self, later: LaterCommands) {
+    pub(super) fn put_later(&mut self, later: Box<ClientBatch>) {
         assert!(matches!(self.0.front(), None | Some(Item::Deferred(_))), "the first commands follow");
         self.0.push_front(Item::Later(later));
     }
@@ -113,7 +105,7 @@ impl Pipeline {
             return 0;
         }
 
-        let bytes = |item: &Item| if let Item::Later(later) = item { later.batch.bytes() } else { 0 };
+        let bytes = |item: &Item| if let Item::Later(later) = item { later.bytes() } else { 0 };
         self.0.iter().map(bytes).sum::<usize>() + self.deferred_bytes()
     }
 }

@@ -59,7 +59,7 @@ impl Client {
         let Some(backlog) = self.input.backlog() else { return budget };
 
         let awaits_element = self.blocking_request().is_some();
-        let has_room = if awaits_element || self.session.errors.fence.is_receiving() {
+        let has_room = if awaits_element || self.session.fence.is_receiving() {
             *room > reserve && backlog.len() < BLOCKED_BACKLOG_BYTES_MAX
         } else {
             backlog.is_growing && *room > 0 && self.is_stalled()
@@ -228,7 +228,7 @@ impl Client {
 
         // The parser does not need these bytes again, even if the request is incomplete.
         let used = step.used;
-        self.session.errors.fence.note_parsed(used);
+        self.session.fence.note_parsed(used);
 
         let mut parsed = Parsed::Request;
         if let Some(oversized) = step.oversized {

@@ -1,12 +1,10 @@
-//! Collects the error replies to a client, for the statistics and for its [`WriteFence`].
+//! Collects the error replies to a client, for the statistics.
 
 use std::collections::VecDeque;
 use std::ptr;
 
 use quorate_commands::{Command, Special};
 use quorate_store::Value;
-
-use crate::write_fence::WriteFence;
 
 /// The error replies since they were last added to the statistics.
 #[derive(Debug, Default)]
@@ -15,7 +13,6 @@ pub(crate) struct Errors {
     awaited: VecDeque<(&'static Command, usize)>,
     /// The error replies, each with its command. It is `None` if there is no such command.
     pub(crate) replies: Vec<(Option<&'static Command>, Box<str>)>,
-    pub(crate) fence: WriteFence,
 }
 
 impl Errors {
@@ -61,7 +58,6 @@ impl Errors {
 
     #[cold]
     fn add(&mut self, command: Option<&'static Command>, error: Box<str>) {
-        self.fence.note_error(&error);
         self.replies.push((command, error));
     }
 }

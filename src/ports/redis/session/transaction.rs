@@ -201,7 +201,10 @@ impl Session {
             let error = "EXECABORT Transaction discarded because of previous errors.";
             return self.reply(output, |writer| writer.error(error));
         }
-        if self.errors.fence.is_up() {
+        if let Some(error) = self.fence.error_for_all() {
+            return self.reply(output, |writer| writer.error(error));
+        }
+        if self.fence.is_up() && transaction.batch.commands().any(|it| self.fence.stops(&it)) {
             return self.reply(output, |writer| writer.error(&format!("{DISCARDED}{AFTER_REFUSAL}")));
         }
         // The limit may have fallen since MULTI, and the commands are copied next.
@@ -238,12 +241,22 @@ impl Session {
         if self.state.is_tracking {
             node.tracking.borrow_mut().record_all_reads(self.state.id, transaction.batch.commands());
         }
+        self.note_sources(batch.request.batch.len(), &transaction.batch);
         batch.request.batch.append(&command);
         // After a SELECT in the transaction, the database of later commands depends on the result of EXEC.
         let changes_database = transaction.database != self.state.database;
         batch.is_complete |= changes_database;
         self.queued_bytes += local_bytes;
         self.queue.push(QueuedReply::Exec(replies, changes_database.then_some(transaction.database)));
+    }
+
+    /// Records the sources of the transaction at this position of the batch. It is undone as a whole, so all
+    /// of them count if one result does not fit.
+    fn note_sources(&mut self, position: usize, commands: &commands::Batch) {
+        for it in commands.commands() {
+            self.fence.sources.add(position, it.database, it.command, &it.arguments());
+        }
+        self.fence.sources.note_write(position, commands.size());
     }
 
     /// The reply to a command of a transaction that this node answers by itself.

@@ -5,38 +5,81 @@ use quorate_wire::resp::errors::{AFTER_REFUSAL, DISCARDED};
 
 use super::server::Server;
 
-/// A read that exceeds a limit, and its reply.
-const TOO_LARGE: &str = "SRANDMEMBER set -100000000";
+/// A read of the key `a` that exceeds a limit, and its reply.
+const TOO_LARGE: &str = "SRANDMEMBER a -100000000";
 const REFUSED: &str = "-ERR answer exceeds maximum allowed size";
 
-/// A server in which the key `a` is 1.
+/// A server in which the key `a` is a set with one member.
 fn server() -> Server {
     let mut server = Server::new();
-    server.check(1, "INCR a; SADD set x", ":1 :1");
+    server.check(1, "SADD a x", ":1");
     server
 }
 
+/// Sends the commands behind [`TOO_LARGE`]: in its batch, and in a later one.
+#[track_caller]
+fn check_behind_refusal(commands: &str, replies: &str) {
+    for (between, reply) in [("", ""), ("WAIT 0 0; ", ":0 ")] {
+        let mut server = server();
+        server.check(1, &format!("{TOO_LARGE}; {between}{commands}"), &format!("{REFUSED} {reply}{replies}"));
+        server.check(2, "SREM a x", ":1");
+    }
+}
+
 #[test]
-fn no_kind_of_write_runs_behind_a_refusal_but_reads_do() {
-    let mut server = server();
+fn no_kind_of_write_to_the_source_runs_behind_a_refusal() {
     let refused = format!("-{AFTER_REFUSAL}");
 
     for (commands, replies) in [
-        ("DEL a; GET a; DEL a", format!("{refused} $1 1 {refused}")),
-        ("MULTI; DEL a; EXEC", format!("+OK +QUEUED -{DISCARDED}{AFTER_REFUSAL}")),
-        ("EVAL \"redis.call('del', 'a')\" 0", refused.clone()),
+        ("DEL a; SCARD a; DEL b a", format!("{refused} :1 {refused}")),
+        ("MULTI; INCR b; DEL a; EXEC; GET b", format!("+OK +QUEUED +QUEUED -{DISCARDED}{AFTER_REFUSAL} $-1")),
+        ("EVAL \"redis.call('del', KEYS[1])\" 1 a", refused.clone()),
         ("ONCE token DEL a", refused.clone()),
         ("GEORADIUS none 0 0 1 m STORE a", refused.clone()),
-        ("BLPOP q 0", refused.clone()),
-        ("PUBLISH done 1", refused.clone()),
+        ("SUNIONSTORE a none", refused.clone()),
+        ("RENAME a b", refused.clone()),
+        ("BLPOP a 0", refused.clone()),
+        ("FLUSHALL", refused.clone()),
         ("MIGRATE target.invalid 1 a 0 1", refused.clone()),
         ("RESET; DEL a", format!("+RESET {refused}")),
     ] {
-        // WAIT ends the batch.
-        let all = server.ask(1, &format!("{TOO_LARGE}; WAIT 0 0; {commands}"));
-        assert_eq!(all, format!("{REFUSED} :0 {replies}"));
+        check_behind_refusal(commands, &replies);
     }
-    server.check(1, "INCR a", ":2");
+}
+
+#[test]
+fn the_writes_of_other_callers_run_behind_a_refusal() {
+    let refused = format!("-{AFTER_REFUSAL}");
+
+    for (commands, replies) in [
+        ("INCR b; DEL a; INCR b; DEL a; INCR b", format!(":1 {refused} :2 {refused} :3")),
+        ("MULTI; INCR b; SCARD a; EXEC", "+OK +QUEUED +QUEUED *2 :1 :1".to_owned()),
+        ("EVAL \"return redis.call('incr', KEYS[1])\" 1 b", ":1".to_owned()),
+        ("COPY a b", ":1".to_owned()),
+        ("PUBLISH a 1", ":0".to_owned()),
+        ("SELECT 1; INCR a", "+OK :1".to_owned()),
+    ] {
+        check_behind_refusal(commands, &replies);
+    }
+}
+
+#[test]
+fn each_refusal_of_a_pipeline_stops_the_writes_to_its_own_source() {
+    let mut server = server();
+    let commands = format!("SADD b x; {TOO_LARGE}; DEL a; SADD b y; SRANDMEMBER b -100000000; DEL b; INCR c");
+
+    server.check(1, &commands, &format!(":1 {REFUSED} -{AFTER_REFUSAL} :1 {REFUSED} -{AFTER_REFUSAL} :1"));
+    server.check(1, "DEL a b", ":2");
+}
+
+#[test]
+fn all_reads_of_an_undone_transaction_or_script_are_protected() {
+    let script = "EVAL \"return redis.call('srandmember', KEYS[1], -100000000)\" 2 a b".to_owned();
+
+    for refused in [format!("MULTI; GET b; {TOO_LARGE}; EXEC"), script] {
+        let replies = server().ask(1, &format!("{refused}; DEL a; DEL b; INCR c"));
+        assert!(replies.ends_with(&format!("-{AFTER_REFUSAL} -{AFTER_REFUSAL} :1")), "{replies}");
+    }
 }
 
 #[test]
@@ -46,34 +89,24 @@ fn a_write_that_is_still_in_the_socket_is_refused() {
     server.check(1, TOO_LARGE, &format!("{REFUSED} -{AFTER_REFUSAL}"));
 
     // The first request has begun before the error was sent.
-    server.check(1, " a; INCR a", &format!("-{AFTER_REFUSAL} :2"));
+    server.check(1, " a; DEL a", &format!("-{AFTER_REFUSAL} :1"));
 }
 
 #[test]
 fn a_client_without_replies_can_write_again() {
     let mut server = server();
     server.check(1, &format!("CLIENT REPLY OFF; {TOO_LARGE}; WAIT 0 0; DEL a"), "");
-    server.check(1, "CLIENT REPLY ON; INCR a", "+OK :2");
+    server.check(1, "CLIENT REPLY ON; DEL a", "+OK :1");
 }
 
 #[test]
-fn a_write_does_not_share_a_batch_with_a_command_whose_keys_exceed_a_limit() {
-    let mut server = server();
-    let many_keys = format!("SUNIONSTORE b{}", " c".repeat(KEYS_PER_COMMAND_MAX + 1));
+fn a_request_that_is_too_large_by_itself_stops_nothing() {
+    let many_keys = " a".repeat(KEYS_PER_COMMAND_MAX + 1);
     let long_key = format!("*3\r\n$4\r\nCOPY\r\n$1\r\na\r\n$65537\r\n{}", "k".repeat(KEY_BYTES_MAX + 1));
+    let long_string = "SETRANGE b 500000000 x".to_owned();
 
-    for command in [many_keys, long_key] {
-        let replies = server.ask(1, &format!("{command}; DEL a"));
-        assert!(replies.starts_with("-ERR ") && replies.ends_with(AFTER_REFUSAL), "{replies}");
+    for command in [format!("SUNIONSTORE b{many_keys}"), format!("WATCH{many_keys}"), long_key, long_string] {
+        let replies = server().ask(1, &format!("{command}; DEL a b"));
+        assert!(replies.starts_with("-ERR ") && replies.ends_with(" :1"), "{replies}");
     }
-    server.check(1, "INCR a", ":2");
-}
-
-#[test]
-fn a_transaction_does_not_run_without_its_watched_keys() {
-    let mut server = server();
-    let watch = format!("WATCH{}", " c".repeat(KEYS_PER_COMMAND_MAX + 1));
-
-    assert!(server.ask(1, &format!("{watch}; MULTI; DEL a; EXEC")).ends_with(AFTER_REFUSAL));
-    server.check(1, "INCR a", ":2");
 }

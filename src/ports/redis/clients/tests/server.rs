@@ -60,7 +60,7 @@ impl Server {
             if !output.is_empty() {
                 self.clients.mark_sent(connection, output.len(), &mut Vec::new());
                 text.extend(output);
-            } else if !self.clients.has_work() {
+            } else if !self.clients.has_work() && self.clients.reservations.first_waiting().is_none() {
                 return String::from_utf8(text).expect("a text").trim_end().replace("\r\n", " ");
             }
         }
@@ -95,7 +95,7 @@ impl Server {
         for (connection, batch) in batches {
             let outcome = match batch.blocks_until {
                 Some(_) => Outcome::Blocked,
-                None => Outcome::Done(self.execute(&batch.request.batch)),
+                None => self.execute(&batch.request.batch),
             };
             self.clients.reply(now, connection, outcome);
         }
@@ -105,12 +105,17 @@ impl Server {
         self.clients.end_turn(&mut Vec::new());
     }
 
-    fn execute(&mut self, batch: &Batch) -> Vec<Value> {
+    fn execute(&mut self, batch: &Batch) -> Outcome {
         if batch.is_read_only() {
-            return batch.commands().map(|read| quorate_commands::read(&self.store, &read)).collect();
+            let replies = batch.commands().map(|read| quorate_commands::read(&self.store, &read));
+            return Outcome::Done(replies.collect());
         }
 
         let entry = Update::encode(ClusterTime(1_000), None, batch);
-        quorate_commands::apply(&mut self.store, &Update::decode(&entry).expect("it was just encoded"))
+        let update = Update::decode(&entry).expect("it was just encoded");
+        let (replies, rest) = quorate_commands::apply_some(&mut self.store, &update);
+
+        let rest = ClientBatch::new(rest.into());
+        if rest.is_empty() { Outcome::Done(replies) } else { Outcome::Partial(replies, Box::new(rest)) }
     }
 }

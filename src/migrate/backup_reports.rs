@@ -4,10 +4,11 @@
 
 use std::io;
 
-use quorate_client::{Access, Client};
+use quorate_client::Access;
 use quorate_net::Address;
 
-use crate::backup::{TIMEOUT, request};
+use crate::backup::request;
+use crate::shards::connect;
 
 /// What a command needs for its reports.
 #[derive(Clone)]
@@ -31,7 +32,7 @@ impl Reporter {
 
     /// Uses a new connection, because that of a long backup may have been idle for too long.
     fn send(&self, node: &Address, report: &str, number: u64) -> io::Result<()> {
-        let mut client = Client::connect(node, &self.access, Some(TIMEOUT))?;
+        let mut client = connect(node, &self.access)?;
         request(&mut client, &[report, &number.to_string()]).map(drop)
     }
 }

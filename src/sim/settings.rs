@@ -359,7 +359,7 @@ impl Settings {
         }
         settings.choose_founders(prng, options.seed);
         if settings.injected_faults.contains(&Fault::ChangeRelease) {
-            let release = (options.seed % OLDER_RELEASES.len() as u64) as usize;
+            let release = usize::try_from(options.seed % OLDER_RELEASES.len() as u64).expect("it is small");
             settings.versions = OLDER_RELEASES[if bug.is_some() { 0 } else { release }];
             let is_odd_round = options.seed / OLDER_RELEASES.len() as u64 % 2 == 1;
             settings.holds_version = bug.is_none() && release + 1 == OLDER_RELEASES.len() && is_odd_round;

@@ -131,9 +131,9 @@ fn a_redis_server_with_a_held_version_returns_to_release_0_7_0() {
         assert_eq!(info_field(&mut client, "cluster_version"), "9");
         let before = content(&mut client);
         if is_killed {
-            drop(server)
+            drop(server);
         } else {
-            server.stop()
+            server.stop();
         }
 
         let (server, mut client) = Server::start(&folder, Last);

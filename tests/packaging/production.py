@@ -169,8 +169,11 @@ def upgrade(site: Site) -> None:
     for number in (*VOTERS, LEARNER):
         shutil.copy(package(), site.home(number) / NEW_PACKAGE)
     steps = pages.text("run/upgrade.md").partition("\n## Go back")[0]
-    for block in pages.blocks("run/upgrade.md", "sh")[:steps.count("```sh")]:
+    *blocks, completion = pages.blocks("run/upgrade.md", "sh")[:steps.count("```sh")]
+    for block in blocks:
         site.run(block, has_learner=True)
+    site.await_status(1, "the version is held")
+    site.run(completion, has_learner=True)
 
     versions = re.findall(r"`cluster version: (\d+)`", steps)
     site.await_status(1, f"cluster version: {max(map(int, versions))}")

@@ -101,9 +101,16 @@ fn a_learner_joins_moves_and_leaves_with_the_printed_commands() {
 
     drop(learner);
     let printed = setup("--move N.22=N.23");
-    let _learner = start(&folder, 101);
+    let learner = start(&folder, 101);
     obey(printed);
     await_write("the learner serves at its new address");
+
+    drop(learner);
+    fs::remove_dir_all(folder.0.join("cluster/learner101/data")).unwrap();
+    let _learner = start(&folder, 101);
+    admin("member remove 101").expect(0, "was removed");
+    admin(&format!("member add 101 tls:{network}.23:36379 --learner")).expect(0, "is a learner");
+    await_write("the learner serves after the loss of its disk");
 
     obey(setup("--remove N.23"));
     assert!(!admin("member list").text.contains("learner"));

@@ -44,12 +44,16 @@ impl Isolation {
     /// Called in every turn.
     pub(crate) fn turn(&mut self, now: Instant, has_leader: bool) -> CutOff {
         if has_leader || self.since.is_none() {
-            (self.since, self.left_at, self.given_up_at) = ((!has_leader).then_some(now), now, now);
+            self.since = (!has_leader).then_some(now);
+            self.left_at = now;
+            self.given_up_at = now;
             return CutOff::default();
         }
         let is_due = |last: &mut Instant, period: Span| {
             let is_due = *last + period <= now;
-            *last = if is_due { now } else { *last };
+            if is_due {
+                *last = now;
+            }
             is_due
         };
         CutOff {

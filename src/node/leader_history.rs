@@ -45,7 +45,8 @@ impl LeaderHistory {
         status: Status,
         former: impl FnOnce(NodeId) -> FormerLeader,
     ) -> Option<LeaderChange> {
-        let (leader, term) = (status.leader?, status.term);
+        let leader = status.leader?;
+        let term = status.term;
         let former_leader = self.previous.replace(leader);
         let cause = match former_leader {
             None => "no leader was known before".to_owned(),
@@ -99,9 +100,9 @@ impl Node {
             is_connected: peers.is_connected(previous),
             is_disk_full: group.has_full_disk(previous),
         });
-        change
-            .into_iter()
-            .for_each(|change| self.shared.clients.statistics.borrow_mut().leader_changed(change));
+        if let Some(change) = change {
+            self.shared.clients.statistics.borrow_mut().leader_changed(change);
+        }
         let Status { term, .. } = status;
         let cause = if term > last.term { LeaderLoss::Election(term) } else { LeaderLoss::Timeout };
         self.shared.notices.extend(match (last.leader, status.leader) {

@@ -140,11 +140,13 @@ impl Node {
     /// A node that has read its disks and has no connections yet.
     pub fn new(setup: Setup, now: Now) -> Node {
         let Setup { config, recovered, store, snapshots, peers, seed, .. } = setup;
-        let (id, election_timeout) = (config.id, config.election_timeout);
+        let id = config.id;
+        let election_timeout = config.election_timeout;
         let active = store.version_of_data();
-        let (pause, silence) =
-            (PauseDetector::new(now.monotonic, config.election_timeout), Silence::new(&config));
-        let (isolation, integrity) = (Isolation::new(config.election_timeout), Integrity::new(&config));
+        let pause = PauseDetector::new(now.monotonic, config.election_timeout);
+        let silence = Silence::new(&config);
+        let isolation = Isolation::new(config.election_timeout);
+        let integrity = Integrity::new(&config);
         let auto_membership = AutoMembership::new(inquiry_settings(&peers), config.voters.clone(), !seed);
         let mut replica = Replica::new(config, recovered, store, now.monotonic, seed);
         replica.enable_fast_failover();
@@ -157,7 +159,8 @@ impl Node {
         (setup.random)(&mut run_id);
         let process = NodeProcess { run_id, secret_tag: 0, info: setup.process, random: setup.random };
         let mut shared = Shared::new(now, process, ports.redis.state());
-        (shared.is_protected, shared.log_bytes) = (setup.is_protected, setup.log_bytes);
+        shared.is_protected = setup.is_protected;
+        shared.log_bytes = setup.log_bytes;
         shared.has_first_password = setup.first_password.is_some();
         let mut node = Node {
             id,
@@ -177,11 +180,13 @@ impl Node {
             shutdown: None,
         };
         node.peers.identities.versions = NodeVersions { supported: setup.versions, active };
-        (node.group.silence, node.group.integrity) = (silence, integrity);
+        node.group.silence = silence;
+        node.group.integrity = integrity;
         node.shared.process.secret_tag = node.parts().1.key_for_shards().tag();
         node.ports.redis.first_password = setup.first_password;
         // Only the first turn knows whether the log has lost entries.
-        (node.peers.identities.keeps_records, node.group.output.members_changed) = (true, true);
+        node.peers.identities.keeps_records = true;
+        node.group.output.members_changed = true;
         node.group.apply_membership(now.monotonic, &mut node.peers, &mut node.shared);
         node
     }

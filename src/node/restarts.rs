@@ -66,7 +66,8 @@ impl Node {
 
     /// Whether the cluster has a majority only with this node, and other members could come to change that.
     pub fn is_needed_for_majority(&mut self, now: Instant) -> bool {
-        let (own, mut others) = (self.id, self.running_members(now));
+        let own = self.id;
+        let mut others = self.running_members(now);
         others.retain(|node| self.is_linked(*node));
         let membership = self.group.membership();
         // A staging member becomes a voter as soon as it runs, unless it only takes the place of another.

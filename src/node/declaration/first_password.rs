@@ -57,11 +57,11 @@ impl FirstPassword {
             return None;
         }
         self.next_attempt = Some(now + RETRY);
-        let (client, command) = match self.is_reset {
-            true => (Requester::Declaration, quorate_commands::password_reset(&self.hash)),
-            false => (Requester::Nobody, quorate_commands::first_password(&self.hash)),
-        };
-        Some((client, ClientBatch::new(command)))
+        if self.is_reset {
+            Some((Requester::Declaration, ClientBatch::new(quorate_commands::password_reset(&self.hash))))
+        } else {
+            Some((Requester::Nobody, ClientBatch::new(quorate_commands::first_password(&self.hash))))
+        }
     }
 
     /// The request that resets the password has ended. If it has failed, it is repeated.

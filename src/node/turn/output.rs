@@ -153,7 +153,9 @@ impl Node {
     /// Passes the outcomes of this turn to their requesters.
     fn deliver_outcomes(&mut self, now: Now) {
         for (requester, index) in self.group.pending.read_at.drain(..) {
-            requester.client().into_iter().for_each(|client| self.ports.redis.set_read_at(client, index));
+            if let Some(client) = requester.client() {
+                self.ports.redis.set_read_at(client, index);
+            }
         }
         self.group.check_unshared_changes();
         let mut outcomes = std::mem::take(&mut self.group.pending.outcomes);
@@ -161,7 +163,9 @@ impl Node {
             outcomes.push((Requester::Client(client), outcome));
         }
         for (requester, mut outcome) in outcomes.drain(..) {
-            outcome.values_mut().into_iter().for_each(|replies| self.note_refusals(requester, replies));
+            if let Some(replies) = outcome.values_mut() {
+                self.note_refusals(requester, replies);
+            }
             match requester {
                 Requester::Client(id) if id.kind() == ConnectionKind::Peer => {
                     self.ports.shards.answer(id, outcome);

@@ -63,7 +63,9 @@ impl Replica {
         reply_to: Option<ReplyTo>,
     ) -> ChangeOutcome {
         let outcome = self.raft.change_now(now.monotonic, change, note);
-        if let (ChangeOutcome::Started(position), Some(reply_to)) = (outcome, reply_to) {
+        if let ChangeOutcome::Started(position) = outcome
+            && let Some(reply_to) = reply_to
+        {
             self.wait_for_change(position, reply_to);
         }
         outcome

@@ -78,7 +78,8 @@ impl Replica {
 /// Whether `_unblock node request ...` names a request, which is `_block node request command`.
 fn cancels(removal: &Invocation<'_>, request: &Request) -> bool {
     request.batch.commands().next().filter(|it| it.blocking().is_some()).is_some_and(|blocking| {
-        let (named, own) = (removal.arguments(), blocking.arguments());
+        let named = removal.arguments();
+        let own = blocking.arguments();
         named[0] == own[0] && named[1..].contains(&own[1])
     })
 }

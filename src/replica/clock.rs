@@ -197,9 +197,12 @@ impl ClusterClock {
     /// determined it as leader and others must not adopt it yet (see `is_ahead_of_store`).
     pub(super) fn reset(&mut self) {
         if self.is_ahead_of_store {
-            (self.micros, self.knowledge) = (0, Knowledge::LastTimestamp);
+            self.micros = 0;
+            self.knowledge = Knowledge::LastTimestamp;
         }
-        (self.check_at, self.wait_until, self.is_ahead_of_store) = (Instant(0), None, false);
+        self.check_at = Instant(0);
+        self.wait_until = None;
+        self.is_ahead_of_store = false;
     }
 
     /// Records that this replica leads `term`, so its time is that of this term. A halted leader makes no
@@ -315,7 +318,8 @@ impl ClusterClock {
 
     /// Sets cluster time at `now` to this number of microseconds.
     fn set(&mut self, now: Instant, micros: u64) {
-        (self.micros, self.read_at) = (micros, now);
+        self.micros = micros;
+        self.read_at = now;
     }
 }
 
@@ -365,7 +369,8 @@ mod tests {
 
     #[test]
     fn a_restarted_replica_sends_no_time_until_it_has_received_one() {
-        let (raft, mut clock) = (follower(), clock(false));
+        let raft = follower();
+        let mut clock = clock(false);
         let now = Now { monotonic: at(10), wall: WallClock(7) };
         clock.advance_to(at(0), ClusterTime(1_000));
         assert_eq!(clock.reading(now, &raft), ClockReading { time: None, wall: WallClock(7) });
@@ -384,7 +389,8 @@ mod tests {
     fn elect(clock: &mut ClusterClock, reading: ClockReading) -> (Raft, Instant) {
         let config = Config::new(NodeId(1), (1..=5).map(NodeId).collect());
         let mut raft = Raft::new(config, recovered(), at(0), 1);
-        let (mut effects, mut now) = (Effects::default(), at(0));
+        let mut effects = Effects::default();
+        let mut now = at(0);
         while !raft.is_leader() {
             now = raft.deadline().max(now + Span(1));
             raft.flush(now, &mut effects);
@@ -455,7 +461,8 @@ mod tests {
     #[test]
     fn a_new_leader_whose_time_is_far_behind_corrects_the_offset_at_once() {
         for (wall, correction) in [(2_000, None), (6_000, None), (9_000, Some(4_000))] {
-            let (mut clock, wall) = (clock(false), WallClock(wall));
+            let mut clock = clock(false);
+            let wall = WallClock(wall);
             let (raft, monotonic) = elect(&mut clock, reading(1, 5_000));
             clock.walls.values_mut().for_each(|it| *it = (monotonic, wall));
             let offset = clock.early_correction(Now { monotonic, wall }, &raft, WallOffset::default());
@@ -475,7 +482,8 @@ mod tests {
 
     #[test]
     fn a_delayed_message_hardly_changes_the_time_of_a_follower() {
-        let (raft, mut clock) = (follower(), clock(true));
+        let raft = follower();
+        let mut clock = clock(true);
         clock.receive(at(0), LEADER, &raft, reading(1, 5_000));
         clock.receive(at(100), LEADER, &raft, reading(1, 5_001));
         assert_eq!(clock.time(at(100)), ClusterTime(5_050));
@@ -485,7 +493,8 @@ mod tests {
 
     #[test]
     fn the_time_of_the_leader_that_wrote_the_end_of_the_log_counts() {
-        let (mut raft, mut clock) = (follower(), clock(false));
+        let mut raft = follower();
+        let mut clock = clock(false);
         clock.receive(at(0), LEADER, &raft, reading(1, 4_900));
         // Another leader was elected without the entry of term 1, and is ahead.
         append(&mut raft, NodeId(3), 2, Vec::new());

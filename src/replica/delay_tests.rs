@@ -50,7 +50,8 @@ impl Replicas {
                 }
             }
             for envelope in output.peers.drain(..) {
-                let (from, to) = (envelope.from, usize::from(envelope.to.0));
+                let from = envelope.from;
+                let to = usize::from(envelope.to.0);
                 let clocks = self.all[usize::from(from.0)].clock_reading(self.now);
                 self.all[to].on(self.now, Event::Peer(envelope));
                 self.all[to].receive_clocks(self.now, from, clocks);
@@ -130,7 +131,8 @@ fn a_read_is_answered_although_every_turn_has_a_long_script() {
 
 #[test]
 fn a_leader_hands_over_if_writes_wait_for_a_snapshot_that_hangs() {
-    let (mut replicas, value) = (Replicas::new(3), "x".repeat(100_000));
+    let mut replicas = Replicas::new(3);
+    let value = "x".repeat(100_000);
     let write = |replicas: &mut Replicas, number: usize| {
         replicas.send(Batch::one(&["set", &number.to_string(), &value]));
         let responses = replicas.work(20);

@@ -28,7 +28,8 @@ impl Replica {
         if delay == Span(0) || !self.raft.is_leader() || !self.is_serving() {
             return;
         }
-        let (time, status) = (self.clock.time(now), self.raft.status());
+        let time = self.clock.time(now);
+        let status = self.raft.status();
         for state in &mut self.leader_states {
             let indexes = status.applied.next().0..=status.last.index.0;
             let entries = indexes.filter_map(|index| match &self.raft.entry(Index(index))?.payload {
@@ -58,7 +59,8 @@ impl Replica {
             status.applied < backlog.last_entry
                 || self.postponed_reads.front().is_some_and(|read| read.0 <= backlog.last_read.0)
         };
-        let (last_entry, last_read) = (status.last.index, self.last_read);
+        let last_entry = status.last.index;
+        let last_read = self.last_read;
         let mut backlog = earlier.filter(remains).unwrap_or(Backlog {
             since: now,
             last_entry,

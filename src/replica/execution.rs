@@ -55,6 +55,31 @@ pub fn execute_entry<'a>(
     })
 }
 
+/// The response to the request of an executed entry. `values` are the replies so far, and `rest` the commands
+/// of the entry that were not executed. `whole` is the request, if the entry has only its first commands.
+#[inline]
+fn response_to_entry(
+    update: &Update<'_>,
+    values: Vec<Value>,
+    rest: Commands<'_>,
+    whole: Option<Box<Batch>>,
+    is_sealed: bool,
+) -> Response {
+    match (whole, Batch::from(rest)) {
+        // The node of the client keeps the request until the move of its slot is decided.
+        (whole, rest) if is_sealed => {
+            let batch = whole.map_or(rest, |whole| *whole);
+            Response::NotLeader(Request { once: update.once.clone(), ..Request::new(batch) })
+        }
+        (whole, rest) if values.is_empty() && !rest.is_empty() => {
+            Response::LargeReply(Request::new(whole.map_or(rest, |whole| *whole)))
+        }
+        (Some(whole), _) => Response::to_first(values, &whole),
+        (None, rest) if rest.is_empty() => Response::Done(values),
+        (None, rest) => Response::Partial(values, Request::new(rest)),
+    }
+}
+
 impl Replica {
     /// Applies committed entries. Their keys are first loaded into the processor cache, for several entries
     /// together (see [`PREFETCHED_BYTES`]), because most entries have only one key.
@@ -64,7 +89,8 @@ impl Replica {
     /// [`Replica::is_turn_long`].
     pub(super) fn apply_all(&mut self, steps_before: u64) {
         let mut committed = std::mem::take(&mut self.effects.committed);
-        let (mut updates, mut size) = (Vec::new(), 0);
+        let mut updates = Vec::new();
+        let mut size = 0;
         for Committed { index, entry } in committed.drain(..) {
             if let Payload::Command(bytes) = entry.payload {
                 size += bytes.len();
@@ -178,10 +204,13 @@ impl Replica {
                 Ok(()) => return true,
                 Err(cause) => Some(cause),
             },
-            not_ready => not_ready.err(),
+            Ok(false) => None,
+            Err(cause) => Some(cause),
         };
         self.raft.return_unapplied(at.index.previous());
-        failure.into_iter().for_each(|cause| self.fail_with_broken_store(cause));
+        if let Some(cause) = failure {
+            self.fail_with_broken_store(cause);
+        }
         false
     }
 
@@ -203,7 +232,9 @@ impl Replica {
 
     /// Applies one entry to the store, and replies to its request. An error is the message of a panic.
     fn apply_update(&mut self, at: Position, bytes: &[u8], update: &Update<'_>) -> Result<(), String> {
-        let (index, is_since_start, clock_before) = (at.index, at > self.last_at_start, self.store.clock());
+        let index = at.index;
+        let is_since_start = at > self.last_at_start;
+        let clock_before = self.store.clock();
         // The store collects messages and changed keys only if clients of this node need them.
         let needs_keys = self.has_caches || self.large.is_listing_keys();
         self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
@@ -221,9 +252,7 @@ impl Replica {
         if needs_keys {
             self.store.interpreter().reads.end_entry(index.0);
         }
-        let outdated = self.store.take_outdated();
-        outdated.iter().for_each(|outdated| self.large.note_change(&self.store, outdated.key.as_ref()));
-        self.outdated.extend((self.has_caches && !outdated.is_empty()).then_some((index, outdated)));
+        self.collect_outdated_keys(index);
         // It is unknown whether an earlier process has delivered the messages of an entry from before the
         // start.
         self.has_message_gap |= !is_since_start && self.has_subscribers && self.store.has_published();
@@ -237,7 +266,8 @@ impl Replica {
             // The replies may be wrong.
             self.attempts.has_gap = true;
         } else if let Some(attempt) = own.filter(|_| !is_blocked) {
-            let (attempt, values) = (RequestNumber(attempt.number), std::mem::take(&mut values));
+            let attempt = RequestNumber(attempt.number);
+            let values = std::mem::take(&mut values);
             self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: had_job, is_sealed });
         }
         if had_job {
@@ -245,21 +275,21 @@ impl Replica {
             self.large.free(std::mem::take(self.store.precomputed_mut()), unused);
         }
         let Some(reply_to) = reply_to.filter(|_| !is_blocked) else { return Ok(()) };
-        let response = match (whole, Batch::from(rest)) {
-            // The node of the client keeps the request until the move of its slot is decided.
-            (whole, rest) if is_sealed => {
-                let batch = whole.map_or(rest, |whole| *whole);
-                Response::NotLeader(Request { once: update.once.clone(), ..Request::new(batch) })
-            }
-            (whole, rest) if values.is_empty() && !rest.is_empty() => {
-                Response::LargeReply(Request::new(whole.map_or(rest, |whole| *whole)))
-            }
-            (Some(whole), _) => Response::to_first(values, &whole),
-            (None, rest) if rest.is_empty() => Response::Done(values),
-            (None, rest) => Response::Partial(values, Request::new(rest)),
-        };
-        self.reply(reply_to, response);
+        self.reply(reply_to, response_to_entry(update, values, rest, whole, is_sealed));
         Ok(())
+    }
+
+    /// Passes the keys that the entry at `index` has changed to a KEYS in progress, and to the clients that
+    /// cache values.
+    #[inline]
+    fn collect_outdated_keys(&mut self, index: Index) {
+        let outdated = self.store.take_outdated();
+        for changed in &outdated {
+            self.large.note_change(&self.store, changed.key.as_ref());
+        }
+        if self.has_caches && !outdated.is_empty() {
+            self.outdated.push((index, outdated));
+        }
     }
 
     /// Collects what the last entry has done with requests that can block, such as BLPOP. Returns whether the

@@ -34,7 +34,8 @@ impl Replica {
     ) {
         self.read_at(permit.index, until, number, request);
         let read = self.pending_reads.back_mut().expect("the read was just added");
-        (read.time, read.is_local) = (Some(permit.time_max), true);
+        read.time = Some(permit.time_max);
+        read.is_local = true;
         if permit.index <= self.raft.status().applied {
             self.pending_reads.rotate_right(1);
             self.awaited_reads.rotate_right(1);
@@ -107,7 +108,8 @@ mod tests {
 
     #[test]
     fn a_read_waits_for_its_read_index_but_not_forever() {
-        let (start, config) = (Instant(0), Config::new(NodeId(1), vec![NodeId(1), NodeId(2)]));
+        let start = Instant(0);
+        let config = Config::new(NodeId(1), vec![NodeId(1), NodeId(2)]);
         let mut replica = Replica::new(config, Recovered::default(), Store::latest(), start, 1);
         let mut read = |number, index, until| {
             let batch = Batch::one(&["get", "k"]);

@@ -99,19 +99,24 @@ pub fn skipped_by(entry: &Entry) -> Option<Index> {
 
 /// The names of commands, and their user. Keys and values are left out, because they may be secret.
 pub fn describe(commands: Commands<'_>) -> String {
-    let (mut names, mut user) = (Vec::new(), None);
+    let mut names = Vec::new();
+    let mut user = None;
     for invocation in commands {
         user = user.or(invocation.user.map(|user| user.name));
         let inner = invocation.transaction().or_else(|| invocation.blocking()).into_iter().flatten();
         let mut own: Vec<&str> = inner.map(|inner| inner.command.name).collect();
-        own.extend(own.is_empty().then_some(invocation.command.name));
+        if own.is_empty() {
+            own.push(invocation.command.name);
+        }
         for name in own {
             if names.len() <= NAMED_COMMANDS_MAX && !names.contains(&name) {
                 names.push(name);
             }
         }
     }
-    names.iter_mut().skip(NAMED_COMMANDS_MAX).for_each(|name| *name = "...");
+    if let Some(excess) = names.get_mut(NAMED_COMMANDS_MAX) {
+        *excess = "...";
+    }
     format!("{} of the user {:?}", names.join(", ").to_uppercase(), user.unwrap_or("default"))
 }
 
@@ -184,7 +189,8 @@ impl Replica {
         if self.health.condition.is_halted() {
             self.health.incidents.push(Incident::Repaired { index: self.raft.status().applied });
         }
-        (self.health.condition, self.health.is_store_broken) = (Condition::Serving, false);
+        self.health.condition = Condition::Serving;
+        self.health.is_store_broken = false;
         self.health.skips.executed_after = self.raft.status().applied;
         self.checkpoints = Default::default();
     }
@@ -277,7 +283,8 @@ impl Replica {
         let request = describe(commands);
         let values = errors(commands, &format!("no node could execute log entry {} ({request})", index.0));
         if let Some(own) = Attempt::of_entry(&bytes).filter(|attempt| attempt.node == self.raft.id().0) {
-            let (attempt, values) = (RequestNumber(own.number), values.clone());
+            let attempt = RequestNumber(own.number);
+            let values = values.clone();
             self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: false, is_sealed: false });
         }
         if let Some(write) = self.complete(index, term) {

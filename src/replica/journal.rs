@@ -86,7 +86,9 @@ impl Record {
             self.running = Index(0);
         }
         if self.suspect <= applied {
-            (self.suspect, self.deaths, self.refused_by) = (Index(0), 0, 0);
+            self.suspect = Index(0);
+            self.deaths = 0;
+            self.refused_by = 0;
         }
         self
     }

@@ -229,7 +229,7 @@ impl Replica {
         }
 
         let keys = &mut self.large.keys;
-        for first in request.batch.commands().take(1) {
+        if let Some(first) = request.batch.commands().next() {
             large::visit_keys(&first, &mut |database, key| keys.extend([(database, key)]));
         }
         self.large.awaited_entry = Some(self.raft.status().last.index);
@@ -303,9 +303,11 @@ impl Replica {
             }
             self.large.free(results, Vec::new());
         }
-        let (mut total, mut has_large): (usize, bool) = (0, false);
+        let mut total: usize = 0;
+        let mut has_large = false;
         for steps in commands.map(|invocation| large::steps(&self.store, &invocation)) {
-            (total, has_large) = (total.saturating_add(steps), has_large || large::is_large(steps));
+            total = total.saturating_add(steps);
+            has_large = has_large || large::is_large(steps);
         }
         // A node that is too far behind blocks instead. That slows down the leader, and limits the memory for
         // entries that wait.

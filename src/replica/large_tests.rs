@@ -74,7 +74,8 @@ impl Leader {
     /// Ends the only job that has a result, and returns what it was for.
     fn end_job(&mut self) -> Purpose {
         self.output.jobs.retain(|job| matches!(job, Job::Execute(..)));
-        let (Some(Job::Execute(purpose, job)), 0) = (self.output.jobs.pop(), self.output.jobs.len()) else {
+        assert_eq!(self.output.jobs.len(), 1, "there must be one job");
+        let Some(Job::Execute(purpose, job)) = self.output.jobs.pop() else {
             panic!("there must be one job");
         };
         let last = self.replica.status().last;
@@ -200,7 +201,9 @@ fn the_result_of_a_job_is_outdated_in_the_next_cluster_version() {
 
 /// A command that creates, deletes or moves keys, or changes when they expire.
 fn random_change(prng: &mut Prng) -> String {
-    let (key, other, time) = (prng.below(300), prng.below(300), 1 + prng.below(30));
+    let key = prng.below(300);
+    let other = prng.below(300);
+    let time = 1 + prng.below(30);
     match prng.below(200) {
         0 => "swapdb 0 1".to_owned(),
         1..40 => format!("del {key}"),
@@ -218,7 +221,8 @@ fn random_change(prng: &mut Prng) -> String {
 fn keys_returns_the_keys_of_one_moment_while_others_change_them() {
     let mut leader = Leader::new();
     lower_limits::set(None, Some(20));
-    let (prng, command) = (&mut Prng::new(1), Batch::one(&["keys", "*[0-7]"]));
+    let prng = &mut Prng::new(1);
+    let command = Batch::one(&["keys", "*[0-7]"]);
     for _ in 0..100 {
         (0..300).for_each(|key| leader.send(0, &format!("set {key} v")));
         leader.replies();

@@ -56,7 +56,9 @@ impl Replica {
         let is_plain =
             batch.commands().all(|it| is_about_keys(it.command.run) && it.database != Database::ETCD);
         if !is_plain || self.may_run_out_of_memory() {
-            self.leadership.iter_mut().for_each(|it| it.record(Proposal::Undelegated, index));
+            if let Some(leadership) = &mut self.leadership {
+                leadership.record(Proposal::Undelegated, index);
+            }
         } else if !self.is_pending(Proposal::Undelegated) && self.store.version().has(Rule::FollowerCommits) {
             self.raft.delegate_commit(now, follower);
         }

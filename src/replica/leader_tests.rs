@@ -62,7 +62,8 @@ impl Leader {
 
 #[test]
 fn writes_wait_for_a_snapshot_that_keeps_too_many_old_values_and_reads_do_not() {
-    let (mut leader, value) = (Leader::new(), "x".repeat(100_000));
+    let mut leader = Leader::new();
+    let value = "x".repeat(100_000);
     // Returns whether the write was executed.
     let write = |leader: &mut Leader, number: usize| {
         leader.send(&["set", &number.to_string(), &value]);
@@ -84,7 +85,8 @@ fn writes_wait_for_a_snapshot_that_keeps_too_many_old_values_and_reads_do_not() 
 
 #[test]
 fn a_pause_delays_committed_entries_and_later_requests_without_a_timeout() {
-    let (mut leader, pool) = (Leader::new(), quorate_base::pool::Pool::default());
+    let mut leader = Leader::new();
+    let pool = quorate_base::pool::Pool::default();
     leader.send(&["incr", "a"]);
     leader.replica.adapt_to(&pool, Pressure::PausesExecution);
     leader.send(&["incr", "a"]);
@@ -100,7 +102,8 @@ fn an_idle_leader_frees_old_tokens() {
     let mut leader = Leader::new();
     leader.execute(&["set", "a", &"x".repeat(500_000)]);
     for token in 0..20 {
-        let (mut batch, command) = (Batch::default(), commands::find_name(b"getex").expect("it exists"));
+        let mut batch = Batch::default();
+        let command = commands::find_name(b"getex").expect("it exists");
         let token = [token];
         let mark = commands::Mark::Token(&token, quorate_store::Fingerprint([0; 4]));
         batch.push_marked(Some(mark), command, &[b"a"]).expect("it is short");
@@ -132,7 +135,8 @@ fn a_lease_that_ends_while_its_renewal_waits_is_reported_as_ended() {
 
 #[test]
 fn a_version_with_a_lower_capacity_waits_until_the_data_fits() {
-    let (previous, latest) = (Rule::DiskCapacities.since().previous(), Rule::DiskCapacities.since());
+    let previous = Rule::DiskCapacities.since().previous();
+    let latest = Rule::DiskCapacities.since();
     // The capacities of the memory and the disks before the upgrade, and `maxmemory`, in KiB.
     let cases = [(900, 0, 0, true), (0, 600, 0, true), (0, 600, 2_000, true)];
     let others = [(900, 0, 1_000, false), (0, 600, 550, false), (1 << 20, 1 << 20, 0, false)];
@@ -266,7 +270,8 @@ fn a_waiting_read_counts_as_work_that_may_take_long() {
 fn a_pipeline_of_reads_is_interrupted_when_the_turn_has_exceeded_its_steps() {
     let mut leader = Leader::new();
     leader.execute(&["rpush", "list", "a", "b"]);
-    let (replica, mut batch) = (&mut leader.replica, Batch::one(&["lrange", "list", "0", "-1"]));
+    let replica = &mut leader.replica;
+    let mut batch = Batch::one(&["lrange", "list", "0", "-1"]);
     batch.append(&batch.clone());
     let steps = large::steps(replica.store(), &batch.commands().next().expect("a command"));
     for (remaining, is_interrupted) in [(steps, false), (steps - 1, true)] {

@@ -385,7 +385,9 @@ impl Replica {
         if let Some(committed) = self.raft.committed_before_start() {
             self.health.journal.limit_doubt(committed.max(self.last_at_start.index));
         }
-        effects.send.iter_mut().for_each(|envelope| self.health.skips.limit_commit(&mut envelope.message));
+        for envelope in &mut effects.send {
+            self.health.skips.limit_commit(&mut envelope.message);
+        }
         output.peers.append(&mut effects.send);
         output.storage_reads.append(&mut effects.storage_reads);
         assert!(output.write.is_none() || effects.write.is_none(), "the last log write was taken");
@@ -397,7 +399,7 @@ impl Replica {
     pub fn apply(&mut self, now: Now, output: &mut Output) {
         self.finish_transfer();
         let has_committed = !self.effects.committed.is_empty();
-        let mut steps_before = self.store.interpreter().steps();
+        let steps_before = self.store.interpreter().steps();
         self.large.turn_steps = 0;
         // The reads that are ready need all entries that the consensus core has returned.
         let needed = self.raft.status().applied;
@@ -416,9 +418,25 @@ impl Replica {
         self.health.journal.record_executed(self.raft.status().applied, self.store.version());
         self.prepare_restart(now);
         self.update_limits();
+        self.answer_reads(now, steps_before, output);
+        self.plan_next_turn(now, has_committed);
+        self.collect_output(output);
+        let followers_need_commit = std::mem::take(&mut self.followers_need_commit);
+        let caches_need_commit = self.announces_commits && has_committed;
+        let has_messages = self.store.take_messages(&mut output.messages);
+        if has_messages || caches_need_commit || is_awaited || followers_need_commit {
+            // The clients of the followers should not wait for the next heartbeat.
+            self.raft.announce_commit(now.monotonic);
+        }
+    }
+
+    /// Executes the reads whose entries are applied, and rejects those that were not confirmed.
+    /// `steps_before`: see [`Replica::is_turn_long`].
+    fn answer_reads(&mut self, now: Now, mut steps_before: u64, output: &mut Output) {
         if !self.postponed_reads.is_empty() {
             // These reads have waited for a turn. Without steps of their own, long entries would starve them.
-            (steps_before, self.large.turn_steps) = (self.store.interpreter().steps(), 0);
+            steps_before = self.store.interpreter().steps();
+            self.large.turn_steps = 0;
         }
         self.release_overdue_reads(now.monotonic);
         self.take_ready_reads();
@@ -429,6 +447,11 @@ impl Replica {
         self.reject_failed_reads();
         self.end_large_turn(output);
         self.collect_accesses(false);
+    }
+
+    /// Does a step of the store's background work, and decides when the next turn is due without an event.
+    /// `has_committed`: this turn has got committed entries.
+    fn plan_next_turn(&mut self, now: Now, has_committed: bool) {
         let can_apply = !self.is_execution_stalled() && self.raft.has_unapplied() && !self.is_paused();
         let has_large_work =
             self.can_begin_large_write() || self.is_serving() && self.large.can_continue_read();
@@ -436,13 +459,17 @@ impl Replica {
         self.clock.advance_to(now.monotonic, self.store.clock());
         let has_garbage = self.free_garbage();
         let is_counting = !self.health.is_store_broken && self.store.count_hash_slots();
-        let garbage_deadline = (has_garbage || is_counting || has_more).then_some(now.monotonic);
+        let unfinished_work = (has_garbage || is_counting || has_more).then_some(now.monotonic);
         let deadlines = [
             self.expiry_deadline(now.monotonic, has_committed),
             self.eviction_deadline(now),
-            garbage_deadline,
+            unfinished_work,
         ];
         self.next_work_at = deadlines.into_iter().flatten().min();
+    }
+
+    /// Moves the replies and events of this turn to `output`.
+    fn collect_output(&mut self, output: &mut Output) {
         output.replies.append(&mut self.replies);
         output.snapshot_chunks.append(&mut self.effects.snapshot_chunks);
         output.invalid.append(&mut self.effects.invalid);
@@ -450,19 +477,14 @@ impl Replica {
         output.has_message_gap |= std::mem::take(&mut self.has_message_gap) | self.store.take_message_gap();
         output.blocking.append(&mut self.blocking);
         output.has_blocking_gap |= std::mem::take(&mut self.has_blocking_gap);
-        let followers_need_commit = std::mem::take(&mut self.followers_need_commit);
         output.outdated.append(&mut self.outdated);
-        let caches_need_commit = self.announces_commits && has_committed || is_awaited;
-        if self.store.take_messages(&mut output.messages) || caches_need_commit || followers_need_commit {
-            // The clients of the followers should not wait for the next heartbeat.
-            self.raft.announce_commit(now.monotonic);
-        }
     }
 
     /// Sets whether this node has subscribers, who need the messages of the next log entries, and clients
     /// that cache values, who need to know which keys change.
     pub fn set_subscribers_and_caches(&mut self, has_subscribers: bool, has_caches: bool) {
-        (self.has_subscribers, self.has_caches) = (has_subscribers, has_caches);
+        self.has_subscribers = has_subscribers;
+        self.has_caches = has_caches;
     }
 
     /// Sets whether this replica, while it leads, sends every new commit index to the followers at once.
@@ -637,7 +659,9 @@ impl Replica {
     /// Proposes an entry of the leader itself. Returns whether it was appended.
     fn propose_as(&mut self, now: Now, kind: Proposal, batch: &Batch) -> bool {
         let ProposalOutcome::Appended(position) = self.propose(now, batch) else { return false };
-        self.leadership.iter_mut().for_each(|it| it.record(kind, position.index));
+        if let Some(leadership) = &mut self.leadership {
+            leadership.record(kind, position.index);
+        }
         true
     }
 

@@ -61,7 +61,8 @@ impl Replica {
         {
             self.local_reads.take_if(|it| it.term != message.term);
             let state = self.local_reads.get_or_insert_default();
-            (state.term, state.granted) = (message.term, (requested_at, time));
+            state.term = message.term;
+            state.granted = (requested_at, time);
         }
     }
 
@@ -103,7 +104,8 @@ impl Replica {
             return None;
         }
         self.conflicts()?;
-        let (state, status) = (self.local_reads.as_ref()?, self.raft.status());
+        let state = self.local_reads.as_ref()?;
+        let status = self.raft.status();
         let time_max = state.leader_time_max(now);
         let last_conflict = |last: Index, read: Invocation<'_>| {
             let conflict = state.conflicts.last_for(&self.store, status.applied, &read);

@@ -70,8 +70,8 @@ impl Replica {
     /// others. `steps_before`: the count of script steps when the turn began; see [`Replica::is_turn_long`].
     pub(super) fn execute_reads(&mut self, now: Now, steps_before: u64) {
         self.store.set_now(self.clock.time(now.monotonic));
-        let (mut reply_bytes, bytes_max) =
-            (0, REPLY_BYTES_PER_TURN.min(self.store.room().reply_bytes_max() / 2));
+        let mut reply_bytes = 0;
+        let bytes_max = REPLY_BYTES_PER_TURN.min(self.store.room().reply_bytes_max() / 2);
         self.prefetch_single_reads();
 
         while !self.is_turn_long(steps_before)
@@ -127,7 +127,8 @@ impl Replica {
             self.reply_with_read_index(now, read.reply_to);
             return 0;
         }
-        let (clock, cannot_wait) = (self.store.clock(), self.expiry.is_log_full && self.raft.is_leader());
+        let clock = self.store.clock();
+        let cannot_wait = self.expiry.is_log_full && self.raft.is_leader();
         if !cannot_wait && !read.is_local && read.time.is_some_and(|time| self.has_overdue_keys(time)) {
             // A read can take seconds, so it is only repeated when it will succeed.
             self.wait_for_expiry(now, read);
@@ -210,6 +211,17 @@ impl Replica {
         Value::Array(vec![Value::Integer(number), Value::count(count)])
     }
 
+    /// The response that lets a request be repeated, because its lease may have ended. `NotLeader` makes the
+    /// node that has forwarded it do that, but also stops that node's other requests for a moment. So it is
+    /// only used right after an election.
+    fn repeat_lease_request(&self, batch: &Batch) -> Response {
+        if self.leader_states.iter().any(|state| state.is_new()) {
+            Response::NotLeader(Request::new(batch.clone()))
+        } else {
+            Response::Busy
+        }
+    }
+
     /// Executes commands. Returns the response, unless the first one is large, and the size of the values.
     fn read_batch(&mut self, batch: &Batch, reply_bytes_max: usize) -> (Option<Response>, usize) {
         if !batch.is_read_only() {
@@ -224,12 +236,14 @@ impl Replica {
         if batch.len() > 1 {
             commands::prefetch(&self.store, std::iter::once(batch.commands()));
         }
-        let (mut values, mut bytes) = (Vec::with_capacity(batch.len()), 0);
+        let takes_any_size = bytes_max == READ_REPLY_BYTES;
+        let mut values = Vec::with_capacity(batch.len());
+        let mut bytes = 0;
         for mut invocation in batch.commands() {
             let steps = large::steps(&self.store, &invocation);
             if large::is_large(steps) {
                 // The client needs room for a reply of any size. If it has none, it waits for a permit.
-                if values.is_empty() && bytes_max == READ_REPLY_BYTES {
+                if values.is_empty() && takes_any_size {
                     return (None, 0);
                 }
                 break;
@@ -246,29 +260,21 @@ impl Replica {
                 }
                 Run::Lease => {
                     let mut states = self.leader_states.iter_mut();
-                    let Some(value) = states.find_map(|state| state.execute(&self.store, &invocation)) else {
-                        // The lease may have ended, so the request must be repeated. `NotLeader` makes the
-                        // node that has forwarded it do that, but also stops that node's other requests for a
-                        // moment. So it is only used right after an election.
-                        let response = if self.leader_states.iter().any(|state| state.is_new()) {
-                            Response::NotLeader(Request::new(batch.clone()))
-                        } else {
-                            Response::Busy
-                        };
-                        return (Some(response), bytes);
-                    };
-                    value
+                    match states.find_map(|state| state.execute(&self.store, &invocation)) {
+                        Some(value) => value,
+                        None => return (Some(self.repeat_lease_request(batch)), bytes),
+                    }
                 }
                 _ => match self.read_beside_snapshot(&mut invocation, single_max) {
                     Ok(value) => value,
-                    Err(error) if bytes_max == READ_REPLY_BYTES => error.into(),
+                    Err(error) if takes_any_size => error.into(),
                     Err(_) => break,
                 },
             };
             test_faults::after_command(&invocation);
             bytes += value.size();
             // With the highest limit, larger values are returned, too: otherwise they could never be read.
-            if bytes > bytes_max && bytes_max < READ_REPLY_BYTES {
+            if bytes > bytes_max && !takes_any_size {
                 break;
             }
             values.push(value);

@@ -83,9 +83,15 @@ impl Replica {
         let mut known = None;
         // With a request id, a write goes through the log even if the memory limit has turned it into an
         // error: if an earlier attempt is in the log, the client must get the reply to that attempt.
-        let is_read = !is_write || once.is_none() && admission == Some(Admission::Refuse)
+        let is_read = if !is_write {
+            true
+        } else if once.is_some() {
+            false
+        } else {
             // After a panic here, the entry shows whether the other nodes can execute the command.
-            || once.is_none() && contain(|| self.changes_nothing(now, batch, &mut known)) == Ok(true);
+            admission == Some(Admission::Refuse)
+                || contain(|| self.changes_nothing(now, batch, &mut known)) == Ok(true)
+        };
         let time = self.clock.time(now.monotonic);
         let is_stale =
             is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
@@ -99,7 +105,9 @@ impl Replica {
             self.wait(now, reason, reply_to, request);
         } else if self.can_propose_writes(now) {
             // Replies are stored under the request id only for writes. A read can be executed again.
-            request.once.take_if(|_| !is_write);
+            if !is_write {
+                request.once = None;
+            }
             self.write_or_prepare(now, reply_to, request);
         } else {
             self.reply(reply_to, Response::NotLeader(request));
@@ -161,7 +169,8 @@ impl Replica {
         let (count, growth) = self.part_within_window(&request, count);
         let first =
             (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));
-        let (time, once) = (self.clock.time(now.monotonic), request.once.as_ref());
+        let time = self.clock.time(now.monotonic);
+        let once = request.once.as_ref();
         let batch = first.as_ref().unwrap_or(&request.batch);
         let attempt = match reply_to {
             ReplyTo::Tracked(node, number, _) => Some(Attempt { node: node.0, number: number.0 }),

@@ -24,7 +24,8 @@ fn a_pending_write_is_found_although_a_later_term_begins_at_a_lower_index() {
     let mut replica = replica();
     let reply_to = |index, term| ReplyTo::Local(RequestNumber(index * 10 + term));
     for (index, term) in [(5, 1), (7, 1), (5, 3), (6, 3)] {
-        let (position, reply_to) = ((Index(index), Term(term)), reply_to(index, term));
+        let position = (Index(index), Term(term));
+        let reply_to = reply_to(index, term);
         replica.pending_writes.insert(PendingWrite { position, reply_to, whole: None, content: None });
     }
     assert_eq!(replica.complete(Index(5), Term(3)).map(|write| write.reply_to), Some(reply_to(5, 3)));
@@ -98,7 +99,8 @@ fn a_failed_transfer_of_the_leadership_is_explained() {
 
 #[test]
 fn a_follower_that_asks_for_the_read_index_learns_at_once_that_it_is_committed() {
-    let (mut replica, learner) = (replica(), NodeId(4));
+    let mut replica = replica();
+    let learner = NodeId(4);
     work(&mut replica, 0..1_000);
     let now = Now { monotonic: Instant(1_000_000), wall: WallClock(1_000) };
     // Runs some turns at the same time. Returns the highest commit index that the learner has got in them.
@@ -108,7 +110,9 @@ fn a_follower_that_asks_for_the_read_index_learns_at_once_that_it_is_committed()
         for _ in 0..5 {
             let mut output = Output::default();
             replica.turn(now, &mut output);
-            output.write.into_iter().for_each(|write| replica.write_completed(WriteAck(write.sequence)));
+            if let Some(write) = output.write {
+                replica.write_completed(WriteAck(write.sequence));
+            }
             for Envelope { from, to, term, message } in output.peers {
                 if let Message::Append { header, previous, entries, commit } = message {
                     let outcome = AppendOutcome::Matched(Index(previous.index.0 + entries.len() as u64));
@@ -137,7 +141,8 @@ fn the_remaining_time_decreases_without_writes() {
     work(&mut replica, 0..1_000);
     let mut execute = |words: &[&str], at: u64| {
         let now = Now { monotonic: Instant(at * 1_000), wall: WallClock(at) };
-        let (reply_to, batch) = (ReplyTo::Local(RequestNumber(at)), Batch::one(words));
+        let reply_to = ReplyTo::Local(RequestNumber(at));
+        let batch = Batch::one(words);
         let request = Request { once: None, batch, reply_bytes_max: 100 };
         replica.on(now, Event::Request(reply_to, request));
         work(&mut replica, at..at + 10)
@@ -155,7 +160,8 @@ fn a_lease_can_be_renewed_without_a_log_entry() {
     let mut replica = replica();
     work(&mut replica, 0..1_000);
     let now = |at| Now { monotonic: Instant(at * 1_000), wall: WallClock(at) };
-    let (id, mut end) = (LeaseId(7), 1_000);
+    let id = LeaseId(7);
+    let mut end = 1_000;
     // Returns the response, and the number of log entries that the request needed.
     let mut execute = |request: &EtcdRequest, at: u64| {
         work(&mut replica, end..at);
@@ -274,7 +280,8 @@ fn assert_spread_over_turns(words: &[&str]) {
         commands::apply(&mut replica.store, &Update::decode(&entry).expect("it was just encoded"));
     }
     for id in (1..6).map(ReadId) {
-        let (reply_to, batch) = (ReplyTo::Local(RequestNumber(id.0)), Batch::one(words));
+        let reply_to = ReplyTo::Local(RequestNumber(id.0));
+        let batch = Batch::one(words);
         let read = PendingRead {
             is_local: false,
             known: None,
@@ -298,7 +305,8 @@ fn assert_spread_over_turns(words: &[&str]) {
 fn a_read_of_an_overdue_key_is_not_repeated_while_it_waits() {
     let mut replica = replica();
     let at = |time: u64| Now { monotonic: Instant(time * 1_000), wall: WallClock(time) };
-    let (reply_to, request) = (ReplyTo::Local(RequestNumber(1)), |words| Request::new(Batch::one(words)));
+    let reply_to = ReplyTo::Local(RequestNumber(1));
+    let request = |words| Request::new(Batch::one(words));
     work(&mut replica, 0..1_000);
     replica.on(at(1_000), Event::Request(reply_to.clone(), request(&["set", "k", "v", "px", "50"])));
     assert_eq!(work(&mut replica, 1_000..1_010), [Response::Done(vec![Value::Okay])]);

@@ -86,7 +86,8 @@ impl Replica {
         };
         self.leadership.as_mut()?.record_version(version);
         let databases = self.store.databases();
-        let (before, after) = (databases.memory() as u64, databases.memory_in(version) as u64);
+        let before = databases.memory() as u64;
+        let after = databases.memory_in(version) as u64;
         let limit = raised_limit(self.memory_limit().bytes, before, after)?;
         // This is an entry of its own, because earlier releases must be able to decode the activation.
         let batch =

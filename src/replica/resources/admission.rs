@@ -125,7 +125,8 @@ pub(super) fn refuse_oversized(batch: &mut Batch, limits: &Limits, version: Clus
         return;
     }
     let cause = version.has(Rule::EntryRooms).then_some(&b"size"[..]);
-    let (oom, mut altered) = (find_name(b"_oom").expect("it is in the table"), batch.for_same_client());
+    let oom = find_name(b"_oom").expect("it is in the table");
+    let mut altered = batch.for_same_client();
     for invocation in batch.commands() {
         altered.select(invocation.database);
         let pushed = if size_of(&invocation) > bytes_max {

@@ -37,7 +37,10 @@ impl Copies {
 
     fn take(&mut self, bytes: usize) -> bool {
         match self.left.checked_sub(bytes) {
-            Some(left) => (self.left, self.needed) = (left, 0),
+            Some(left) => {
+                self.left = left;
+                self.needed = 0;
+            }
             None => self.needed = bytes,
         }
         self.needed == 0

@@ -57,7 +57,8 @@ impl Headroom {
 
     /// What an entry with this room may use, if that is not covered. The store stays as it is.
     pub fn uncovered_bytes(self, store: &mut Store, room: Room) -> Option<usize> {
-        let (most, keys) = (room.free_bytes()?, store.databases().memory());
+        let most = room.free_bytes()?;
+        let keys = store.databases().memory();
         let grown = keys.saturating_sub(self.keys);
         if self.covers(most + grown) {
             return None;
@@ -105,10 +106,12 @@ impl Replica {
     /// Sets the memory for the entries of the next turn. One that waits passes, unless the execution pauses.
     pub fn set_headroom(&mut self, headroom: Headroom, pressure: Pressure) {
         let check = &mut self.resources.room_check;
-        (check.headroom, check.began) = (headroom, None);
+        check.headroom = headroom;
+        check.began = None;
         if let Some((index, bytes)) = check.waiting.take_if(|_| pressure < Pressure::PausesExecution) {
             check.headroom.grant(bytes);
-            (check.passed, self.next_work_at) = (Some(index), Some(Instant(0)));
+            check.passed = Some(index);
+            self.next_work_at = Some(Instant(0));
         }
     }
 

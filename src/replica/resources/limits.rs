@@ -101,8 +101,67 @@ pub(crate) struct Limits {
 impl Limits {
     /// The limits that follow from the reports of the voters, the settings and the data.
     pub(crate) fn of(bounds: &Bounds, usage: Usage) -> Limits {
-        let Usage { version, maxmemory, can_evict, keys, sessions, .. } = usage;
+        let Usage { maxmemory, can_evict, keys, sessions, .. } = usage;
         let smallest = Pool::new(bounds.total.map_or(UNLIMITED, |total| total.bytes));
+        let Capacities { lowest, memory: memory_capacity, planned, disk } = Capacities::of(bounds, usage);
+
+        let full = lowest.filter(|limit| keys > limit.bytes && !limit.evicts);
+        let margin_end =
+            full.map(|limit| usage.full_at.unwrap_or(keys) + (limit.bytes / 10).max(MARGIN_BYTES_MIN));
+        let spare = bounds.spare_level.map_or(UNLIMITED, |level| level.bytes.saturating_sub(keys + sessions));
+        let is_over = |bound: Option<Bound>| bound.is_some_and(|bound| keys > bound.bytes);
+        let is_over_plan_or_disk = is_over(planned) || is_over(disk);
+        // Deleting needs the rest of the working memory.
+        let is_memory_used = is_over(memory_capacity) && spare < smallest.working_bytes() / 4;
+        let fullness = full.zip(margin_end).map(|(limit, margin_end)| {
+            fullness_at(limit, keys > margin_end, is_over_plan_or_disk, is_memory_used)
+        });
+
+        // One request may exceed a capacity by an eighth.
+        let left = |capacity: Bound| capacity.bytes.saturating_sub(keys) + capacity.bytes / 8;
+        let (entry_bytes, entry_growth) = entry_limits(bounds, &smallest, spare, usage);
+        let padding_max = entry_growth.min(padding_beside_copies(&smallest, spare, usage));
+        let on_full_node = smallest.total() - smallest.planned_keys();
+        let replication = ReplicationLimits::new(spare, usage.own_spare.unwrap_or(UNLIMITED), on_full_node);
+
+        Limits {
+            keys: lowest,
+            is_near: lowest.is_some_and(|limit| is_near(limit, keys)),
+            fullness,
+            may_wake: fullness == Some(Fullness::Full)
+                && !is_over_plan_or_disk
+                && keys <= maxmemory.unwrap_or(UNLIMITED).min(usage.full_at.unwrap_or(keys) + WAKING_BYTES),
+            eviction: maxmemory.filter(|_| can_evict && lowest.is_some()),
+            memory_capacity,
+            padding: memory_capacity.filter(|_| lowest.is_some()).map(|bound| left(bound).min(padding_max)),
+            disk_bytes: disk.map(left),
+            script_keys: margin_end.or_else(|| script_keys(maxmemory, planned, keys)),
+            entry_bytes,
+            entry_growth,
+            replication: replication.for_disk(bounds.smallest_disk.unwrap_or(UNLIMITED)),
+        }
+    }
+
+    /// See [`KeysLimit::evicts`].
+    pub(crate) fn evicts(&self) -> bool {
+        self.keys.is_some_and(|limit| limit.evicts)
+    }
+}
+
+/// How many bytes of keys the resources of the cluster hold.
+struct Capacities {
+    /// The lowest of all limits, including `maxmemory`.
+    lowest: Option<KeysLimit>,
+    /// See [`Limits::memory_capacity`].
+    memory: Option<Bound>,
+    planned: Option<Bound>,
+    disk: Option<Bound>,
+}
+
+impl Capacities {
+    /// Finds the resource that stops the growth of the keys first, and whether writes evict keys there.
+    fn of(bounds: &Bounds, usage: Usage) -> Capacities {
+        let Usage { version, maxmemory, can_evict, keys, sessions, .. } = usage;
         let [planned, measured, beside_others] = memory_bounds(bounds, usage);
         let disk = bounds.disk.filter(|_| version.has(Rule::DiskCapacities));
 
@@ -127,54 +186,27 @@ impl Limits {
         ];
         let lowest = candidates.into_iter().flatten().min_by_key(|limit| limit.bytes);
         let lowest = lowest.filter(|_| version.has(Rule::Eviction));
-        let memory_capacity = [planned, measured, beside_others].into_iter().flatten().min();
-
-        let full = lowest.filter(|limit| keys > limit.bytes && !limit.evicts);
-        let margin_end =
-            full.map(|limit| usage.full_at.unwrap_or(keys) + (limit.bytes / 10).max(MARGIN_BYTES_MIN));
-        let spare = bounds.spare_level.map_or(UNLIMITED, |level| level.bytes.saturating_sub(keys + sessions));
-        let is_over = |bound: Option<Bound>| bound.is_some_and(|bound| keys > bound.bytes);
-        let fullness = full.zip(margin_end).map(|(limit, margin_end)| {
-            let is_only_maxmemory = limit.resource == Resource::Maxmemory;
-            let is_margin_used =
-                keys > margin_end && (!is_only_maxmemory || is_over(planned) || is_over(disk));
-            // Deleting needs the rest of the working memory.
-            let is_memory_used = is_over(memory_capacity) && spare < smallest.working_bytes() / 4;
-            match (is_margin_used || is_memory_used, is_only_maxmemory) {
-                (true, _) => Fullness::Exhausted,
-                (false, true) => Fullness::Maxmemory,
-                (false, false) => Fullness::Full,
-            }
-        });
-
-        // One request may exceed a capacity by an eighth.
-        let left = |capacity: Bound| capacity.bytes.saturating_sub(keys) + capacity.bytes / 8;
-        let (entry_bytes, entry_growth) = entry_limits(bounds, &smallest, spare, usage);
-        let padding_max = entry_growth.min(padding_beside_copies(&smallest, spare, usage));
-        let on_full_node = smallest.total() - smallest.planned_keys();
-        let replication = ReplicationLimits::new(spare, usage.own_spare.unwrap_or(UNLIMITED), on_full_node);
-
-        Limits {
-            keys: lowest,
-            is_near: lowest.is_some_and(|limit| is_near(limit, keys)),
-            fullness,
-            may_wake: fullness == Some(Fullness::Full)
-                && !(is_over(planned) || is_over(disk))
-                && keys <= maxmemory.unwrap_or(UNLIMITED).min(usage.full_at.unwrap_or(keys) + WAKING_BYTES),
-            eviction: maxmemory.filter(|_| can_evict && lowest.is_some()),
-            memory_capacity,
-            padding: memory_capacity.filter(|_| lowest.is_some()).map(|bound| left(bound).min(padding_max)),
-            disk_bytes: disk.map(left),
-            script_keys: margin_end.or_else(|| script_keys(maxmemory, planned, keys)),
-            entry_bytes,
-            entry_growth,
-            replication: replication.for_disk(bounds.smallest_disk.unwrap_or(UNLIMITED)),
-        }
+        let memory = [planned, measured, beside_others].into_iter().flatten().min();
+        Capacities { lowest, memory, planned, disk }
     }
+}
 
-    /// See [`KeysLimit::evicts`].
-    pub(crate) fn evicts(&self) -> bool {
-        self.keys.is_some_and(|limit| limit.evicts)
+/// How full the keys are while they exceed `limit`. The margin for consumers only ends at a real capacity:
+/// `maxmemory` is just a setting.
+fn fullness_at(
+    limit: KeysLimit,
+    is_over_margin: bool,
+    is_over_plan_or_disk: bool,
+    is_memory_used: bool,
+) -> Fullness {
+    let is_only_maxmemory = limit.resource == Resource::Maxmemory;
+    let is_margin_used = is_over_margin && (!is_only_maxmemory || is_over_plan_or_disk);
+    if is_margin_used || is_memory_used {
+        Fullness::Exhausted
+    } else if is_only_maxmemory {
+        Fullness::Maxmemory
+    } else {
+        Fullness::Full
     }
 }
 

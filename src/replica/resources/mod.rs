@@ -179,7 +179,8 @@ impl Replica {
         let was_paused = self.is_execution_stalled();
         let old_values_max = pool.limit(Account::OldValues);
         self.resources.own = Some(OwnMemory { spare: pool.spare(), old_values_max, pressure });
-        let (had_to_wait, is_shared) = (self.lacks_memory_for_copies(), self.shares_values());
+        let had_to_wait = self.lacks_memory_for_copies();
+        let is_shared = self.shares_values();
         self.resources.copies.renew(pool.free(), is_shared);
         if had_to_wait && !self.lacks_memory_for_copies() {
             self.next_work_at = Some(Instant(0));
@@ -214,7 +215,8 @@ impl Replica {
 
     /// What limits the data at present.
     pub fn bottleneck(&self) -> Bottleneck {
-        let (limits, own) = (&self.resources.limits, self.raft.id());
+        let limits = &self.resources.limits;
+        let own = self.raft.id();
         Bottleneck {
             keys: limits.keys.map(|limit| limit.resource),
             is_full: limits.fullness.is_some(),
@@ -251,8 +253,10 @@ impl Replica {
 
     /// Adapts the limits to the present data, and the room for reads and jobs.
     pub(crate) fn update_limits(&mut self) {
-        let (setting, databases) = (self.memory_limit(), self.store.databases());
-        let (maxmemory, keys) = ((setting.bytes > 0).then(|| to_usize(setting.bytes)), databases.memory());
+        let setting = self.memory_limit();
+        let databases = self.store.databases();
+        let maxmemory = (setting.bytes > 0).then(|| to_usize(setting.bytes));
+        let keys = databases.memory();
         let usage = Usage {
             version: self.version(),
             maxmemory,
@@ -313,10 +317,12 @@ impl Replica {
         let wakes = admission::passes_to_wake(batch, &self.store, &self.resources.limits);
         // A cache that is above its capacity shrinks only by writes. They make room for keys, not for tokens.
         let evicts = self.resources.limits.evicts() && growth != Growth::default() && !request.has_token();
-        let growth_min = match (evicts, wakes) {
-            (true, _) => batch.size() + MARGIN_BYTES_MIN,
-            (false, true) => WAKING_BYTES,
-            (false, false) => 0,
+        let growth_min = if evicts {
+            batch.size() + MARGIN_BYTES_MIN
+        } else if wakes {
+            WAKING_BYTES
+        } else {
+            0
         };
         let mut room =
             needs_room.then(|| self.room(batch.size(), growth_min)).filter(|room| room.is_limited())?;
@@ -330,7 +336,8 @@ impl Replica {
 
     /// The limits for a request of this size, in the units in which all nodes count.
     fn room(&self, request_bytes: usize, growth_min: usize) -> Room {
-        let (Resources { bounds, limits, .. }, databases) = (&self.resources, self.store.databases());
+        let Resources { bounds, limits, .. } = &self.resources;
+        let databases = self.store.databases();
         let keys = databases.memory() as u64;
         // The present keys count with their real size, and only the growth with its counted one.
         let allowed = limits.script_keys.map_or(u64::MAX, |bytes| {

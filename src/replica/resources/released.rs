@@ -30,7 +30,9 @@ impl Replica {
         let total = self.bound(Budget::for_keys_max(capacity).total());
         let level = total.map(|total| Bound { bytes: Pool::new(total.bytes).spare(), ..total });
         let bounds = &mut self.resources.bounds;
-        (bounds.total, bounds.spare_level, bounds.free_level) = (total, level, level);
+        bounds.total = total;
+        bounds.spare_level = level;
+        bounds.free_level = level;
         self.update_limits();
     }
 

@@ -20,7 +20,8 @@ fn node(total: usize, overhead: usize, foreign: usize) -> NodeReport {
         total * MIB,
         Unaccounted { overhead: overhead * MIB, excess: 0, foreign: foreign * MIB },
     );
-    let (planned, memory) = (Some(pool.planned_keys()), Some(MemoryReport::of(&pool)));
+    let planned = Some(pool.planned_keys());
+    let memory = Some(MemoryReport::of(&pool));
     NodeReport { node: NodeId(0), planned, memory, disk: None }
 }
 
@@ -134,7 +135,8 @@ fn a_large_machine_takes_writes_with_a_fiftieth_of_its_memory_available() {
 
 #[test]
 fn a_silent_voter_stops_no_write_and_limits_entries_only_by_its_size() {
-    let (large, silent) = (node(1_024, 4, 0), NodeReport { planned: None, ..node(256, 140, 10) });
+    let large = node(1_024, 4, 0);
+    let silent = NodeReport { planned: None, ..node(256, 140, 10) };
     let found = limits(&[large, large, silent], keys(100));
     assert_eq!((summary(found).0, entry_size(found)), (758, 137));
 }
@@ -185,10 +187,12 @@ fn a_minority_of_small_or_unknown_disks_does_not_decide() {
 #[test]
 fn consumers_have_a_margin_above_each_limit() {
     let fullness = |maxmemory: Option<usize>, full_at: usize, size| {
-        let (maxmemory, full_at) = (maxmemory.map(|it| it * MIB), Some(full_at * MIB));
+        let maxmemory = maxmemory.map(|it| it * MIB);
+        let full_at = Some(full_at * MIB);
         limits(&[plain(); 3], Usage { maxmemory, full_at, ..keys(size) }).fullness
     };
-    let (full, exhausted) = (Some(Fullness::Full), Some(Fullness::Exhausted));
+    let full = Some(Fullness::Full);
+    let exhausted = Some(Fullness::Exhausted);
     assert_eq!([182, 183, 201, 202].map(|size| fullness(None, 183, size)), [None, full, full, exhausted]);
     assert_eq!([182, 183].map(|size| fullness(Some(50), 51, size)), [Some(Fullness::Maxmemory), exhausted]);
     assert_eq!(fullness(None, 238, 238), exhausted, "restarts renew the margin, but not the memory");
@@ -220,7 +224,9 @@ fn the_entries_in_flight_follow_the_smallest_disk() {
 fn a_write_is_appended_waits_or_is_refused() {
     use Admission::{Append, Refuse, Wait};
     use WaitReason::{Growth, Log};
-    let (store, large, long) = (Store::latest(), LargeCommands::default(), "x".repeat(9 * MIB));
+    let store = Store::latest();
+    let large = LargeCommands::default();
+    let long = "x".repeat(9 * MIB);
     let writes: [&[&str]; 5] = [
         &["set", "a", "1"],
         &["del", "a"],

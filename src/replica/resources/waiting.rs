@@ -36,7 +36,8 @@ impl Replica {
 
     #[inline]
     fn still_holds(&self, reason: WaitReason) -> bool {
-        let (resources, window) = (&self.resources, &self.resources.window);
+        let resources = &self.resources;
+        let window = &self.resources.window;
         match reason {
             WaitReason::Log => {
                 let first = resources.queue.first(reason);
@@ -81,8 +82,9 @@ impl Replica {
         self.raft.discard_applied();
         if self.can_release(WaitReason::Job) {
             // The next large write may have other keys, so all writes are admitted again.
-            (0..self.resources.queue.count(WaitReason::Job))
-                .for_each(|_| self.release_first(now, WaitReason::Job));
+            for _ in 0..self.resources.queue.count(WaitReason::Job) {
+                self.release_first(now, WaitReason::Job);
+            }
         }
         for reason in [WaitReason::Growth, WaitReason::Log] {
             while self.can_release(reason) {

@@ -114,13 +114,15 @@ impl WriteWindow {
     /// How many of these commands belong into the next log entry, and their estimate. The first one always
     /// does, even if it needs more than the window.
     pub(super) fn first_part(&self, commands: impl Iterator<Item = Growth>) -> (usize, Growth) {
-        let (mut count, mut total) = (0, Growth::default());
+        let mut count = 0;
+        let mut total = Growth::default();
         for growth in commands {
             let is_growing = total != Growth::default() && growth != Growth::default();
             if is_growing && self.bytes(total + growth) > self.size {
                 break;
             }
-            (count, total) = (count + 1, total + growth);
+            count += 1;
+            total = total + growth;
         }
         (count, total)
     }

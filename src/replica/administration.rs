@@ -91,9 +91,11 @@ impl Replica {
         self.raft.is_transferring_leadership()
     }
 
-    /// Starts a leadership transfer for an administrator. `finish_transfer` replies when it has ended.
+    /// Starts a leadership transfer for an administrator, to the node `to` or else to the best follower. If
+    /// it starts, `finish_transfer` replies when it has ended. In all other cases, the reply is sent at once.
     pub(super) fn request_transfer(&mut self, now: Now, reply_to: ReplyTo, to: Option<NodeId>) {
         if !self.raft.is_leader() {
+            // `Response::NotLeader` is only for requests with commands.
             self.reply(reply_to, Response::Overwritten);
         } else if to == Some(self.raft.id()) {
             self.reply(reply_to, done());

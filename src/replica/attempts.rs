@@ -53,8 +53,9 @@ impl Replica {
         self.raft.applied_position()
     }
 
-    /// Promises never to append these attempts of a node from now on. Returns the end of the log, up to which
-    /// it may contain some of them. `None` if this replica does not lead in this term.
+    /// Promises never to append these forwarded writes of `node` from now on, so that the node can find out
+    /// whether to repeat them. Returns the end of the log, up to which it may contain some of them. `None` if
+    /// this replica does not lead in this term.
     pub fn withdraw(
         &mut self,
         now: Now,
@@ -66,6 +67,7 @@ impl Replica {
         if !self.raft.is_leader() || status.term != term {
             return None;
         }
+
         let withdrawn = &mut self.attempts.withdrawn;
         // An earlier message can arrive later, on another connection.
         match withdrawn.iter_mut().find(|(other, range)| *other == node && range.start() == attempts.start())
@@ -74,6 +76,8 @@ impl Replica {
             None => withdrawn.push_back((node, attempts)),
         }
         withdrawn.drain(..withdrawn.len().saturating_sub(WITHDRAWALS_MAX));
+
+        // The node waits until it has executed the log up to here, so it needs each commit index at once.
         self.attempts.awaited = status.last.index;
         self.raft.announce_commit(now.monotonic);
         Some(status.last.index)

@@ -38,23 +38,28 @@ impl Replica {
         }
     }
 
-    /// Appends the recorded cancellations to the log, if this replica can propose writes.
+    /// Appends the recorded cancellations of blocking commands to the log, if this replica can propose
+    /// writes. Called before each write, which could otherwise give an element to a client that has left.
     pub(crate) fn propose_cancellations(&mut self, now: Now) {
         if self.cancellations.is_empty() || !self.can_propose_writes(now) {
             return;
         }
+
+        // An entry `_unblock` names the requests of one node.
         let mut by_node: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
         for (arrived_at, node, request) in std::mem::take(&mut self.cancellations) {
             if now.monotonic < arrived_at + CANCELLATION_LIFETIME {
                 by_node.entry(node).or_default().push(request);
             }
         }
+
         for (node, requests) in by_node {
             for requests in requests.chunks(CLIENT_BATCH_OPERATIONS_MAX) {
                 let batch = unblocking(node.0, requests);
                 if batch.version() <= self.version()
                     && !matches!(self.propose(now, &batch), ProposalOutcome::Appended(_))
                 {
+                    // The next write tries again.
                     self.record_cancellations(now.monotonic, node, requests);
                 }
             }

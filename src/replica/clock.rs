@@ -157,17 +157,22 @@ impl ClusterClock {
             self.reset();
             self.log_term = raft.status().last.term;
         }
+
         let is_from_leader = raft.leader() == Some(from);
         if raft.is_leader() && self.is_known() {
             // Followers return the time that they have received from this leader, which is outdated.
             return;
         }
+
         match (reading.time, self.knowledge) {
+            // A further message of the leader from which the time is known.
             (Some((term, time)), Knowledge::Known(known)) if term == known && is_from_leader => {
                 self.follow(now, time);
             }
             // Ignore an earlier leader's time, and the same leader's time if a follower has passed it on.
             (Some((term, _)), Knowledge::Known(known)) if term <= known => {}
+
+            // The first time from the leader of the last entry, directly or through another node.
             (Some((term, time)), _) if term == self.log_term => {
                 self.set(now, time.0.saturating_mul(1_000));
                 self.knowledge = Knowledge::Known(term);
@@ -233,10 +238,12 @@ impl ClusterClock {
             // leader's time may be behind, and if all nodes restart, the next leader relies on the offset.
             self.check_at = now.monotonic + CHECK_INTERVAL;
         }
+
         let agreed = self.agreed_wall(now, raft);
         if self.is_known() || self.determine_time(now, agreed, store) {
             self.knowledge = Knowledge::Known(raft.status().term);
         }
+
         let store = store.filter(|_| self.is_known())?;
         let stored = store.wall_offset();
         let offset = match agreed {
@@ -245,6 +252,7 @@ impl ClusterClock {
             None if self.is_ahead_of_store => WallOffset { is_doubtful: true, ..stored },
             None => return None,
         };
+
         let error_max = if is_idle { AGREEMENT_MS } else { OFFSET_ERROR_MS };
         let is_right = offset.milliseconds.abs_diff(stored.milliseconds) <= error_max;
         if is_right && offset.is_doubtful == stored.is_doubtful {
@@ -263,18 +271,22 @@ impl ClusterClock {
         (stored.time(wall).0.saturating_sub(time.0) > AGREEMENT_MS).then(|| WallOffset::between(time, wall))
     }
 
-    /// Determines cluster time from wall clocks, because no message contained it. Returns whether it is known
-    /// now.
+    /// On a new leader that has learned cluster time from no message: derives it from `agreed`, the wall time
+    /// of a majority, and the offset in the store. Without agreement, the time continues from the last
+    /// timestamp after a short wait. Returns whether it is known now. `store` is `None` until all entries of
+    /// earlier terms are applied.
     fn determine_time(&mut self, now: Now, agreed: Option<WallClock>, store: Option<&Store>) -> bool {
         let is_unused = |store: &Store| store.clock() == ClusterTime::default();
         // In a new cluster, cluster time starts with the time of the wall clocks, so the offset is zero.
         let is_new_cluster = self.knowledge == Knowledge::Nothing || store.is_some_and(is_unused);
         let offset = if is_new_cluster { Some(WallOffset::default()) } else { store.map(Store::wall_offset) };
         let Some(offset) = offset else { return false };
+
         if let Some(wall) = agreed.filter(|_| !offset.is_doubtful) {
             self.advance_to(now.monotonic, offset.time(wall));
             return true;
         }
+
         // Wait for agreement only if there are clock readings: messages of the course protocols contain none.
         if !self.walls.is_empty() {
             let Some(store) = store else { return false };
@@ -283,8 +295,11 @@ impl ClusterClock {
             if now.monotonic < wait_until && !store.wall_offset().is_doubtful {
                 return false;
             }
+
+            // No write is allowed until an entry has marked the stored offset as doubtful.
             self.is_ahead_of_store = true;
         }
+
         if is_new_cluster {
             // Without agreement, a new cluster starts with the wall clock of this node.
             self.advance_to(now.monotonic, WallOffset::default().time(now.wall));
@@ -304,6 +319,7 @@ impl ClusterClock {
             }
             None => None,
         };
+
         // If a majority of the clocks agrees, the median is one of the clocks that agree.
         let median = raft.quorum_value(wall)?;
         let agrees = |wall: WallClock| wall.0.abs_diff(median.0) <= AGREEMENT_MS;

@@ -48,12 +48,16 @@ impl Replica {
         }
     }
 
-    /// Measures how long requests wait for a job, or for many turns. Called at the beginning of each turn.
+    /// On a leader, measures how long requests wait for a job or for many turns, and reports that with
+    /// [`Replica::record_delay`]: one of them may renew a lease. Called at the beginning of each turn.
     pub fn measure_backlog(&mut self, now: Instant) {
         let earlier = self.expiry.backlog.take();
         if !self.raft.is_leader() || !self.has_backlog() {
             return;
         }
+
+        // A backlog lasts until the work that was waiting at its start is done. Later work starts a new one,
+        // so a node that is always busy but keeps up reports no delay.
         let status = self.raft.status();
         let remains = |backlog: &Backlog| {
             status.applied < backlog.last_entry
@@ -67,6 +71,7 @@ impl Replica {
             last_read,
             reported_at: now,
         });
+
         if now - backlog.reported_at >= BACKLOG_INTERVAL {
             backlog.reported_at = now;
             self.record_delay(now, now - backlog.since);

@@ -45,6 +45,7 @@ impl Replica {
             let is_leading = self.raft.is_leader() && self.has_applied_term();
             self.store.databases_mut().see_all_reads(is_leading.then(|| self.clock.time(now.monotonic)));
         }
+
         if !self.must_evict() {
             return;
         }
@@ -53,6 +54,9 @@ impl Replica {
         let keys = databases.memory();
         let victims = databases.choose_victims(self.memory_limit().policy, self.resources.due_bytes(keys));
         let bytes = victims.iter().map(|(database, key)| databases.memory_of(*database, key)).sum();
+
+        // Above `maxmemory`, keys are always evicted. Below it, they only make room for recent writes, so a
+        // large key stays until these have added enough.
         if !victims.is_empty()
             && (self.resources.excess_bytes(keys) > 0 || self.resources.window.claim(bytes))
         {

@@ -89,8 +89,11 @@ impl Replica {
     /// [`Replica::is_turn_long`].
     pub(super) fn apply_all(&mut self, steps_before: u64) {
         let mut committed = std::mem::take(&mut self.effects.committed);
+
+        // The entries with commands that are collected for the next prefetch, and their size in bytes.
         let mut updates = Vec::new();
         let mut size = 0;
+
         for Committed { index, entry } in committed.drain(..) {
             if let Payload::Command(bytes) = entry.payload {
                 size += bytes.len();
@@ -106,12 +109,16 @@ impl Replica {
             if !self.apply_updates(&mut updates, steps_before) {
                 return;
             }
+
             let reply_to = self.complete(index, entry.term).map(|write| write.reply_to);
             if let Payload::Membership(membership) = entry.payload {
                 self.finish_change(reply_to, &membership);
             }
         }
+
         self.apply_updates(&mut updates, steps_before);
+
+        // The empty list is kept for its capacity.
         self.effects.committed = committed;
     }
 
@@ -139,6 +146,7 @@ impl Replica {
     /// Applies these entries to the store, and clears the list. Returns `false` if the last entries were not
     /// applied, which the consensus core then returns again.
     fn apply_updates(&mut self, entries: &mut Vec<(Index, Term, Arc<[u8]>)>, steps_before: u64) -> bool {
+        // Neighbouring entries often begin with the same command, which is then looked up only once.
         let mut previous = None;
         let mut decode = |bytes| {
             // A malformed entry does nothing (R27).
@@ -148,16 +156,21 @@ impl Replica {
         };
         let updates = entries.iter().map(|(index, term, bytes)| (*index, *term, &**bytes, decode(bytes)));
         let updates: Vec<(Index, Term, &[u8], Update<'_>)> = updates.collect();
+
         let may_be_large =
             commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
+
         for (index, term, bytes, update) in updates {
             if !self.apply_entry(Position { term, index }, bytes, &update, may_be_large) {
                 return false;
             }
+
+            // After a long execution, the node must measure its memory. So the turn is marked as long, which
+            // also holds back new reads.
             if update.commands.room().is_limited() && self.needs_measurement() {
-                // New reads wait for the next turn, too.
                 self.large.turn_steps = STEPS_PER_TURN + 1;
             }
+
             if self.is_turn_long(steps_before)
                 || self.large.has_many_replies()
                 || self.keeps_too_many_old_values()
@@ -166,18 +179,23 @@ impl Replica {
                 return false;
             }
         }
+
         entries.clear();
         true
     }
 
-    /// Executes or skips one entry, and replies to its request. Returns `false` if it has to wait or has
-    /// failed. Then the consensus core gets it back.
+    /// Executes or skips one committed entry, and replies to its request. Returns `false` if the entry has to
+    /// wait or has failed. Then the consensus core gets it back. `may_be_large`: one of the commands may need
+    /// a job on another thread.
     fn apply_entry(&mut self, at: Position, bytes: &[u8], update: &Update<'_>, may_be_large: bool) -> bool {
+        // The store has executed an entry that the other nodes skip, so it differs from theirs.
         if self.has_missed_skip(at.index.previous()) {
             self.raft.return_unapplied(at.index.previous());
             self.halt_after_missed_skip();
             return false;
         }
+
+        // The journal refuses an entry at which earlier processes have ended (R33).
         let decision = self.decision(at.index);
         if decision == Decision::Execute
             && let Err(cause) = self.health.journal.begin_entry(at.index)
@@ -186,6 +204,9 @@ impl Replica {
             self.fail(cause);
             return false;
         }
+
+        // An entry waits for the commit of a `_skip` that names it, for memory, or for its job. An error is
+        // the message of a panic.
         let is_ready = match decision {
             Decision::Skip => {
                 self.skip_entry(at.index);
@@ -199,6 +220,7 @@ impl Replica {
                     && (!may_be_large || self.prepare_entry(at.index, update.commands))
             }),
         };
+
         let failure = match is_ready {
             Ok(true) => match self.apply_update(at, bytes, update) {
                 Ok(()) => return true,
@@ -207,6 +229,7 @@ impl Replica {
             Ok(false) => None,
             Err(cause) => Some(cause),
         };
+
         self.raft.return_unapplied(at.index.previous());
         if let Some(cause) = failure {
             self.fail_with_broken_store(cause);
@@ -230,25 +253,32 @@ impl Replica {
         (reply_to, whole.flatten())
     }
 
-    /// Applies one entry to the store, and replies to its request. An error is the message of a panic.
+    /// Applies one entry to the store, and passes its results on: to the clients of this node that subscribe,
+    /// cache or block, and to the sender of its request. `bytes` is the encoded form of `update`. An error is
+    /// the message of a panic.
     fn apply_update(&mut self, at: Position, bytes: &[u8], update: &Update<'_>) -> Result<(), String> {
         let index = at.index;
         let is_since_start = at > self.last_at_start;
         let clock_before = self.store.clock();
+
         // The store collects messages and changed keys only if clients of this node need them.
         let needs_keys = self.has_caches || self.large.is_listing_keys();
         self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
         self.store.blocked_mut().keep_replies_of(self.raft.id().0);
+
+        // The execution changes these, so they are read before it.
         let had_job = !self.store.precomputed().is_empty();
         let memory_before = self.resources.window.is_active().then(|| self.store.databases().memory());
         self.executed_entries += 1;
         let (mut values, rest) = execute_entry(&mut self.store, update)?;
+
         self.checkpoints.record(index, clock_before, &self.store);
         let (reply_to, whole) = self.recipient(at, update);
         let is_sealed = values.is_empty() && commands::must_wait(&self.store, update.commands);
         if let Some(before) = memory_before {
             self.resources.window.record_applied(index, before, self.store.databases().memory());
         }
+
         if needs_keys {
             self.store.interpreter().reads.end_entry(index.0);
         }
@@ -257,7 +287,9 @@ impl Replica {
         // start.
         self.has_message_gap |= !is_since_start && self.has_subscribers && self.store.has_published();
         let is_blocked = self.collect_blocking_events(reply_to.is_some(), &values);
-        // The attempt, if this node has forwarded the request.
+
+        // If this node has forwarded the request, it takes the replies from its own execution, so that they
+        // survive a failure of the leader (R31).
         let own = Attempt::of_entry(bytes).filter(|attempt| attempt.node == self.raft.id().0);
         if own.is_some() || reply_to.is_some() {
             self.large.count_replies(&values);
@@ -270,10 +302,14 @@ impl Replica {
             let values = std::mem::take(&mut values);
             self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: had_job, is_sealed });
         }
+
+        // The results of a job can be large, so another thread frees them.
         if had_job {
             let unused = if reply_to.is_none() { std::mem::take(&mut values) } else { Vec::new() };
             self.large.free(std::mem::take(self.store.precomputed_mut()), unused);
         }
+
+        // A blocked request gets its reply when a later entry ends it.
         let Some(reply_to) = reply_to.filter(|_| !is_blocked) else { return Ok(()) };
         self.reply(reply_to, response_to_entry(update, values, rest, whole, is_sealed));
         Ok(())
@@ -299,10 +335,13 @@ impl Replica {
         let mut is_blocked = false;
         for (id, event) in self.store.blocked_mut().take_events() {
             is_blocked |= event == BlockingEvent::Blocked;
+
             if id.node != self.raft.id().0 {
+                // That node answers its client when it executes this entry.
                 self.followers_need_commit = true;
                 continue;
             }
+
             let event = match event {
                 BlockingEvent::Executed if is_replied_to => continue,
                 // This replica does not reply to the entry's request. Usually the leader does, but its reply

@@ -101,18 +101,22 @@ impl Replica {
         expiry <= self.store.clock() && expiry.0 <= self.expiry.follower_read_at.0.saturating_add(PATIENCE_MS)
     }
 
-    /// Proposes an entry if a waiting client can claim something, or if a key has expired. Also if a
-    /// [`LeaderState`](quorate_commands::LeaderState) needs an entry, because `propose` writes that first.
+    /// On a leader, proposes the entries that are due because time has passed: `_claim` if a waiting client
+    /// can claim an idle entry of a stream, and `_expire` if a key has expired. `_expire` is also proposed if
+    /// a [`LeaderState`](quorate_commands::LeaderState) needs an entry, because `propose` writes that first.
     pub(super) fn propose_expiry(&mut self, now: Now) {
         if !self.raft.is_leader() || !self.clock.allows_writes() || !self.is_serving() {
             return;
         }
+
+        // The search visits groups and their pending entries, so a long one is followed by a long pause.
         if self.next_search().is_some_and(|at| at <= now.monotonic) {
             let (claim_at, visited) = quorate_commands::next_claim(&mut self.store);
             let pause = Span::milliseconds(INTERVAL_MS.max(visited / VISITS_PER_MS));
             self.expiry.claim_at = claim_at;
             self.expiry.searched = (self.raft.status().applied, now.monotonic + pause);
         }
+
         let time = self.clock.time(now.monotonic);
         if self.expiry.claim_at.is_some_and(|at| at <= time) && !self.is_pending(Proposal::Internal) {
             self.propose_internal(now, &Batch::one(&["_claim"]));
@@ -120,6 +124,7 @@ impl Replica {
                 self.expiry.claim_at = None;
             }
         }
+
         let needs_entry = self.leader_states.iter().any(|state| state.needs_entry(&self.store));
         if needs_entry || self.next_deletion().is_some_and(|expiry| expiry <= time) {
             self.propose_internal(now, &Batch::one(&["_expire"]));
@@ -146,16 +151,21 @@ impl Replica {
         if !self.raft.is_leader() || !self.is_serving() {
             return reads;
         }
+
+        // The lower bound lets keys share an entry. The upper one keeps a distant time from overflowing.
         let after = |milliseconds: u64| now + Span::milliseconds(milliseconds.clamp(INTERVAL_MS, 1 << 32));
         if !self.clock.allows_writes() {
             // Check again soon whether writes are allowed.
             return Some(after(0));
         }
+
+        // If reads wait, or the last entry has left expired keys, the next entry follows without a pause.
         let expiry = self.next_deletion();
         let is_urgent = reads.is_some() || expiry.is_some_and(|expiry| expiry <= self.store.clock());
         if is_urgent && has_committed && !self.is_pending(Proposal::Internal) {
             return Some(now);
         }
+
         let next = expiry.into_iter().chain(self.expiry.claim_at).min();
         let entry = next.map(|next| after(next.0.saturating_sub(self.clock.time(now).0)));
         [entry, reads, self.next_search().map(|at| at.max(now))].into_iter().flatten().min()

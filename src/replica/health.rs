@@ -101,19 +101,25 @@ pub fn skipped_by(entry: &Entry) -> Option<Index> {
 pub fn describe(commands: Commands<'_>) -> String {
     let mut names = Vec::new();
     let mut user = None;
+
     for invocation in commands {
         user = user.or(invocation.user.map(|user| user.name));
+
+        // A transaction or a blocking request is described by the commands inside it.
         let inner = invocation.transaction().or_else(|| invocation.blocking()).into_iter().flatten();
         let mut own: Vec<&str> = inner.map(|inner| inner.command.name).collect();
         if own.is_empty() {
             own.push(invocation.command.name);
         }
+
         for name in own {
             if names.len() <= NAMED_COMMANDS_MAX && !names.contains(&name) {
                 names.push(name);
             }
         }
     }
+
+    // One name more than the maximum was collected, to show that the list is incomplete.
     if let Some(excess) = names.get_mut(NAMED_COMMANDS_MAX) {
         *excess = "...";
     }
@@ -279,9 +285,12 @@ impl Replica {
     fn reject_entry(&mut self, index: Index) {
         let term = self.raft.entry(index).map(|entry| entry.term);
         let Some((bytes, term)) = self.command_at(index).zip(term) else { return };
+
         let Update { stamp, commands, .. } = decode(&bytes);
         let request = describe(commands);
         let values = errors(commands, &format!("no node could execute log entry {} ({request})", index.0));
+
+        // The client waits at the node that has forwarded the request (R31), or at the one that proposed it.
         if let Some(own) = Attempt::of_entry(&bytes).filter(|attempt| attempt.node == self.raft.id().0) {
             let attempt = RequestNumber(own.number);
             let values = values.clone();
@@ -294,6 +303,8 @@ impl Replica {
             };
             self.reply(write.reply_to, response);
         }
+
+        // A client that repeats the request would make the nodes fail again.
         let refused = &mut self.health.refused;
         refused.push_back((xxh3_64(Batch::from(commands).as_bytes()), ClusterTime(stamp.0 + REFUSAL_MS)));
         refused.drain(..refused.len().saturating_sub(REFUSED_MAX));

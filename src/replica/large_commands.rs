@@ -244,8 +244,9 @@ impl Replica {
             && self.large.awaited_entry.is_some_and(is_applied)
     }
 
-    /// Appends the large write when its job is done, and begins the next job when it can. Rejects the write
-    /// if this replica does not lead any more.
+    /// Advances the large write that is not in the log yet: begins its job when the earlier entries are
+    /// applied, and appends it when the job is done. Returns it to its node if this replica does not lead any
+    /// more.
     pub(super) fn continue_large_write(&mut self, now: Now) {
         if let ProposalJob::Done(results) = &mut self.large.proposal_job {
             let results = mem::take(results);
@@ -257,17 +258,21 @@ impl Replica {
                 self.large.free(results, Vec::new());
             }
         }
+
         let Some((_, request)) = &self.large.write else { return };
         if !self.raft.is_leader() || !self.is_serving() {
             let (reply_to, request) = self.large.take_write().expect("a write waits");
             self.reply(reply_to, Response::NotLeader(request));
         } else if self.can_begin_large_write() {
             self.large.awaited_entry = None;
+
             match large::Job::of_entry(&self.store, request.batch.commands().take(1)) {
                 Some(job) => {
                     self.large.proposal_job = ProposalJob::Running;
                     self.large.jobs.push(Job::Execute(Purpose::Proposal, job));
                 }
+
+                // The command needs no job after all.
                 None => self.propose_large_write(now, Vec::new()),
             }
         }
@@ -288,12 +293,13 @@ impl Replica {
         }
     }
 
-    /// Whether a committed entry can be applied now. If so, passes its results to the store. Otherwise begins
-    /// a job for it.
+    /// Whether a committed entry that may have large commands can be applied now. If a job has computed valid
+    /// results for it, passes them to the store. If it needs a job, begins one and returns `false`.
     pub(super) fn prepare_entry(&mut self, index: Index, commands: Commands<'_>) -> bool {
         if let Some(position) = self.large.results.iter().rposition(|found| found.index == index) {
             let EntryResults { results, is_final, .. } = self.large.results.swap_remove(position);
             if is_final || large::are_current(&self.store, &results, commands) {
+                // A replay has no results, so the time of the job counts towards the next snapshot.
                 for invocation in commands {
                     let steps = u32::try_from(large::steps(&self.store, &invocation)).unwrap_or(u32::MAX);
                     self.entry_time.add(Span(u64::from(steps) / STEPS_PER_MICROSECOND));
@@ -301,14 +307,18 @@ impl Replica {
                 *self.store.precomputed_mut() = results;
                 return true;
             }
+
+            // An earlier entry has changed the keys since the job began.
             self.large.free(results, Vec::new());
         }
+
         let mut total: usize = 0;
         let mut has_large = false;
         for steps in commands.map(|invocation| large::steps(&self.store, &invocation)) {
             total = total.saturating_add(steps);
             has_large = has_large || large::is_large(steps);
         }
+
         // A node that is too far behind blocks instead. That slows down the leader, and limits the memory for
         // entries that wait.
         let may_stall = has_large && self.raft.committed_bytes_from(index) <= UNAPPLIED_BYTES_MAX;
@@ -318,6 +328,8 @@ impl Replica {
             self.limit_execution();
             return false;
         }
+
+        // This thread executes the entry.
         self.large.turn_steps = self.large.turn_steps.saturating_add(total);
         true
     }
@@ -341,11 +353,15 @@ impl Replica {
     /// Handles a job that has ended with a panic. It has worked on copies, so the store is intact.
     pub fn job_failed(&mut self, purpose: Purpose, cause: String) {
         match purpose {
+            // Only the first command has failed. The client sends the others again.
             Purpose::Read => {
                 let first = self.large.reads.front().expect("a read is in progress").batch.first(1);
                 let mut errors = self.request_failed(first.commands(), cause);
                 self.large.end_read(errors.remove(0));
             }
+
+            // The write gets the error, unless it was rejected meanwhile. One that still awaits an entry is a
+            // later write.
             Purpose::Proposal => {
                 self.large.proposal_job = ProposalJob::Done(Vec::new());
                 if self.large.awaited_entry.is_none()
@@ -354,6 +370,8 @@ impl Replica {
                     self.reply_with_failure(reply_to, &request.batch, cause);
                 }
             }
+
+            // A committed entry cannot be refused, so the replica halts (R33).
             Purpose::Entry(index) => {
                 self.job_done(purpose, Vec::new());
                 // A snapshot may have replaced the entry.
@@ -373,12 +391,15 @@ impl Replica {
         {
             self.job_failed(Purpose::Read, cause);
         }
+
         // A snapshot or the entry of another leader has replaced the entries of these results.
         let unused = self.large.results.extract_if(.., |results| results.index <= applied);
         self.large.jobs.extend(unused.map(|unused| Job::Free(unused.results, Vec::new())));
+
         if !self.is_execution_stalled() && !self.raft.has_unapplied() {
             self.raft.limit_committed(usize::MAX);
         }
+
         self.large.turn_reply_bytes = 0;
         output.jobs.append(&mut self.large.jobs);
         output.read_replies.append(&mut self.large.read_replies);

@@ -1,5 +1,18 @@
 //! One replica: the consensus core, the store, and the requests that wait for a log entry.
 //!
+//! Raft only orders log entries. This crate turns a client's request into an entry or a read, executes the
+//! committed entries, and finds the client that waits for each result. For example, on a leader:
+//!
+//! ```text
+//! on(SET k v)      proposes entry 7, and remembers who waits for it      (requests)
+//! flush            returns the log write and the appends for followers
+//! on(AppendReply)  a majority has entry 7, so the next flush commits it
+//! apply            executes entry 7, and returns the reply OK            (execution)
+//! ```
+//!
+//! **Invariant:** the replicated state depends only on the committed entries. So all replicas have the same
+//! keys after the same entry, whatever their clocks and their memory.
+//!
 //! A replica has no threads, sockets or files, so the simulator runs it unchanged. How requests end:
 //!
 //! * A leader executes a request when its log entry is committed, and sends the reply even if it has lost the
@@ -172,14 +185,18 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// A replica that starts with the recovered log and store.
+    /// A replica that starts as a follower, with the recovered log and store. `seed` randomizes its election
+    /// timeouts.
     pub fn new(config: Config, recovered: Recovered, store: Store, now: Instant, seed: u64) -> Replica {
         let is_empty = recovered.snapshot.is_none() && recovered.entries.is_empty();
         let clock = ClusterClock::new(now, is_empty, config.election_timeout);
         let resources = Resources::new(config.election_timeout);
+
+        // A `_skip` in the recovered log can name any entry after the snapshot (R33).
         let mut health = Health::default();
         health.skips.executed_after = recovered.snapshot.map_or(Index(0), |id| id.last.index);
         health.skips.note_entries(recovered.start.index.next(), &recovered.entries);
+
         let raft = Raft::new(config, recovered, now, seed);
         Replica {
             last_at_start: raft.status().last,
@@ -190,6 +207,7 @@ impl Replica {
             announces_commits: false,
             has_message_gap: false,
             blocking: Vec::new(),
+            // The events of the entries that the recovery has executed are lost.
             has_blocking_gap: true,
             followers_need_commit: false,
             raft,
@@ -234,7 +252,9 @@ impl Replica {
             Event::Admin(reply_to, AdminRequest::TransferLeadership(to)) => {
                 self.request_transfer(now, reply_to, to);
             }
+            // The node of the client executes a repair itself, so nothing is done here.
             Event::Admin(reply_to, AdminRequest::Repair(_)) => self.reply(reply_to, Response::Overwritten),
+            // A read without commands is answered with the index of the last applied entry.
             Event::ReadIndex(from, number, term) => {
                 let id = self.add_read(ReplyTo::Peer(from, number), Request::default());
                 self.raft.read_for(id, from, term);
@@ -297,6 +317,7 @@ impl Replica {
     /// Installs a snapshot that was received from the leader, with the store in it. Requests whose entries
     /// the snapshot replaces get no reply, because it is unknown whether these entries were committed.
     pub fn install(&mut self, id: SnapshotId, mut store: Store, membership: Option<Membership>) {
+        // A halted replica accepts a snapshot even if it has all entries in it.
         self.raft.pause(self.is_paused());
         if !self.raft.install(id, membership) {
             // This node has received the entries in the meantime, so it does not need the store of the
@@ -308,6 +329,8 @@ impl Replica {
             self.store.databases_mut().take_over(replaced.databases_mut());
             self.large.note_change(&self.store, None);
             self.continue_with_new_store();
+
+            // This node never executes the replaced entries, so its clients have missed their effects.
             self.has_message_gap = true;
             self.has_blocking_gap = true;
             self.attempts.has_gap = true;
@@ -370,24 +393,32 @@ impl Replica {
     /// disk and the other nodes can work on them during the second half. Before that, a leader proposes the
     /// entries that no client has requested, such as the deletion of expired keys.
     pub fn flush(&mut self, now: Now, output: &mut Output) {
+        // This comes first: it notices a change of the role, which all proposals depend on.
         self.update_clock(now);
         self.start_waiting_changes(now);
         self.continue_large_write(now);
         self.propose_expiry(now);
         self.propose_eviction(now);
         self.release_waiting_writes(now);
+
         self.raft.pause(self.is_paused());
         let effects = &mut self.effects;
         self.raft.flush(now.monotonic, effects);
+
+        // Keep track of the entries that are skipped, and of those that an earlier process may have executed
+        // (R33).
         if let Some(append) = effects.write.as_ref().and_then(|write| write.entries.as_ref()) {
             self.health.skips.note_entries(append.first, &append.entries);
         }
         if let Some(committed) = self.raft.committed_before_start() {
             self.health.journal.limit_doubt(committed.max(self.last_at_start.index));
         }
+
+        // A follower must not learn that a skipped entry is committed before it has the `_skip`.
         for envelope in &mut effects.send {
             self.health.skips.limit_commit(&mut envelope.message);
         }
+
         output.peers.append(&mut effects.send);
         output.storage_reads.append(&mut effects.storage_reads);
         assert!(output.write.is_none() || effects.write.is_none(), "the last log write was taken");
@@ -395,17 +426,26 @@ impl Replica {
         output.members_changed |= effects.members_changed;
     }
 
-    /// The second half of [`Replica::turn`]: executes what was committed, and returns all other results.
+    /// The second half of [`Replica::turn`]: executes the committed entries, then the reads that wait for
+    /// them, and returns all results that `flush` has not returned.
     pub fn apply(&mut self, now: Now, output: &mut Output) {
         self.finish_transfer();
+
         let has_committed = !self.effects.committed.is_empty();
         let steps_before = self.store.interpreter().steps();
         self.large.turn_steps = 0;
-        // The reads that are ready need all entries that the consensus core has returned.
+
+        // The last entry that the consensus core has returned. It is not executed yet.
         let needed = self.raft.status().applied;
+
+        // Whether a follower waits for these entries: after a withdrawal (see `attempts`), or, as found
+        // below, for its reads of overdue keys.
         let mut is_awaited =
             self.effects.committed.first().is_some_and(|first| first.index <= self.attempts.awaited);
+
+        // The confirmed reads must see all of these entries, and a long turn leaves some to the next one.
         self.reads_after_entries.extend(self.effects.reads_ready.drain(..).map(|read| (needed, read)));
+
         let began = self.begin_execution();
         if has_committed {
             let expiry = self.store.next_expiry();
@@ -415,12 +455,16 @@ impl Replica {
             is_awaited |= expiry.is_some_and(|expiry| self.may_follower_await(expiry));
             self.entry_steps += self.store.interpreter().steps() - steps_before;
         }
+
+        // The journal must know of these entries before any of their results leaves the node (R33).
         self.health.journal.record_executed(self.raft.status().applied, self.store.version());
         self.prepare_restart(now);
         self.update_limits();
+
         self.answer_reads(now, steps_before, output);
         self.plan_next_turn(now, has_committed);
         self.collect_output(output);
+
         let followers_need_commit = std::mem::take(&mut self.followers_need_commit);
         let caches_need_commit = self.announces_commits && has_committed;
         let has_messages = self.store.take_messages(&mut output.messages);
@@ -438,8 +482,11 @@ impl Replica {
             steps_before = self.store.interpreter().steps();
             self.large.turn_steps = 0;
         }
+
         self.release_overdue_reads(now.monotonic);
         self.take_ready_reads();
+
+        // Eviction happens on the leader, so a follower reports the keys that its reads have used.
         self.collect_accesses(!self.raft.is_leader());
         if !self.postponed_reads.is_empty() {
             self.execute_reads(now, steps_before);
@@ -456,9 +503,11 @@ impl Replica {
         let has_large_work =
             self.can_begin_large_write() || self.is_serving() && self.large.can_continue_read();
         let has_more = can_apply || !self.postponed_reads.is_empty() || has_large_work;
+
         self.clock.advance_to(now.monotonic, self.store.clock());
         let has_garbage = self.free_garbage();
         let is_counting = !self.health.is_store_broken && self.store.count_hash_slots();
+
         let unfinished_work = (has_garbage || is_counting || has_more).then_some(now.monotonic);
         let deadlines = [
             self.expiry_deadline(now.monotonic, has_committed),
@@ -618,8 +667,9 @@ impl Replica {
         self.raft.propose(Payload::Command(content))
     }
 
-    /// On a leader, compares the wall clocks from time to time, and stores their offset if it has changed. On
-    /// other replicas, discards the state that only a leader needs.
+    /// Follows a change of this replica's role, and discards the state that only a leader needs when a
+    /// leadership ends. On a leader, compares the wall clocks from time to time, and stores their offset if
+    /// it has changed.
     fn update_clock(&mut self, now: Now) {
         let led = self.raft.is_leader().then(|| self.raft.status().term);
         if Leadership::follow(&mut self.leadership, led) || led.is_none() {
@@ -633,6 +683,8 @@ impl Replica {
         let is_due = self.clock.is_check_due(now.monotonic) && self.is_serving();
         let Some(leadership) = self.leadership.as_mut().filter(|_| is_due) else { return };
         let is_idle = leadership.record_clock_check(self.raft.status().last.index);
+
+        // Until a new leader has applied the entries of earlier terms, only a large error is corrected.
         let store = self.has_applied_term().then_some(&self.store);
         let offset = self.clock.check(now, &self.raft, store, is_idle);
         let stored = store.is_none().then(|| self.store.wall_offset());

@@ -82,6 +82,7 @@ impl Replica {
     pub fn conflicts(&mut self) -> Option<&mut Conflicts> {
         let status = self.raft.status();
         let state = self.local_reads.as_mut().filter(|it| it.term == status.term)?;
+
         for index in (state.examined.max(status.applied).0 + 1..=status.last.index.0).map(Index) {
             let Payload::Command(bytes) = &self.raft.entry(index)?.payload else { continue };
             let added = contain(|| {
@@ -91,6 +92,7 @@ impl Replica {
             });
             match added {
                 Ok(Some(stamp)) => state.stamp = state.stamp.max(stamp),
+                // Nothing is known about an entry that cannot be examined, so all reads conflict with it.
                 _ => state.conflicts.everything = index,
             }
         }
@@ -103,10 +105,14 @@ impl Replica {
         if !self.raft.has_lease(now) || !self.is_serving() {
             return None;
         }
+
         self.conflicts()?;
         let state = self.local_reads.as_ref()?;
         let status = self.raft.status();
         let time_max = state.leader_time_max(now);
+
+        // A read must wait for the last entry that can change its reply. If that entry is not known to be
+        // committed, only the leader can decide.
         let last_conflict = |last: Index, read: Invocation<'_>| {
             let conflict = state.conflicts.last_for(&self.store, status.applied, &read);
             // An unapplied entry can create a lease of etcd, whose end `needs_leader` would not see.

@@ -123,10 +123,14 @@ impl Replica {
             self.reply(read.reply_to, Response::NotLeader(read.request));
             return 0;
         }
+
         if read.request.batch.is_empty() {
             self.reply_with_read_index(now, read.reply_to);
             return 0;
         }
+
+        // A read that finds an overdue key waits for the entry that deletes it (see `expiry`). With full
+        // disks that entry cannot be committed, so the key counts as missing instead.
         let clock = self.store.clock();
         let cannot_wait = self.expiry.is_log_full && self.raft.is_leader();
         if !cannot_wait && !read.is_local && read.time.is_some_and(|time| self.has_overdue_keys(time)) {
@@ -134,12 +138,16 @@ impl Replica {
             self.wait_for_expiry(now, read);
             return 0;
         }
+
         read.time = read.time.or_else(|| self.time_for_reads(now));
+
+        // Writes that changed nothing on arrival need no second execution if the store is still the same.
         if let Some(known) = read.known.take().filter(|known| self.is_current(known, now, read.time)) {
             let bytes = known.values.len() * Value::OWN_BYTES;
             self.reply(read.reply_to, Response::Done(known.values));
             return bytes;
         }
+
         if cannot_wait {
             // If cluster time is still unknown after a restart, this is its lower bound.
             let time = *read.time.get_or_insert(self.clock.time(now));
@@ -150,6 +158,7 @@ impl Replica {
         if cannot_wait {
             self.store.databases_mut().set_clock_for_reads(clock);
         }
+
         match outcome {
             Ok(Some(bytes)) => return bytes,
             Ok(None) if read.is_local => self.pass_to_leader(now, read),
@@ -165,15 +174,21 @@ impl Replica {
         known.executed_entries == self.executed_entries && !known.expiry.is_some_and(has_expired)
     }
 
-    /// Executes and answers a read. Returns the size of its values, or `None` if it has found an overdue key
-    /// or lease, or if a local read has used the time: a follower's is behind by the delay of a message.
+    /// Executes and answers a read. Returns the size of its values in bytes. Returns `None` without a reply
+    /// if the read has found an overdue key or lease, or if a local read has used the time: a follower's
+    /// clock is behind by the delay of a message.
     fn try_read(&mut self, read: &PendingRead) -> Option<usize> {
         let PendingRead { reply_to, request, time, is_local, .. } = read;
+
+        // The store records the expiry times that a read sees. The first call discards those of earlier
+        // reads.
         let time_readings = is_local.then(|| self.store.databases().time_readings());
         self.store.databases_mut().take_seen_expiry();
         let (mut response, bytes) = self.read_batch(&request.batch, request.reply_bytes_max);
         let expiry = self.store.databases_mut().take_seen_expiry();
+
         if self.store.take_entry_request() {
+            // A script needs a log entry after all, so the request is sent again as a write.
             let logged = Request::new(commands::with_logged_scripts(&request.batch));
             response = Some(Response::Partial(Vec::new(), logged));
         } else if expiry.is_some_and(|expiry| time.is_none_or(|time| expiry <= time))
@@ -184,8 +199,10 @@ impl Replica {
             // A lease has ended since the request arrived. Like an overdue key, the next entry deletes it.
             return None;
         }
+
         match response {
             Some(response) => self.reply(reply_to.clone(), response),
+            // The first command is large, and is executed later.
             None => {
                 // The reply for another node has to fit into a message.
                 let sendable = if let ReplyTo::Local(_) = reply_to { usize::MAX } else { REPLY_BYTES_MAX };
@@ -222,7 +239,9 @@ impl Replica {
         }
     }
 
-    /// Executes commands. Returns the response, unless the first one is large, and the size of the values.
+    /// Executes the commands of a read until their replies reach `reply_bytes_max`, a command is large, or
+    /// the turn has taken too long. The response returns the remaining commands, to be sent again. It is
+    /// `None` if the first command is large and needs a job. The number is the size of the values, in bytes.
     fn read_batch(&mut self, batch: &Batch, reply_bytes_max: usize) -> (Option<Response>, usize) {
         if !batch.is_read_only() {
             // When these writes arrived, they would have changed nothing. The first one that would change
@@ -231,12 +250,15 @@ impl Replica {
             let bytes = values.iter().map(Value::size).sum();
             return (Some(Response::to_first(values, batch)), bytes);
         }
+
         let bytes_max = reply_bytes_max.min(READ_REPLY_BYTES);
         let single_max = single_reply_max(reply_bytes_max).min(REPLY_BYTES_MAX);
+
         if batch.len() > 1 {
             commands::prefetch(&self.store, std::iter::once(batch.commands()));
         }
         let takes_any_size = bytes_max == READ_REPLY_BYTES;
+
         let mut values = Vec::with_capacity(batch.len());
         let mut bytes = 0;
         for mut invocation in batch.commands() {
@@ -248,10 +270,13 @@ impl Replica {
                 }
                 break;
             }
+
+            // The first command is always executed, so that each request makes progress.
             if steps > 0 && !values.is_empty() && self.large.turn_steps > STEPS_PER_TURN {
                 break;
             }
             self.large.turn_steps += steps;
+
             let _encoding = Encoding::begin(batch, &invocation);
             let value = match invocation.command.run {
                 Run::CountReplicas => {
@@ -267,11 +292,13 @@ impl Replica {
                 }
                 _ => match self.read_beside_snapshot(&mut invocation, single_max) {
                     Ok(value) => value,
+                    // The reply is too large. With a lower limit, the client can ask again with a higher one.
                     Err(error) if takes_any_size => error.into(),
                     Err(_) => break,
                 },
             };
             test_faults::after_command(&invocation);
+
             bytes += value.size();
             // With the highest limit, larger values are returned, too: otherwise they could never be read.
             if bytes > bytes_max && !takes_any_size {
@@ -282,6 +309,7 @@ impl Replica {
                 break;
             }
         }
+
         (Some(Response::to_first(values, batch)), bytes)
     }
 }

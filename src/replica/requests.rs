@@ -21,7 +21,9 @@ impl Replica {
         self.request_after(now, reply_to, request, None);
     }
 
-    /// Like [`Replica::request`], for a request that may have waited in the queue.
+    /// Handles a request of a client: answers it at once if it is a repetition or cannot be accepted, and
+    /// otherwise passes it to `read_or_write`. `waited` is the reason for which it has waited in the queue,
+    /// if it has.
     pub(crate) fn request_after(
         &mut self,
         now: Now,
@@ -36,6 +38,7 @@ impl Replica {
         if !self.raft.is_leader() || !self.is_serving() {
             return self.reply(reply_to, Response::NotLeader(request));
         }
+
         // If an earlier attempt of the same request has taken effect, its reply is sent again.
         if let Some(values) = commands::stored_replies(&self.store, request.once.as_ref(), &request.batch) {
             return self.reply(reply_to.without_entry(), Response::Done(values));
@@ -43,10 +46,12 @@ impl Replica {
         if let Some(errors) = self.refusal(now, &request.batch) {
             return self.reply(reply_to.without_entry(), Response::Done(errors));
         }
+
         let delayed = self.large.request_count() + self.resources.queue.len();
         if self.pending_writes.count() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {
             return self.reply(reply_to, Response::Busy);
         }
+
         // The first writes of a new cluster must not follow the rules of the oldest version.
         let is_early = self.supports_later_version && self.version() == ClusterVersion::default();
         if request.batch.version() > self.version() || is_early && !request.batch.is_read_only() {
@@ -59,10 +64,13 @@ impl Replica {
             };
             return self.reply(reply_to, response);
         }
+
         self.read_or_write(now, reply_to, request, waited);
     }
 
-    /// Starts a read for a valid request, proposes a log entry, or lets the request wait.
+    /// Decides what becomes of a valid request on a leader. It is a read if it needs no log entry, which also
+    /// holds for writes that are refused or change nothing. Otherwise it waits for room, or is proposed.
+    /// `waited` is the reason for which it has waited in the queue, if it has.
     fn read_or_write(
         &mut self,
         now: Now,
@@ -75,10 +83,13 @@ impl Replica {
         if let Some(Admission::Wait(reason @ WaitReason::Log)) = admission {
             return self.wait(now, reason, reply_to, request);
         }
+
+        // A write must not give an element to a blocked client that has left (see `cancellation`).
         if is_write {
             self.propose_cancellations(now);
             self.return_cancelled(&request.batch);
         }
+
         let Request { once, batch, .. } = &request;
         let mut known = None;
         // With a request id, a write goes through the log even if the memory limit has turned it into an
@@ -92,9 +103,13 @@ impl Replica {
             admission == Some(Admission::Refuse)
                 || contain(|| self.changes_nothing(now, batch, &mut known)) == Ok(true)
         };
+
+        // If the leader's own state, such as that of etcd's leases, makes the store outdated for these
+        // commands, even a read goes through the log.
         let time = self.clock.time(now.monotonic);
         let is_stale =
             is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
+
         if batch.is_empty() || is_read && !is_stale {
             let id = self.add_read(reply_to.without_entry(), request);
             self.pending_reads.back_mut().expect("it was just added").known = known;
@@ -124,6 +139,7 @@ impl Replica {
         if batch.usually_changes_data() {
             return false;
         }
+
         // Reads between writes are only executed by another thread if they are in the log.
         let is_small = || large::first_part(&self.store, batch) == large::FirstPart::whole(batch);
         if commands::may_only_read(&self.store, batch) && is_small() {
@@ -162,22 +178,29 @@ impl Replica {
         request: Request,
         count: usize,
     ) -> Option<Index> {
+        // The node that has forwarded the write no longer looks for it in the log (R31).
         if !self.may_append(&reply_to) {
             self.reply(reply_to, Response::Overwritten);
             return None;
         }
+
         let (count, growth) = self.part_within_window(&request, count);
         let first =
             (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));
+
         let time = self.clock.time(now.monotonic);
         let once = request.once.as_ref();
         let batch = first.as_ref().unwrap_or(&request.batch);
+
         let attempt = match reply_to {
             ReplyTo::Tracked(node, number, _) => Some(Attempt { node: node.0, number: number.0 }),
             _ => None,
         };
         let content = Update::encode_with(time, attempt, once, self.room_for(batch, &request, growth), batch);
+
+        // If another leader replaces the entry, the request of a local client is rebuilt from it.
         let kept = matches!(reply_to, ReplyTo::Local(_)).then(|| Arc::clone(&content));
+
         match self.propose_encoded(time, content) {
             ProposalOutcome::Appended(position) => {
                 if let ReplyTo::Tracked(follower, ..) = reply_to {

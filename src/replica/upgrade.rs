@@ -54,15 +54,20 @@ impl Replica {
         if !(is_due && self.has_applied_term() && self.can_propose_writes(now)) {
             return None;
         }
+
         let data = self.store.databases().memory_in(version) as u64;
         let Some(capacity) = self.lower_capacity(version).filter(|it| data > it / 100 * CAPACITY_PERCENT_MAX)
         else {
             return self.propose_version(now, version).map(UpgradeNote::LimitRaised);
         };
+
+        // The data is too close to the lower capacity. The versions before the one that lowers it need not
+        // wait.
         let possible = Rule::DiskCapacities.since().previous();
         if possible > self.version() {
             return self.propose_version(now, possible).map(UpgradeNote::LimitRaised);
         }
+
         let is_new = !std::mem::replace(&mut self.has_reported_waiting_version, true);
         is_new.then_some(UpgradeNote::Waits { data, capacity })
     }

@@ -45,18 +45,22 @@ pub(crate) struct Gate<'a> {
 }
 
 impl Gate<'_> {
-    /// Decides about the commands of a log entry, and replaces those that it refuses.
+    /// Decides whether these commands enter the log now, wait, or are refused. Commands that do not fit into
+    /// the memory or the disks are replaced in `batch` by `_oom`, which only returns an error.
     pub(crate) fn admit(&self, batch: &mut Batch) -> Admission {
         let is_write = !batch.is_read_only();
         if is_write && self.is_log_closed {
             return Admission::Wait(WaitReason::Log);
         }
+
         refuse_oversized(batch, self.limits, self.version);
         if !batch.is_read_only()
             && let Some((fullness, is_disk)) = self.shortage(batch)
         {
             *batch = refuse_growth(batch, fullness, is_disk, self.version, |it| self.is_served(it));
         }
+
+        // This follows the refusals, because a refused command adds no data and need not wait.
         let grows = |invocation| Growth::of(self.store, &invocation) != Growth::default();
         if self.is_growth_closed && batch.commands().any(grows) {
             Admission::Wait(WaitReason::Growth)
@@ -124,9 +128,12 @@ pub(super) fn refuse_oversized(batch: &mut Batch, limits: &Limits, version: Clus
     if !has_larger_command(batch, bytes_max) || batch.is_read_only() || !version.has(Rule::Eviction) {
         return;
     }
+
+    // The argument lets the error name the size as its cause, which earlier cluster versions cannot.
     let cause = version.has(Rule::EntryRooms).then_some(&b"size"[..]);
     let oom = find_name(b"_oom").expect("it is in the table");
     let mut altered = batch.for_same_client();
+
     for invocation in batch.commands() {
         altered.select(invocation.database);
         let pushed = if size_of(&invocation) > bytes_max {
@@ -142,5 +149,6 @@ pub(super) fn refuse_oversized(batch: &mut Batch, limits: &Limits, version: Clus
         };
         pushed.expect("the command was in a batch already, so it is not too large");
     }
+
     *batch = altered;
 }

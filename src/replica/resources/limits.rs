@@ -99,20 +99,27 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// The limits that follow from the reports of the voters, the settings and the data.
+    /// The limits for keys, requests and replication that follow from the reports of the voters (`bounds`),
+    /// and from the settings and the data (`usage`). `docs/internals/memory.md` explains the fractions.
     pub(crate) fn of(bounds: &Bounds, usage: Usage) -> Limits {
         let Usage { maxmemory, can_evict, keys, sessions, .. } = usage;
         let smallest = Pool::new(bounds.total.map_or(UNLIMITED, |total| total.bytes));
         let Capacities { lowest, memory: memory_capacity, planned, disk } = Capacities::of(bounds, usage);
 
+        // Above a limit that evicts nothing, growth is refused. The consumers of a queue must still write to
+        // drain it, so they get a margin.
         let full = lowest.filter(|limit| keys > limit.bytes && !limit.evicts);
         let margin_end =
             full.map(|limit| usage.full_at.unwrap_or(keys) + (limit.bytes / 10).max(MARGIN_BYTES_MIN));
+
         let spare = bounds.spare_level.map_or(UNLIMITED, |level| level.bytes.saturating_sub(keys + sessions));
         let is_over = |bound: Option<Bound>| bound.is_some_and(|bound| keys > bound.bytes);
+
         let is_over_plan_or_disk = is_over(planned) || is_over(disk);
+
         // Deleting needs the rest of the working memory.
         let is_memory_used = is_over(memory_capacity) && spare < smallest.working_bytes() / 4;
+
         let fullness = full.zip(margin_end).map(|(limit, margin_end)| {
             fullness_at(limit, keys > margin_end, is_over_plan_or_disk, is_memory_used)
         });
@@ -121,6 +128,7 @@ impl Limits {
         let left = |capacity: Bound| capacity.bytes.saturating_sub(keys) + capacity.bytes / 8;
         let (entry_bytes, entry_growth) = entry_limits(bounds, &smallest, spare, usage);
         let padding_max = entry_growth.min(padding_beside_copies(&smallest, spare, usage));
+
         let on_full_node = smallest.total() - smallest.planned_keys();
         let replication = ReplicationLimits::new(spare, usage.own_spare.unwrap_or(UNLIMITED), on_full_node);
 
@@ -210,13 +218,15 @@ fn fullness_at(
     }
 }
 
-/// What the memory allows the keys: by plan, by measurement, and beside other programs.
+/// How many bytes of keys the memory holds: by the plan for its total size, by measurement, and beside other
+/// programs. The last two leave room for the sessions and for copies of the longest string.
 fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
     // A higher `maxmemory` replaces the plan, and holds as far as the measurements allow.
     let planned = bounds.planned.map(|Bound { bytes, node }| Bound {
         bytes: to_usize(lower_limits::for_capacity(bytes as u64)).max(usage.maxmemory.unwrap_or(0)),
         node,
     });
+
     let smallest = Pool::new(bounds.present_total.map_or(UNLIMITED, |total| total.bytes));
     // The copies are not taken from a measurement, which may contain them.
     let beside_copies = |count: usize| smallest.spare().saturating_sub(count * usage.longest_string);
@@ -224,7 +234,11 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
     let as_before = beside_copies(1).min(earlier);
     // The length is rounded down, and the log and the other blocks of a snapshot need memory meanwhile.
     let beside_work = beside_copies(STRING_COPIES).saturating_sub(smallest.working_bytes());
+
+    // The room for copies never lowers the capacity below `as_before`, so that an upgrade keeps the data that
+    // fitted.
     let most = beside_work.max(as_before).max(smallest.reserve());
+
     let for_keys = |Bound { bytes, node }| {
         let bytes = beside_guarantees(bytes, &smallest, usage).max(bytes.min(earlier));
         Bound { bytes: bytes.min(most).saturating_sub(usage.sessions).max(1), node }

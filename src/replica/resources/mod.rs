@@ -1,5 +1,12 @@
 //! Keeps the data and the log within the memory and the disks of the cluster.
 //!
+//! Every node executes every entry, and cannot refuse one that is committed. So the leader must refuse a
+//! write before it enters the log, for the sake of the smallest voter. For example, if one of three voters
+//! has 256 MiB and the others have 4 GiB, a SET gets `OOM` when the keys fill the small one.
+//!
+//! **Invariant:** the result of an entry never depends on the memory of the node that executes it. Its limits
+//! are in the log, as its [`Room`]. A node that is short of memory can only delay the entry.
+//!
 //! [`limits`] computes all limits from the [`reports`] of the voters. [`admission`] decides with them about
 //! each write, which may then wait in the [`queue`]. This file connects these parts with the replica.
 
@@ -178,7 +185,10 @@ impl Replica {
     pub fn adapt_to(&mut self, pool: &Pool, pressure: Pressure) {
         let was_paused = self.is_execution_stalled();
         let old_values_max = pool.limit(Account::OldValues);
+
         self.resources.own = Some(OwnMemory { spare: pool.spare(), old_values_max, pressure });
+
+        // An entry that has waited for memory continues in the next turn, without waiting for an event.
         let had_to_wait = self.lacks_memory_for_copies();
         let is_shared = self.shares_values();
         self.resources.copies.renew(pool.free(), is_shared);
@@ -188,6 +198,9 @@ impl Replica {
         if was_paused != self.is_execution_stalled() {
             self.limit_execution();
         }
+
+        // With a limit of 0, the log counts as full: a leader appends no writes, and a follower delays its
+        // acknowledgements (R37).
         let ReplicationLimits { log_bytes, inflight_bytes, .. } = self.replication_limits();
         // A replica that does not serve may not continue its snapshot.
         let awaits_snapshot = self.keeps_too_many_old_values() || self.lacks_memory_for_copies();
@@ -272,13 +285,18 @@ impl Replica {
 
         let resources = &mut self.resources;
         let input = Some((resources.bounds, usage));
+
         if TriggeredStep::Limits.is_due(resources.limits_input != input) {
             resources.limits = Limits::of(&resources.bounds, usage);
             resources.limits_input = input;
         }
 
         let limits = &resources.limits;
+
+        // The margin for consumers counts from the size at which the refusals began.
         resources.full_at = limits.fullness.map(|_| usage.full_at.unwrap_or(keys));
+
+        // Watching writes costs time, so only a leader near the limit does it.
         resources.window.set_limit(limits.keys.filter(|_| limits.is_near && self.raft.is_leader()), keys);
         self.store.replace_room(self.room(0, 0));
         self.resources.drops_history = usage.history > self.store.room().history_bytes_max();
@@ -309,11 +327,16 @@ impl Replica {
         }
     }
 
-    /// The room for the log entry with these commands of a request. `None` if it needs none.
+    /// The room for a log entry: the memory that its execution may use, which is stored in the entry so that
+    /// all nodes get the same result. `batch` is the part of `request` in the entry, and `growth` its
+    /// estimate. `None` if the entry needs no room.
     pub(crate) fn room_for(&self, batch: &Batch, request: &Request, growth: Growth) -> Option<Room> {
         // Only an entry with a room shortens the history.
         let needs_room = batch.needs_room() || self.resources.drops_history;
         let needs_room = needs_room && self.version().has(Rule::EntryRooms);
+
+        // Two kinds of writes may add data even if no memory is free: those that wake a blocked client, and
+        // those that evict.
         let wakes = admission::passes_to_wake(batch, &self.store, &self.resources.limits);
         // A cache that is above its capacity shrinks only by writes. They make room for keys, not for tokens.
         let evicts = self.resources.limits.evicts() && growth != Growth::default() && !request.has_token();
@@ -324,9 +347,13 @@ impl Replica {
         } else {
             0
         };
+
         let mut room =
             needs_room.then(|| self.room(batch.size(), growth_min)).filter(|room| room.is_limited())?;
-        // A request with an id is never divided, and other shards wait for one that changes users.
+
+        // Without a permit for a large reply, the entry has no effect if its reply is large, and the client's
+        // node repeats it. That is not possible for a request with an id, which is never divided, or for one
+        // that changes users, for which other shards wait.
         room.lacks_permit = request.reply_bytes_max < READ_REPLY_BYTES
             && request.once.is_none()
             && !request.batch.may_change_items()
@@ -344,11 +371,14 @@ impl Replica {
             let own = if limits.fullness.is_some() { 0 } else { 2 * request_bytes };
             ((bytes + own) as u64 + self.store.charged_bytes()).saturating_sub(keys)
         });
+
         if let Some(free) = limits.entry_bytes.filter(|_| self.version().has(Rule::MemoryPool)) {
             // Snapshots contain the history, so it would take the space of the keys on the disks.
             return Room::from_pool(&self.store, free.bytes, limits.entry_growth.max(growth_min), allowed)
                 .with_history_up_to(limits.disk_bytes.unwrap_or(usize::MAX));
         }
+
+        // Without the pool, the limits follow from the total memory, as in cluster version 7.
         let budget = Budget::new(bounds.total.map_or(0, |total| total.bytes as u64)).with_keys(keys);
         let survivable = budget.survivable_keys(self.memory_limit().bytes);
         let to_counted = |bytes: u64| (bytes + databases.counted_bytes() as u64).saturating_sub(keys);

@@ -102,6 +102,8 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
+    /// Combines the reports of the voters. Memory is bounded by the smallest voter, because each executes
+    /// every entry. Disks and the memory that other programs take only count on a majority.
     pub(crate) fn of(reports: &[NodeReport], membership: &Membership) -> Bounds {
         type Size<'a> = &'a dyn Fn(&NodeReport) -> Option<usize>;
         let all = |size: Size<'_>| -> Vec<Bound> {
@@ -111,15 +113,21 @@ impl Bounds {
                 .collect()
         };
         let lowest = |size: Size<'_>| all(size).into_iter().min();
+
+        // A silent node has no `planned`, and its last measurement is outdated.
         let present = |report: &NodeReport| report.planned.and(report.memory);
+
         let shared = |size: fn(MemoryReport) -> usize| {
             of_majority(&all(&|report| Some(size(present(report)?.beside_others()))), membership)
         };
+
+        // A silent node counts as idle: it may execute all entries when it returns.
         let level = |size: fn(MemoryReport) -> usize| {
             let nominal = |report: &NodeReport| Some(MemoryReport::nominal(report.memory?.total));
             let own = lowest(&|report| present(report).or_else(|| nominal(report)).map(size));
             own.into_iter().chain(shared(size)).min()
         };
+
         Bounds {
             total: lowest(&|report| Some(report.memory?.total)),
             present_total: lowest(&|report| Some(present(report)?.total)),

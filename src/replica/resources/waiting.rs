@@ -79,6 +79,8 @@ impl Replica {
         if self.resources.queue.is_empty() {
             return;
         }
+
+        // This may make room in a full log.
         self.raft.discard_applied();
         if self.can_release(WaitReason::Job) {
             // The next large write may have other keys, so all writes are admitted again.
@@ -86,24 +88,30 @@ impl Replica {
                 self.release_first(now, WaitReason::Job);
             }
         }
+
         for reason in [WaitReason::Growth, WaitReason::Log] {
             while self.can_release(reason) {
                 self.release_first(now, reason);
             }
         }
-        // Jobs end, and pressure has its own deadline. But a snapshot can hang.
+
+        // Waiting for a job or for memory counts as progress: jobs end, and pressure has its own deadline.
+        // Waiting for a snapshot does not, because it can hang.
         let awaits_snapshot = self.store.is_taking_snapshot();
         let awaits_memory = self.resources.pressure() > Pressure::None || self.lacks_memory_for_copies();
         if self.large.is_stalled || awaits_memory && !awaits_snapshot {
             self.resources.queue.record_progress();
         }
+
         if self.resources.queue.is_stuck(now.monotonic) {
             for reason in [WaitReason::Growth, WaitReason::Log] {
                 while let Some((reply_to, _)) = self.resources.queue.pop(reason) {
                     self.reply(reply_to, Response::Busy);
                 }
             }
-            // R8 would never notice this disk, because nothing is written to the log.
+
+            // The log is full although all of it is committed, so the snapshot hangs. The check for a stalled
+            // disk (R8) would never notice that, because nothing is written to the log.
             let status = self.raft.status();
             if awaits_snapshot && self.raft.is_log_full() && status.commit == status.last.index {
                 self.transfer_leadership(now);

@@ -138,7 +138,10 @@ impl WriteWindow {
     /// Records that a log entry was executed, with the memory before and after it.
     pub(crate) fn record_applied(&mut self, index: Index, before: usize, after: usize) {
         let added = after.saturating_sub(before);
+
+        // Two freed bytes pay for one added byte.
         self.unpaid = self.unpaid.saturating_sub(before.saturating_sub(after).div_ceil(2));
+
         while let Some(AppendedWrite { growth, .. }) =
             self.appended.pop_front_if(|first| first.index <= index)
         {

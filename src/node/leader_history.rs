@@ -55,7 +55,8 @@ impl LeaderHistory {
         Some(LeaderChange { at: now, term, leader, cause, is_first: former_leader.is_none() })
     }
 
-    /// The probable cause of a change from the leader `previous` to `leader`.
+    /// The probable cause of a change from the leader `previous` to `leader`, as a sentence for the operator.
+    /// Only a transfer is known from messages. The other causes are inferred from the state of `previous`.
     fn explain(&self, previous: NodeId, leader: NodeId, term: Term, former: FormerLeader) -> String {
         let previous_id = previous.0;
         if self.transferred == Some(term) {
@@ -88,12 +89,14 @@ impl Node {
         if (last.leader, last.term) == (status.leader, status.term) || !self.may(Duty::Serve) {
             return;
         }
+
         if let Some(former) = self.leaders.previous
             && status.leader.is_some_and(|leader| leader != former)
         {
             let (ports, cluster) = self.parts();
             ports.redis.announce_leader(now, former, &cluster);
         }
+
         let Node { leaders, peers, group, .. } = self;
         let change = leaders.record_change(now.wall, status, |previous| FormerLeader {
             is_this_node: previous == group.id(),
@@ -103,6 +106,7 @@ impl Node {
         if let Some(change) = change {
             self.shared.clients.statistics.borrow_mut().leader_changed(change);
         }
+
         let Status { term, .. } = status;
         let cause = if term > last.term { LeaderLoss::Election(term) } else { LeaderLoss::Timeout };
         self.shared.notices.extend(match (last.leader, status.leader) {

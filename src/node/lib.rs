@@ -1,8 +1,15 @@
 //! A complete node without sockets, threads, files and clocks: events and the time go in; bytes for
 //! connections, work for the disks and the next deadline come out.
 //!
-//! `server` connects it with the operating system, and `sim` runs the same
-//! node with a simulated network, simulated disks and virtual time. It only connects its parts:
+//! The server and the simulator must run the same code, or the simulator would test a copy. So all decisions
+//! are here or below, and only the input and output are outside. For example, the bytes of a SET arrive in
+//! [`Node::receive`], a turn puts a log write into [`Node::storage`], and when a majority has stored the
+//! entry, a later turn puts `+OK` into [`Node::output`].
+//!
+//! **Invariant:** the same setup, events and times give the same output. So a seed repeats a simulation.
+//!
+//! `server` connects the node with the operating system, and `sim` with a simulated network, simulated disks
+//! and virtual time. The node itself only connects its parts:
 //!
 //! * [`Group`]: one Raft group with its replica, the requests in progress, and the snapshot schedule.
 //! * [`Peers`]: the connections with other nodes, from the handshake on.
@@ -143,18 +150,23 @@ impl Node {
         let id = config.id;
         let election_timeout = config.election_timeout;
         let active = store.version_of_data();
+
+        // These parts need `config` and `peers`, which the replica and the connections take over below.
         let pause = PauseDetector::new(now.monotonic, config.election_timeout);
         let silence = Silence::new(&config);
         let isolation = Isolation::new(config.election_timeout);
         let integrity = Integrity::new(&config);
         let auto_membership = AutoMembership::new(inquiry_settings(&peers), config.voters.clone(), !seed);
+
         let mut replica = Replica::new(config, recovered, store, now.monotonic, seed);
         replica.enable_fast_failover();
         replica.enable_low_latency();
         replica.configure_memory_limit(setup.memory_limit);
+
         let Setup { clients_max, value_bytes_max, subscriber_bytes_max, .. } = setup;
         let mut ports = Ports::new(Limits { clients_max, value_bytes_max, subscriber_bytes_max }, seed);
         ports.redis.set_patience(election_timeout);
+
         let mut run_id = [0; 20];
         (setup.random)(&mut run_id);
         let process = NodeProcess { run_id, secret_tag: 0, info: setup.process, random: setup.random };
@@ -162,6 +174,7 @@ impl Node {
         shared.is_protected = setup.is_protected;
         shared.log_bytes = setup.log_bytes;
         shared.has_first_password = setup.first_password.is_some();
+
         let mut node = Node {
             id,
             group: Group::new(id, replica, snapshots, setup.request_timeout, seed),
@@ -179,13 +192,18 @@ impl Node {
             start: Start::default(),
             shutdown: None,
         };
+
+        // The constructors of the parts have set defaults for these.
         node.peers.identities.versions = NodeVersions { supported: setup.versions, active };
         node.group.silence = silence;
         node.group.integrity = integrity;
         node.shared.process.secret_tag = node.parts().1.key_for_shards().tag();
         node.ports.redis.first_password = setup.first_password;
+
         // Only the first turn knows whether the log has lost entries.
         node.peers.identities.keeps_records = true;
+
+        // Tell the connections about the recovered members.
         node.group.output.members_changed = true;
         node.group.apply_membership(now.monotonic, &mut node.peers, &mut node.shared);
         node
@@ -295,6 +313,7 @@ impl Node {
     /// a write that is still in [`Node::storage`] because the log worker had no room: the owner must pass it
     /// again.
     pub fn deadline(&self, now: Instant) -> Option<Instant> {
+        // A port whose requests are held would otherwise ask for turns without end.
         let serves = self.may(Duty::TakeRequests);
         let ports = || self.ports.for_clients().filter(|_| serves);
         let is_pending = |number| self.group.is_pending(number);

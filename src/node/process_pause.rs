@@ -77,7 +77,8 @@ impl PauseDetector {
         now - self.last_turn > self.election_timeout
     }
 
-    /// Records a turn. If a hold ends with it, returns the duration of the pause.
+    /// Records a turn. Begins a hold if the last turn was more than an election timeout ago. If a hold ends
+    /// with this turn, returns the duration of the pause.
     fn begin_turn(&mut self, now: Instant) -> Option<Span> {
         let pause = now - std::mem::replace(&mut self.last_turn, now);
         let until = now + arrival_time(self.election_timeout);
@@ -92,11 +93,15 @@ impl PauseDetector {
                 read_bytes: 0,
             });
         }
+
         let hold = self.hold.as_mut()?;
         hold.had_events = std::mem::take(&mut hold.has_new_events);
         if std::mem::take(&mut hold.new_bytes) >= CLIENT_SHARE_BYTES_MIN {
+            // A client is still sending, and the end of its connection can only arrive after its data.
             hold.until = until;
         }
+
+        // After a turn with events, more may be waiting, so only `until_max` ends the hold then.
         let is_over = |hold: &mut Hold| hold.until_max <= now || hold.until <= now && !hold.had_events;
         self.hold.take_if(is_over).map(|hold| hold.pause)
     }
@@ -125,6 +130,7 @@ impl Node {
         }
         let pause = self.pause.begin_turn(now.monotonic);
         self.group.set_phase(Phase::Resuming, self.is_resuming(), &mut self.shared);
+
         let Some(pause) = pause else { return };
         let mut closed: Vec<ConnectionId> =
             self.ports.for_clients().flat_map(ClientPort::abandoned).collect();

@@ -55,11 +55,13 @@ impl Node {
         if !self.shared.is_starting || self.group.reachable_leader(&self.peers).is_none() {
             return;
         }
+
         let deadline = *self.start.deadline.get_or_insert(now + START_WAIT_MAX);
         let others = self.running_members(now);
         let knows_target = self.start.target.is_some() || self.group.leads();
         self.start.is_connected |=
             deadline <= now || knows_target && others.iter().all(|it| self.is_linked(*it));
+
         let has_started = self.start.is_connected && self.group.has_caught_up(self.start.target);
         self.group.set_phase(Phase::Starting, !has_started, &mut self.shared);
     }
@@ -69,11 +71,14 @@ impl Node {
         let own = self.id;
         let mut others = self.running_members(now);
         others.retain(|node| self.is_linked(*node));
+
         let membership = self.group.membership();
         // A staging member becomes a voter as soon as it runs, unless it only takes the place of another.
         let is_wanted = |member: &&Member| {
             membership.will_vote(member.id) || member.role == MemberRole::Staging { replaces: None }
         };
+
+        // With fewer than three voters, the majority needs all of them, so waiting would not help.
         let wanted = membership.members().iter().filter(is_wanted).count()
             + self.group.member_health(&self.peers).missing.len();
         !self.group.is_superseded()

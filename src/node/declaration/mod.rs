@@ -1,5 +1,11 @@
 //! The way to the log for the passwords and users in the settings and files of this node.
 //!
+//! Users are replicated state, so a node cannot just read them from its own settings. For example, a node
+//! that starts with a password sends it to the leader like the request of a client, and repeats that until
+//! the cluster has users.
+//!
+//! **Invariant:** a node changes users only through the log, and waits for one outcome at a time.
+//!
 //! The password in the settings comes first: it would have no effect after another change of the users. The
 //! other declarations follow one at a time.
 

@@ -67,6 +67,8 @@ impl Node {
         self.peers
             .open_connections(now.monotonic, &mut || self.shared.connection_ids.next(ConnectionKind::Peer));
 
+        // Most messages are for the replica and go there directly. The others are handled afterwards, because
+        // they may need `peers`, which is borrowed meanwhile.
         let mut others = Vec::new();
         let directory = self.peers.identities.incarnation();
         // Most messages are for the replica and go there directly.
@@ -78,6 +80,7 @@ impl Node {
                 others.push((from, other));
             }
         });
+
         // A large message may be the reply to a client's request, which must not time out while the message
         // arrives.
         for from in std::mem::take(&mut self.peers.sending_large) {
@@ -85,9 +88,11 @@ impl Node {
             self.group.silence.record_message(now.monotonic, from);
         }
         self.group.expect_messages(now.monotonic);
+
         // Clients that have disconnected while they waited in BLPOP are removed before the requests of this
         // turn are handled: an LPUSH must not give its element to such a client.
         self.group.unblock(now, &mut self.peers);
+
         for peer in self.peers.lost.iter().chain(&self.peers.connected) {
             self.ports.redis.reconnect(*peer);
         }
@@ -95,9 +100,11 @@ impl Node {
             self.receive_message(now, from, message);
         }
         self.group.end_input(now, &mut self.auto_membership, &mut self.peers);
+
         for peer in std::mem::take(&mut self.peers.lost) {
             self.group.disconnected(now, peer);
             if self.shutdown.is_some_and(|shutdown| shutdown.successor == Some(peer)) {
+                // The node that was to take over is gone.
                 self.choose_successor(now);
             }
         }
@@ -106,11 +113,14 @@ impl Node {
         }
     }
 
-    /// Handles a message that is not for the consensus core.
+    /// Handles a message of another node that is not for the consensus core: passes it to the port that it
+    /// concerns, records the addresses in it, or leaves it to the group.
     fn receive_message(&mut self, now: Now, from: NodeId, message: PeerMessage) {
+        // After its start, this node is not ready until it has caught up with the others.
         if let PeerMessage::State(report) = &message {
             self.start.record_applied(report.applied);
         }
+
         match message {
             PeerMessage::ReportRequest => {
                 self.for_each_port(|port, cluster| port.publish_counts(now.monotonic, cluster));

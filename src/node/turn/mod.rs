@@ -1,4 +1,10 @@
 //! The order of the steps in a turn of a node, for the server and the simulator.
+//!
+//! A *turn* is one iteration of the event loop. All input of a turn shares one log write, so the cost of a
+//! sync is spread over many requests. For example, a leader that reads 50 SETs starts one write, sends them
+//! to its followers, and then executes and answers the entries that were committed meanwhile.
+//!
+//! **Invariant:** no output leaves before the state that it depends on is stored. [`run`] has the order.
 
 mod input;
 mod output;

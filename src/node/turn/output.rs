@@ -47,9 +47,12 @@ impl Node {
 
         self.group.deliver(now, &mut self.peers);
         self.group.maintain_leases(now.monotonic, &mut self.peers, &mut self.shared);
+
         if has_given_up {
+            // This node has had no leader for long, so its blocked clients should try another one.
             self.group.pending.give_up_blocked();
         }
+
         self.check_start(now.monotonic);
         if self.shutdown.is_some() {
             // Also for commands that were on their way to the log when the shutdown began.
@@ -150,23 +153,27 @@ impl Node {
         }
     }
 
-    /// Passes the outcomes of this turn to their requesters.
+    /// Passes the outcome of each request that has ended in this turn to its requester: a client at one of
+    /// the ports, another shard, or a part of this node.
     fn deliver_outcomes(&mut self, now: Now) {
         for (requester, index) in self.group.pending.read_at.drain(..) {
             if let Some(client) = requester.client() {
                 self.ports.redis.set_read_at(client, index);
             }
         }
+
         self.group.check_unshared_changes();
         let mut outcomes = std::mem::take(&mut self.group.pending.outcomes);
         for (client, outcome) in self.ports.shards.take_outcomes() {
             outcomes.push((Requester::Client(client), outcome));
         }
+
         for (requester, mut outcome) in outcomes.drain(..) {
             if let Some(replies) = outcome.values_mut() {
                 self.note_refusals(requester, replies);
             }
             match requester {
+                // The request came from another shard.
                 Requester::Client(id) if id.kind() == ConnectionKind::Peer => {
                     self.ports.shards.answer(id, outcome);
                 }
@@ -175,6 +182,9 @@ impl Node {
                 }
                 Requester::Client(client) => {
                     let (ports, mut cluster) = self.parts();
+
+                    // After a change of users, functions or settings, the reply waits until other shards have
+                    // it.
                     if let Some(outcome) = ports.shards.intercept(client, outcome)
                         && let Some(port) = ports.of_client(client)
                     {
@@ -192,6 +202,7 @@ impl Node {
                 Requester::CacheCheck => self.ports.redis.up_to_date.handle_answer(&outcome),
             }
         }
+
         // A port may have submitted a request that has failed at once. The next turn delivers its outcome.
         outcomes.append(&mut self.group.pending.outcomes);
         self.group.pending.outcomes = outcomes;

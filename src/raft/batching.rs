@@ -53,7 +53,9 @@ impl Raft {
         if leader.followers.len() >= voters.count() {
             return SendPolicy::EveryFlush;
         }
+
         match self.config.replication {
+            // Each commit waits for the holders of leases (R20).
             _ if leader.grants.holders().any(|id| id == leader.followers[priority].id) => {
                 SendPolicy::EveryFlush
             }
@@ -75,6 +77,8 @@ impl Raft {
         if follower.clients_need_entries() {
             return began;
         }
+
+        // Under a heavy load, a batch grows for longer, unless the follower needs an announced commit.
         let is_long = self.is_low_latency
             && follower.state == ProgressState::Replicate
             && follower.next.0 + LONG_BATCH_ENTRIES_MIN <= self.log.last().index.next().0
@@ -82,6 +86,8 @@ impl Raft {
         if !is_long {
             return began + interval;
         }
+
+        // If a disk of the majority is late, this follower may be needed, so the long batch ends early.
         let latest = began + interval.times(LONG_BATCH_INTERVALS);
         self.disk_late_at(priority).map_or(latest, |at| at.clamp(began + interval, latest))
     }
@@ -123,11 +129,14 @@ impl Raft {
         let asked =
             if self.is_low_latency { follower.round_requested } else { follower.reply_requested.round };
         let started = leader.reads.started_after(asked)?;
+
         let is_further = |other: &Progress| {
             follower.last_acked.is_some() && follower.heartbeat_latency + NEARER_BY < other.heartbeat_latency
         };
+
         match self.send_policy(priority) {
             SendPolicy::EveryFlush => Some(started),
+            // This follower may have committed entries by itself, so reads need its report (R35).
             _ if follower.delegation.granted > self.commit => Some(started),
             SendPolicy::WithHeartbeats => None,
             SendPolicy::NotBefore(at) if !self.is_low_latency => Some(at),
@@ -167,6 +176,7 @@ impl Raft {
         {
             return;
         }
+
         let slowest_needed = replicating(&leader.followers)
             .take(needed)
             .filter_map(|(priority, follower)| follower.append_latency.map(|latency| (latency.0, priority)))

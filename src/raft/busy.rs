@@ -16,6 +16,7 @@ impl Raft {
     pub fn heartbeats_while_busy(&self, now: Instant, mut send: impl FnMut(Envelope)) {
         let (from, term) = (self.config.id, self.hard_state.term);
         let mut send = |to: NodeId, message| send(Envelope { from, to, term, message });
+
         match (&self.role, &self.failover) {
             (Role::Leader(leader), _) => {
                 for (priority, follower) in leader.followers.iter().enumerate() {

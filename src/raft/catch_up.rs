@@ -51,10 +51,12 @@ impl Raft {
             // The follower does not need these entries any more.
             return;
         }
+
         let Some(EntryRange { previous, entries }) = range else {
             let snapshot = self.snapshot.expect("there is a snapshot with the deleted entries (S22)");
             return follower.start_snapshot(snapshot);
         };
+
         assert!(
             previous.index.next() == first && !entries.is_empty(),
             "the loaded entries start at `first` (R3)"
@@ -93,6 +95,8 @@ impl Raft {
         let Some(priority) = leader.priority_of(to) else { return };
         let header = leader.header(priority, now);
         let follower = &mut leader.followers[priority];
+
+        // While the chunk was read, the transfer may have ended or moved on.
         if follower.pending_read.take_if(|wanted| *wanted == StoredData::SnapshotChunk(id, offset)).is_none()
         {
             return;
@@ -101,9 +105,12 @@ impl Raft {
         if transfer.id != id || transfer.offset != offset {
             return;
         }
+
+        // The snapshot was deleted, so the transfer starts over with the newer one.
         if bytes.is_none() && self.snapshot != Some(id) {
             return follower.start_snapshot(self.snapshot.expect("there is a newer snapshot (S22)"));
         }
+
         transfer.record_sent(now);
         follower.expect_reply(header.stamp, &self.config);
         // Without `bytes`, the newest snapshot is damaged. Nothing is sent, and the leader tries again after
@@ -127,12 +134,14 @@ impl Raft {
         if outcome == SnapshotOutcome::StaleTerm {
             return;
         }
+
         let Some(follower) = leader.follower(from) else { return };
         follower.record_reply(now, stamp);
         if !follower.is_from_current_connection(stamp) {
             // The reply is outdated: the follower may have restarted since then, with a shorter log.
             return;
         }
+
         match outcome {
             SnapshotOutcome::Continue(offset) => follower.chunk_stored(now, stamp, last, offset),
             SnapshotOutcome::Matched(index) => {
@@ -178,6 +187,7 @@ impl Raft {
     /// then nothing changes.
     pub fn install(&mut self, id: SnapshotId, membership: Option<Membership>) -> bool {
         self.is_storing_chunk = false;
+
         // A leader has all committed entries in its own log (S6).
         let is_newer = self.needs_snapshot(id.last.index) && !self.is_leader();
         if is_newer {
@@ -195,6 +205,7 @@ impl Raft {
                     _ => true,
                 });
             }
+
             let membership = membership.unwrap_or_else(|| self.config.initial_membership());
             self.memberships.restore_snapshot(id.last.index, membership, keeps_tail);
             self.new_log_start = Some(LogStart { after: id.last, keeps_tail });
@@ -202,6 +213,7 @@ impl Raft {
             self.commit = self.commit.max(id.last.index);
             self.applied = id.last.index;
         }
+
         if let Some((to, stamp)) = self.chunk_reply_to.take() {
             // The reply is sent after the new start of the log is on disk.
             let outcome = SnapshotOutcome::Matched(self.commit);

@@ -187,8 +187,10 @@ impl Raft {
             Role::Candidate(campaign) => (campaign, true),
             _ => unreachable!("only candidates request votes"),
         };
+
         campaign.resend_at = now + campaign.resend_interval;
         campaign.resend_interval = campaign.resend_interval.times(2);
+
         let transfer = campaign.is_transfer;
         for to in self.memberships.voters().others(self.config.id) {
             let message = match campaign.votes.get(&to) {

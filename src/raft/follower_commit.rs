@@ -75,21 +75,27 @@ impl Raft {
         }
     }
 
-    /// After a flush, calls `send` for each follower whose clients wait for the progress of this leader.
-    /// `send` returns whether it has sent the message.
+    /// After a flush, calls `send` for each follower whose clients wait for the progress of this leader: for
+    /// a commit index, or for the permission to commit a forwarded write by itself (R35). `send` returns
+    /// whether it has sent the message.
     pub fn take_progress(&mut self, now: Instant, mut send: impl FnMut(NodeId, LeaderProgress) -> bool) {
         let (term, commit, is_stable) = (self.hard_state.term, self.commit, !self.is_changing_members());
         let Role::Leader(leader) = &mut self.role else { return };
         for follower in &mut leader.followers {
+            // The follower's log must be a prefix of this leader's: it has a committed entry of this term.
             let is_streaming = follower.state == ProgressState::Replicate && follower.removal.is_none();
             if !is_stable || !is_streaming || commit.min(follower.matched) < leader.term_start {
                 continue;
             }
+
+            // The follower can only commit entries that were sent to it.
             let usable = commit.min(follower.next.previous());
             // Usually, announcements wait for the acknowledgement, so that one is enough for many commits.
             let announced =
                 if follower.is_late(now, &self.config) { leader.announced_commit } else { Index(0) };
             let needs_commit = follower.commit_sent < usable.min(follower.read_index.max(announced));
+
+            // Only entries on this disk are delegated: with the follower's disk, they are on a majority.
             let delegated = follower.delegation.wanted.min(self.log.durable());
             let is_due = needs_commit || delegated > follower.delegation.granted.max(commit);
             if is_due && send(follower.id, LeaderProgress { term, commit, delegated }) {

@@ -15,6 +15,7 @@ pub(super) fn check(raft: &Raft) {
     assert!(raft.log.durable() <= last.index, "durable <= last (S12)");
     assert!(last.term <= raft.hard_state.term, "no entry has a higher term than its node (S15)");
     assert!(raft.memberships.index() <= last.index, "the latest membership is in the log (S18)");
+
     match &raft.role {
         Role::Leader(leader) => {
             assert_eq!(last.term, raft.hard_state.term, "a leader's last entry is of its own term (S5)");

@@ -207,6 +207,7 @@ impl Raft {
         self.commit_to(commit.min(self.log.last().index));
         let term_start = self.log.push(Entry { term: self.hard_state.term, payload: Payload::Noop }).index;
         self.committed_before_start.get_or_insert(term_start.previous());
+
         let others = self.memberships.active().members().iter().filter(|member| member.id != self.config.id);
         let mut followers: Vec<Progress> =
             others.map(|other| Progress::new(other, term_start, now)).collect();
@@ -214,6 +215,7 @@ impl Raft {
         let previous = self.failover.as_ref().and_then(|failover| failover.last_leader);
         followers.sort_by_key(|follower| Some(follower.id) == previous);
         sort_by_priority(&mut followers);
+
         let leader = Leader {
             followers,
             reads: Reads::new(self.is_low_latency),

@@ -124,6 +124,9 @@ impl Raft {
                 if *leader == Some(from) && holder.term == term && holder.process == process =>
             {
                 holder.is_revoked |= matches!(step, LeaseStep::Revoke { .. });
+
+                // A late grant for a request that was released since must not be used: the leader no longer
+                // waits for this node.
                 if let LeaseStep::Grant { requested_at, duration, commit } = step
                     && holder.released < Some(requested_at)
                 {
@@ -148,14 +151,18 @@ impl Raft {
         let Role::Follower { leader: Some(leader), .. } = self.role else {
             return self.answer_holders(now, is_able, send);
         };
+
         let (term, last) = (self.hard_state.term, self.log.last());
         // A log that ends with an entry of this term is a prefix of the leader's.
         let is_wanted = is_able && last.term == term && !self.is_disk_stalled(now);
+
         let Some(holder) = &mut self.holder else { return };
         let process = holder.process;
         if holder.term != term {
             *holder = Holder { process, term, ..Holder::default() };
         }
+
+        // A lease is renewed with about every heartbeat.
         if let Some(step) = holder.next_step(now, is_wanted, last.index, self.config.heartbeat.divided(2)) {
             send(leader, LeaseMessage { term, process, step });
         }

@@ -76,18 +76,25 @@ impl Grants {
         self.0.iter().filter_map(|it| it.grant.as_ref()).map(next).min()
     }
 
+    /// Records a follower's request for a lease, its receipt for entries, or its release. Only members can
+    /// apply, but a removed holder is known until its lease ends.
     pub(super) fn receive(&mut self, id: NodeId, is_member: bool, message: LeaseMessage) {
         let LeaseMessage { process, step, .. } = message;
         if is_member && self.0.iter().all(|it| it.id != id) {
             self.0.push(Applicant::new(id, process));
         }
         let Some(it) = self.0.iter_mut().find(|it| it.id == id) else { return };
+
+        // The follower has restarted. The lease of the other process must end first, because the two may have
+        // received different entries.
         if it.process != process {
             if it.grant.is_some() {
                 return;
             }
             *it = Applicant { penalty: it.penalty, ..Applicant::new(id, process) };
         }
+
+        // Messages can be late or repeated, so a request or release only counts if it is the latest.
         match step {
             LeaseStep::Request(at, last) if it.latest < Some(at) => {
                 (it.latest, it.is_asking, it.received) = (Some(at), true, it.received.max(last));
@@ -155,19 +162,24 @@ impl Raft {
         self.as_leader().into_iter().flat_map(|leader| leader.grants.holders())
     }
 
-    /// Grants and revokes leases, if this node leads.
+    /// On a leader, answers the followers' requests for leases, and revokes those of holders that are slow or
+    /// removed. During a leadership transfer, it revokes all. Unless `may_grant`, no lease is granted or
+    /// renewed.
     pub(super) fn answer_holders(
         &mut self,
         now: Instant,
         may_grant: bool,
         mut send: impl FnMut(NodeId, LeaseMessage),
     ) {
-        // The lease of a single voter has no end.
+        // A follower's lease ends with the leader's own. That of a single voter has no end, so it is limited
+        // here.
         let longest = now + self.config.lease_duration();
         let end = self.leader_lease().filter(|_| may_grant).map_or(now, |own| own.min(longest));
+
         let Role::Leader(leader) = &mut self.role else { return };
         let (term, members) = (self.hard_state.term, self.memberships.active());
         leader.grants.0.retain(|it| it.grant.is_some() || members.get(it.id).is_some());
+
         for it in &mut leader.grants.0 {
             let must_end = leader.transfer.is_some() || members.get(it.id).is_none();
             // Commits would wait for a follower that is behind.
@@ -176,6 +188,7 @@ impl Raft {
                 follower.is_some_and(|follower| follower.keeps_up(now, &self.log, &self.config))
             };
             let is_suitable = !must_end && (it.grant.is_some() || it.is_asking && keeps_up());
+
             let revocation = it.revoke(now, must_end, &self.config);
             let step = revocation.or_else(|| is_suitable.then(|| it.grant(now, end, self.commit))?);
             it.is_asking = false;

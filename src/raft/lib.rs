@@ -1,5 +1,8 @@
 //! The Raft consensus algorithm as a pure state machine, without I/O.
 //!
+//! Several nodes must execute the same commands in the same order, although nodes stop and messages are lost.
+//! **Invariant:** no two nodes ever commit different entries at the same index (State Machine Safety, 5.4.3).
+//!
 //! [`Raft`] has no clock, sockets, files, threads or source of randomness. The caller passes the time and
 //! events, performs the resulting I/O, and owns the state machine. A cluster of one node:
 //!

@@ -223,6 +223,7 @@ impl Membership {
                 // Staging members count as voters, because they will become voters.
                 let is_voter = |member: &Member| member.role != MemberRole::Learner;
                 let voters = self.members.iter().filter(|member| is_voter(member)).count();
+
                 // A new member that replaces a voter does not increase the number of voters, unless another
                 // staging member already replaces the same voter.
                 let has_successor = |id: NodeId| {
@@ -243,6 +244,7 @@ impl Membership {
                 if let Some(id) = promote.iter().find(|id| remove.contains(id)) {
                     return Some(ChangeRejection::NotLearner(*id));
                 }
+
                 let voters_after = self.with_change(change, Index(0)).leave_joint().voters().count();
                 // Initial clusters can have more voters than the maximum. Removing some is always allowed.
                 match voters_after {
@@ -268,11 +270,15 @@ impl Membership {
                 members.push(Member { id, since: index, role, note });
             }
             Change::PromoteAndRemove { promote, remove } => {
+                // A staging member that is promoted also removes the member that it replaces.
                 let replaced = members.iter().filter_map(|member| match member.role {
                     MemberRole::Staging { replaces } if promote.contains(&member.id) => replaces,
                     _ => None,
                 });
                 let remove: Vec<NodeId> = remove.iter().copied().chain(replaced).collect();
+
+                // Learners have no vote, so they leave at once. Voters join and leave through the joint
+                // membership.
                 members.retain(|member| !member.role.is_learner() || !remove.contains(&member.id));
                 for member in &mut members {
                     // If the member to replace is removed now, forget it: a later member with the same id

@@ -146,15 +146,20 @@ impl Raft {
         if leader.transfer.is_some() || self.memberships.active().get(self.config.id).is_none() {
             return ChangeOutcome::NotLeader;
         }
+
+        // There is one change at a time. A new leader first commits an entry of its term, because an
+        // uncommitted change of an earlier leader could otherwise still take effect (R12).
         if self.commit < leader.term_start || self.is_changing_members() {
             return ChangeOutcome::Rejected(ChangeRejection::Busy);
         }
+
         let membership = self.memberships.active();
         if let Some(rejection) =
             membership.check_change(change).or_else(|| self.check_quorum(leader, now, change))
         {
             return ChangeOutcome::Rejected(rejection);
         }
+
         let next = membership.with_change(change, self.log.last().index.next());
         let next = next.with_note(note.unwrap_or(membership.note()));
         ChangeOutcome::Started(self.append_membership(now, next))
@@ -167,6 +172,7 @@ impl Raft {
         let is_responsive =
             |id: NodeId| follower(id).is_some_and(|follower| follower.is_responsive(now, &self.config));
         let last = self.log.last().index;
+
         // Other nodes reject a voter that lacks the entry that added it, because such a voter seems to have
         // lost its disk (see `group::peers::identities`).
         let is_caught_up = |id: NodeId| {
@@ -177,6 +183,7 @@ impl Raft {
                 last.0 - follower.matched.0 <= PROMOTION_LAG_MAX && follower.matched >= self.log.start().index
             })
         };
+
         let will_vote = |id: NodeId| self.memberships.active().will_vote(id);
         // A staging member can lead, if its id had a vote in a membership that seemed current (thesis 4.2.2).
         let is_ready_to_vote =
@@ -184,12 +191,15 @@ impl Raft {
         if let Some(behind) = promote.iter().find(|id| !is_ready_to_vote(**id)) {
             return Some(ChangeRejection::NotCaughtUp(*behind));
         }
+
         // A voter can only help to commit the change soon if it has almost all committed entries. It need not
         // be near the end of the log: under load, every voter lacks many entries that are still in flight.
         let is_near_commit = |id: NodeId| {
             follower(id).is_some_and(|voter| self.commit.0 <= voter.matched.0 + PROMOTION_LAG_MAX)
         };
         let is_ready = |id: NodeId| id == self.config.id || is_responsive(id) && is_near_commit(id);
+
+        // The joint membership and the one after it must both be committed.
         let next = self.memberships.active().with_change(change, last.next());
         let has_quorum =
             next.voters().has_quorum(is_ready) && next.leave_joint().voters().has_quorum(is_ready);
@@ -257,16 +267,19 @@ impl Raft {
         let removal = Removal { index: changed_at, until: now + self.config.election_timeout };
         let Role::Leader(leader) = &mut self.role else { return };
         let membership = self.memberships.active();
+
         // A node that was removed and added again is a new member, for which `Progress` starts anew (R18).
         leader.followers.retain(|follower| {
             membership.get(follower.id).is_none_or(|member| member.since == follower.since)
         });
+
         for follower in &mut leader.followers {
             follower.is_voter = self.memberships.voters().contains(follower.id);
             if membership.get(follower.id).is_none() {
                 follower.removal.get_or_insert(removal);
             }
         }
+
         for member in membership.members().iter().filter(|member| member.id != me) {
             if leader.priority_of(member.id).is_none() {
                 leader.followers.push(Progress::new(member, changed_at, now));

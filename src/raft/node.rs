@@ -166,6 +166,7 @@ impl Raft {
         seed: u64,
     ) -> Result<Raft, ConfigError> {
         config.validate()?;
+
         let Recovered { hard_state, start, entries, snapshot, applied, membership } = recovered;
         let log = Log::recovered(start, entries);
         assert!(log.position(applied).is_some(), "the log must reach back to the applied index (S22)");
@@ -174,11 +175,13 @@ impl Raft {
             log.last().term <= hard_state.term,
             "the log contains a higher term than the stored one (S15)"
         );
+
         let is_new = hard_state == HardState::default() && log.last() == Position::default();
         let membership = membership.unwrap_or_else(|| config.initial_membership());
         let mut memberships = MembershipHistory::new(applied, membership);
         let first = applied.next();
         memberships.update(first, log.suffix(first));
+
         let mut raft = Raft {
             priority: memberships.voters().initial_priority(config.id),
             memberships,
@@ -203,6 +206,7 @@ impl Raft {
             is_storing_chunk: false,
             // The election timeout depends on other fields, so the deadline is set below.
             role: Role::Follower { leader: None, deadline: now },
+            // Before the restart, this node may have promised a leader to elect no other one (R20).
             last_contact: (!is_new).then_some(now),
             failover: None,
             holder: None,
@@ -217,6 +221,7 @@ impl Raft {
             invalid: Vec::new(),
             config,
         };
+
         let deadline = now + raft.randomized_election_timeout();
         raft.role = Role::Follower { leader: None, deadline };
         Ok(raft)
@@ -352,6 +357,7 @@ impl Raft {
             // The follower gets a message at least once per heartbeat interval.
             follower.delegation.reads_until = follower.sent_at + self.config.heartbeat.times(2);
         }
+
         let is_majority = self.memberships.voters().has_quorum(|id| id == from || id == self.config.id);
         // During a change, a follower with delegated entries may have left the list.
         let knows_other_commits = self.commit >= leader.term_start
@@ -387,12 +393,14 @@ impl Raft {
         if envelope.to != self.config.id || envelope.from == envelope.to {
             return;
         }
+
         if let Err(reason) = self.validate(now, &envelope) {
             if self.invalid.iter().all(|(from, _)| *from != envelope.from) {
                 self.invalid.push((envelope.from, reason));
             }
             return;
         }
+
         let Envelope { from, term, message, .. } = envelope;
         // Pre-votes do not change the term, and their replies are matched by campaign id instead of term
         // (R1).
@@ -410,12 +418,15 @@ impl Raft {
             }
             _ => {}
         }
+
+        // A higher term is adopted first, so the handlers below only see the current term (5.1).
         if term > self.hard_state.term {
             self.enter_term(now, term);
         }
         if term < self.hard_state.term {
             return self.reject_stale(from, &message);
         }
+
         match message {
             Message::Vote { last, transfer } => self.on_vote(now, from, last, transfer),
             Message::VoteReply { granted, commit } => self.on_vote_reply(now, from, granted, commit),
@@ -441,10 +452,13 @@ impl Raft {
         }
     }
 
-    /// Handles timeouts and fills `effects` with the work for the caller.
+    /// Handles timeouts and fills `effects` with the work for the caller. The log write and the messages are
+    /// derived from the state here, so all events since the last flush share them.
     pub fn flush(&mut self, now: Instant, effects: &mut Effects) {
         effects.clear();
         self.tick(now);
+
+        // The commit index comes first: the entries to apply, the messages and the write all use it.
         if self.is_leader() {
             self.promote_staging_member(now);
             self.advance_commit(now);
@@ -453,19 +467,26 @@ impl Raft {
         } else {
             self.commit_as_follower();
         }
+
+        // A follower with too many unapplied entries keeps its acknowledgements out of this write, which
+        // slows down the leader (R37).
         let delayed =
             if self.must_delay_acknowledgements() { self.take_acknowledgements() } else { Vec::new() };
+
         let applied = self.applied;
         self.take_committed(effects);
         if self.is_leader() {
             self.flush_leader(now, effects);
         }
+
         effects.reads_failed.append(&mut self.reads_failed);
         effects.snapshot_chunks.append(&mut self.snapshot_chunks);
         effects.invalid.append(&mut self.invalid);
+
         self.write(now, effects);
         self.has_delayed_acknowledgements = !delayed.is_empty();
         self.send_after_write.extend(delayed);
+
         // The caller can still return the entries after `applied`, see `return_unapplied`.
         self.discard_cached_entries(applied.min(self.log.durable()));
         self.memberships.compact(applied);
@@ -569,6 +590,7 @@ impl Raft {
         if let Role::Leader(leader) = &mut self.role {
             leader.grants.expire(now);
         }
+
         if let Role::Candidate(campaign) = &mut self.role
             && campaign.deadline <= now
             && !is_vote_stored
@@ -577,6 +599,7 @@ impl Raft {
             // help.
             campaign.deadline = now + self.config.election_timeout;
         }
+
         match &mut self.role {
             Role::Follower { deadline, .. } if *deadline <= now => self.become_pre_candidate(now),
             Role::Follower { .. } => {}
@@ -694,11 +717,13 @@ impl Raft {
         let hard_state = (self.hard_state != self.submitted_hard_state).then_some(self.hard_state);
         self.submitted_hard_state = self.hard_state;
         let changed = hard_state.is_some() || self.new_log_start.is_some() || self.log.has_unsubmitted();
+
         if !changed && self.is_disk_stalled(now) {
             // The disk is stalled or full. Drop the pending replies, as if the network had lost them;
             // otherwise they would accumulate.
             self.send_after_write.clear();
         }
+
         if changed || (self.log.has_pending_writes() && !self.send_after_write.is_empty()) {
             let (sequence, entries) = self.log.start_write(now, self.commit);
             if hard_state.is_some() {
@@ -707,6 +732,7 @@ impl Raft {
             let (start, then_send) = (self.new_log_start.take(), std::mem::take(&mut self.send_after_write));
             effects.write = Some(LogWrite { sequence, hard_state, start, entries, then_send });
         } else {
+            // All state is on disk, so the replies need not wait (R2).
             self.send_now.append(&mut self.send_after_write);
         }
     }

@@ -156,6 +156,8 @@ pub(super) struct SnapshotTransfer {
 }
 
 impl SnapshotTransfer {
+    /// What a leader knows about a follower at its election, or when the member is added: nothing. So it
+    /// probes whether the logs match before `next`. The timeouts begin `now`.
     fn new(id: SnapshotId) -> SnapshotTransfer {
         SnapshotTransfer { id, offset: 0, offset_max: 0, sent_at: None, later_reply_at: None, repeats: 0 }
     }
@@ -468,6 +470,7 @@ impl Progress {
     pub(super) fn resend_after_timeout(&mut self, now: Instant, config: &Config) {
         self.missed_replies = self.missed_replies.saturating_add(1);
         let reply_timeout = self.reply_timeout(config);
+
         if now - self.last_reply_at >= config.election_timeout.times(TRANSFER_ELECTION_TIMEOUTS)
             && let ProgressState::Snapshot(transfer) = &mut self.state
             && transfer.offset > 0
@@ -475,10 +478,12 @@ impl Progress {
             // Start over, so that the leader need not keep this snapshot (see `pinned_snapshot`).
             *transfer = SnapshotTransfer::new(transfer.id);
         }
+
         if self.may_still_arrive(now, reply_timeout, config) {
             self.reply_deadline = Some(now + reply_timeout);
             return;
         }
+
         self.reset_at = now;
         if let ProgressState::Snapshot(transfer) = &mut self.state
             && transfer.sent_at.is_some()

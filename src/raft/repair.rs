@@ -70,8 +70,9 @@ impl Raft {
         LogOutline { commit, term_ends: term_ends.take(OUTLINE_TERMS_MAX).collect() }
     }
 
-    /// Adds the entries of a fragment, unless there is a leader or they do not continue the log. Returns
-    /// whether the log has changed.
+    /// On a node without a leader, adds entries that another node has sent to repair this log (R38), as if
+    /// they were a late append. Returns whether the log has changed. It does not if they do not continue the
+    /// log, or would replace entries that this node may have acknowledged.
     pub fn add_fragment(&mut self, now: Instant, fragment: LogFragment) -> bool {
         let LogFragment { previous, entries, commit } = fragment;
         let term = entries.last().map_or(previous.term, |entry| entry.term);
@@ -79,16 +80,20 @@ impl Raft {
             && self.log.position(previous.index) == Some(previous)
             && self.validate_term(term).is_ok()
             && self.validate_entries(term, previous, &entries).is_ok();
+
         // The leader of the last entry's term could have sent the same entries (5.3).
         let may_replace = term >= self.hard_state.term || self.may_replace_entries();
         if !is_usable || self.conflicts(previous.index, &entries) && !may_replace {
             return false;
         }
+
         if term > self.hard_state.term {
             self.enter_term(now, term);
         }
+
         let Splice { matched_to, changed_from } = self.log.splice(previous.index, entries, self.commit);
         self.commit_to(commit.min(matched_to));
+
         let Some(first) = changed_from else { return false };
         self.update_memberships(first);
         self.become_follower(now, None);

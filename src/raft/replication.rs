@@ -114,16 +114,21 @@ impl Raft {
         let follower = &leader.followers[priority];
         let last = self.log.last().index;
         let is_next_in_memory = follower.next > self.log.start().index && !follower.is_receiving_snapshot();
+
         let heartbeat_due = follower.sent_at + self.config.heartbeat <= now;
+
         // Without a reliable transport, all appends in flight may be lost. So when a heartbeat is due,
         // another append is sent although the window is full.
         let is_retry = heartbeat_due && self.config.transport == Transport::Datagram;
         let can_send_append = follower.can_send_append(&self.config) || is_retry;
         let needs_entries = can_send_append && (follower.next <= last || follower.needs_first_append());
+
+        // A reply is needed for reads, and from a follower of the majority that has been silent (R7).
         let must_confirm_reads = self.confirmation_at(priority).is_some_and(|at| at <= now);
         let is_silent = follower.reply_deadline.is_none()
             && now - follower.last_reply_at >= self.config.reply_interval_max();
         let needs_reply = must_confirm_reads || is_batch_due && is_silent;
+
         let is_catching_up = needs_entries && !is_batch_due && self.is_far_behind(priority);
         if needs_entries && is_next_in_memory && (is_batch_due || heartbeat_due || is_catching_up) {
             // An append also prevents elections. It confirms reads, too, but only after the follower's sync.
@@ -132,6 +137,7 @@ impl Raft {
             }
             return self.send_next_entries(now, priority);
         }
+
         if needs_reply || heartbeat_due {
             // Followers that the majority needs always reply: the leader steps down if it does not receive
             // the replies of a majority (R7).
@@ -140,6 +146,8 @@ impl Raft {
         } else if follower.reads_need_commit() {
             self.send_heartbeat(now, priority, false);
         }
+
+        // The follower needs entries or a snapshot that are only on disk.
         if !is_next_in_memory {
             self.read_storage(priority, effects);
         }
@@ -190,11 +198,13 @@ impl Raft {
         if follower.needs_empty_append() {
             entries.clear();
         }
+
         let last = Index(previous.index.0 + entries.len() as u64);
         follower.record_append(now, last, entries.iter().map(Entry::size).sum());
         follower.expect_reply(header.stamp, &self.config);
         follower.commit_sent = follower.commit_sent.max(self.commit.min(last));
         (follower.sent_at, follower.batch_at) = (now, now);
+
         let to = follower.id;
         self.send(to, Message::Append { header, previous, entries, commit: self.commit });
     }
@@ -282,6 +292,7 @@ impl Raft {
         if outcome == AppendOutcome::StaleTerm {
             return;
         }
+
         let announced = leader.announced_commit;
         let Some(follower) = leader.follower(from) else { return };
         follower.record_reply(now, stamp);
@@ -289,6 +300,7 @@ impl Raft {
             // The reply is outdated: the follower may have restarted since then, with a shorter log.
             return;
         }
+
         match outcome {
             // Not an acknowledgement; see `report_durable`.
             AppendOutcome::Matched(index) if stamp.is_copy => {
@@ -301,6 +313,7 @@ impl Raft {
                     from.0,
                     index.0
                 );
+
                 let is_new = index > follower.matched;
                 follower.record_match(now, index, &self.config);
                 let lacks_commit = follower.lacks_commit(announced);
@@ -308,6 +321,7 @@ impl Raft {
                     follower.record_append_latency(now - stamp.sent);
                     self.promote_if_faster(now, from);
                 }
+
                 if lacks_commit {
                     // A follower only learns commit indexes up to the last entry that it has acknowledged. So
                     // the earlier announcement did not tell it that these entries are committed.
@@ -358,6 +372,7 @@ impl Raft {
         commit: Index,
     ) {
         self.note_first_append(previous, &entries, commit);
+
         let outcome = if previous.index < self.log.start().index {
             // `previous` was discarded after it was committed, so the logs match there (R4).
             AppendOutcome::Matched(self.commit)
@@ -380,6 +395,7 @@ impl Raft {
             let hint = self.log.find_conflict_by_term(previous.index, previous.term);
             AppendOutcome::Mismatch { previous: previous.index, hint: hint.unwrap_or(self.log.start()) }
         };
+
         self.drop_superseded_replies(from, outcome);
         self.send_reply(from, Message::AppendReply { stamp, outcome });
     }

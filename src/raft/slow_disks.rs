@@ -105,9 +105,12 @@ impl Raft {
         if !is_due || leader.transfer.is_some() {
             return None;
         }
+
         let is_better = |it: &&Progress| it.is_voter && self.is_much_faster(now, it) && is_suitable(it.id);
         let fastest = leader.followers.iter().filter(is_better).min_by_key(|it| it.append_latency)?.id;
         let successor = self.transfer_leadership(now, Some(fastest));
+
+        // In the next term, this node would need its slow disk to answer the uncommitted requests.
         if let Role::Leader(leader) = &mut self.role
             && let Some(transfer) = &mut leader.transfer
         {

@@ -83,7 +83,9 @@ fn check(is_valid: bool, error: InvalidMessage) -> Checked {
 }
 
 impl Raft {
-    /// Whether a correct node can have sent this message.
+    /// Checks that a correct node can have sent this message (R27). A request must not contradict this node's
+    /// leader or its committed entries. A reply must refer to a message and to entries that this leader can
+    /// have sent.
     pub(super) fn validate(&self, now: Instant, envelope: &Envelope) -> Checked {
         let Envelope { from, term, message, .. } = envelope;
         let own_term = self.hard_state.term;
@@ -92,6 +94,7 @@ impl Raft {
             // The message is outdated, which is no error of the sender. `receive` handles this.
             return Ok(());
         }
+
         match message {
             Message::Append { previous, entries, .. } => {
                 self.validate_leader(*from, *term)?;
@@ -103,6 +106,8 @@ impl Raft {
                 validate_chunk(*term, *id, *offset, bytes.len() as u64)?;
                 self.validate_committed(id.last)
             }
+
+            // A reply of a higher term only ends this term, so its content is not checked.
             Message::AppendReply { stamp, outcome } if *term == own_term => match outcome {
                 // The stamp is from an earlier term and cannot be checked.
                 AppendOutcome::StaleTerm => Ok(()),

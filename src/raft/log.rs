@@ -260,18 +260,21 @@ impl Log {
         found.filter(|position| position.term <= term)
     }
 
-    /// Creates a write with all entries that were not submitted yet.
+    /// Creates a write with all entries that were not submitted yet, and records by when even a slow disk
+    /// should have completed it. From then on, the timeout for a stalled disk runs (R8).
     pub(super) fn start_write(&mut self, now: Instant, commit: Index) -> (WriteSequence, Option<LogAppend>) {
         let first = self.submitted.next();
         let entries: Vec<Entry> = self.suffix(first).cloned().collect();
         let append = (!entries.is_empty()).then_some(LogAppend { first, entries, commit });
         self.submitted = self.last().index;
         self.last_write = self.last_write.next();
+
         let bytes = append.iter().flat_map(|append| &append.entries).map(Entry::size).sum::<usize>();
         let write_time = Span((bytes / BYTES_PER_MICROSECOND) as u64);
         // The time that a fast disk has saved on completed writes does not carry over.
         let latest = now + Span((self.pending_bytes / BYTES_PER_MICROSECOND) as u64);
         let earlier_writes_end = self.writes.back().map_or(now, |write| write.expected_by.clamp(now, latest));
+
         self.writes.push_back(PendingWrite {
             sequence: self.last_write,
             last: self.submitted,

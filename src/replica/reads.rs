@@ -258,7 +258,6 @@ impl Replica {
             commands::prefetch(&self.store, std::iter::once(batch.commands()));
         }
         let takes_any_size = bytes_max == READ_REPLY_BYTES;
-
         let mut values = Vec::with_capacity(batch.len());
         let mut bytes = 0;
         for mut invocation in batch.commands() {

@@ -113,9 +113,13 @@ pub fn request(command: &Command, store: &Store, prng: &mut Prng) -> Vec<Vec<u8>
 
 fn request_with_prefix(command: &Command, store: &Store, prefix: &str, prng: &mut Prng) -> Vec<Vec<u8>> {
     let words = command.name.split('|').map(Into::into).collect();
-    let mut generator = Generator { command, store, prefix, repetitions: 1 + prng.below(3), prng, words };
-    syntax::parse(command.syntax).iter().for_each(|argument| generator.add(argument));
-    generator.words
+    Generator { command, store, prefix, repetitions: 1 + prng.below(3), is_long: false, prng, words }.finish()
+}
+
+/// A request that has all its lists, each with the same element `count` times.
+pub fn long_request(command: &Command, store: &Store, count: usize, prng: &mut Prng) -> Vec<Vec<u8>> {
+    let words = command.name.split('|').map(Into::into).collect();
+    Generator { command, store, prefix: "", repetitions: count as u64, is_long: true, prng, words }.finish()
 }
 
 /// A request that is being generated.
@@ -127,15 +131,32 @@ struct Generator<'a> {
     prng: &'a mut Prng,
     /// The length of all lists in the request, so that they match each other and counts such as `numkeys`.
     repetitions: u64,
+    /// See [`long_request`].
+    is_long: bool,
     words: Vec<Vec<u8>>,
 }
 
 impl Generator<'_> {
+    fn finish(mut self) -> Vec<Vec<u8>> {
+        syntax::parse(self.command.syntax).iter().for_each(|argument| self.add(argument));
+        self.words
+    }
+
     fn add(&mut self, argument: &Argument) {
-        if argument.is_optional && argument.name != "key" && self.prng.chance(650) {
+        let is_needed = argument.name == "key" || self.is_long && argument.has_list();
+        if argument.is_optional && !is_needed && self.prng.chance(650) {
             return;
         }
+
+        // The first element can have a token that the others lack.
+        let mut second = 0..0;
         for repetition in 0..if argument.is_repeated { self.repetitions } else { 1 } {
+            if self.is_long && repetition > 1 {
+                self.words.extend_from_within(second.clone());
+                continue;
+            }
+
+            let start = self.words.len();
             let token =
                 argument.token.filter(|token| repetition == 0 || !["WEIGHTS", "STREAMS"].contains(token));
             self.words.extend(token.map(Into::into));
@@ -151,13 +172,14 @@ impl Generator<'_> {
                 }
                 Form::Block(parts) => parts.iter().for_each(|part| self.add(part)),
             }
+            second = start..self.words.len();
         }
     }
 
     fn word(&mut self, name: &str) -> Vec<u8> {
         let wall = self.store.wall_offset().wall(self.store.clock()).0;
         let text = match name {
-            _ if self.prng.chance(UNUSUAL) => self.prng.pick(&EXTREMES).to_owned(),
+            _ if self.prng.chance(UNUSUAL) && !self.is_long => self.prng.pick(&EXTREMES).to_owned(),
             _ if KEY_NAMES.contains(&name) => self.key(),
             "payload" => return self.payload(),
             "numkeys" | "numfields" | "numids" => self.repetitions.to_string(),

@@ -149,6 +149,6 @@ pub use sentinel::switch_master;
 pub use server::{Wait, parse_wait};
 pub use settings::saved_settings;
 pub use shards::{STILL_MOVING, publishes_to_all_shards, shard_operation, without_sealed};
-pub use sources::{may_change_key, visit_sources};
+pub use sources::{has_short_reply, may_change_key, visit_sources};
 pub use spec::{Categories, Command, Flags, KeyUse, Keys, Outcome, Run, Special};
 pub use table::{COMMANDS, find, find_again, find_name, find_named};

@@ -231,18 +231,20 @@ fn unsubscribe(call: &mut Call<'_, '_>, kind: Kind) {
     if let Err(CommandError(error)) = check_names(names, kind) {
         return call.reply.error(&error);
     }
-    let removed = if names.is_empty() {
+
+    let all = if names.is_empty() {
         call.node.subscriptions.borrow().names(call.client.id, kind)
     } else {
-        names.iter().map(|name| (*name).into()).collect()
+        Vec::new()
     };
-    if removed.is_empty() {
+    if names.is_empty() && all.is_empty() {
         // As in Redis, there is a reply even if the client had no subscriptions.
         confirm(call, kind, "unsubscribe", None);
     }
-    for name in removed {
-        call.node.subscriptions.borrow_mut().remove(call.client.id, kind, &name);
-        confirm(call, kind, "unsubscribe", Some(&name));
+
+    for name in names.iter().copied().chain(all.iter().map(|name| &**name)) {
+        call.node.subscriptions.borrow_mut().remove(call.client.id, kind, name);
+        confirm(call, kind, "unsubscribe", Some(name));
     }
 }
 

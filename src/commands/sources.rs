@@ -7,10 +7,15 @@ use super::keyspace::geo::{self, GEORADIUS_STORE};
 use super::spec::{Command, Flags, KeyUse, Keys};
 use super::table::find_name;
 
+/// Whether the reply to a command is usually a number, a status or an id, however many arguments it has.
+pub fn has_short_reply(command: &Command) -> bool {
+    command.flags.has(Flags::SHORT_REPLY)
+}
+
 /// Calls `visit` with each key that goes into the result of a command, if that can be large.
 #[inline]
 pub fn visit_sources(command: &Command, arguments: &[&[u8]], mut visit: impl FnMut(&[u8])) {
-    if command.flags.has(Flags::SHORT_REPLY) && !is_set_with_get(command, arguments) {
+    if has_short_reply(command) && !is_set_with_get(command, arguments) {
         return;
     }
 

@@ -28,6 +28,14 @@ pub(super) enum Form {
     Block(Vec<Argument>),
 }
 
+impl Argument {
+    /// Whether it is repeated, or one of its parts.
+    pub(super) fn has_list(&self) -> bool {
+        self.is_repeated
+            || matches!(&self.form, Form::OneOf(parts) | Form::Block(parts) if parts.iter().any(Self::has_list))
+    }
+}
+
 /// The arguments in a syntax; see [`Command::syntax`](crate::Command::syntax).
 pub(super) fn parse(mut syntax: &'static str) -> Vec<Argument> {
     parse_group(&mut syntax).0.into_iter().flat_map(attach_tokens).collect()

@@ -7,6 +7,7 @@ mod catch_up;
 mod databases;
 mod errors;
 mod local_login;
+mod many_arguments;
 mod modes;
 pub(super) mod replies;
 mod roles;
@@ -255,6 +256,11 @@ impl Session {
         batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
+        if let Err(error) = many_arguments::check(request, node) {
+            self.reject(&error, output);
+            return Handled::Done;
+        }
+
         match node.modes.stand_in.get() {
             Some(stand_in) => self.receive_renamed(stand_in, request, node, batch, output),
             None => self.receive_command(request, node, batch, output),

@@ -30,7 +30,7 @@ pub(super) fn set_all(
 }
 
 /// Adds keys until that is refused. Returns about their number, and the error.
-fn fill(client: &mut Client, bytes: usize) -> (usize, Reply) {
+pub(super) fn fill(client: &mut Client, bytes: usize) -> (usize, Reply) {
     let count = 100_000 / bytes;
     let add = |first| Some((first, set_all(client, first..first + count, bytes).err()?));
     (0..1_000_000).step_by(count).find_map(add).expect("there is a limit")

@@ -6,6 +6,7 @@ mod entry_memory;
 mod expensive_entries;
 mod full_memory;
 mod last_defence;
+mod many_arguments;
 mod memory_limit;
 mod millions_of_keys;
 mod returned_memory;

@@ -14,22 +14,22 @@ use quorate_replica::{
 use quorate_store::{Rule, Value};
 use smallvec::SmallVec;
 
-use super::archive::Archives;
-use super::backup::{self, Backups};
 use super::peers::{PeerMessage, Peers};
-use super::pending::{DISK_FULL, PendingRequests};
-use crate::commit_reports::OpenReport;
-use crate::forwarded_writes::ForwardedWrites;
-use crate::leadership::Leadership;
-use crate::leases::LeaseUse;
-use crate::log_repair::LogRepair;
-use crate::member_checks::MemberChecks;
-use crate::other_history::LogConflicts;
-use crate::records::{PeerRecords, Report};
+use crate::disk::archive::Archives;
+use crate::disk::backup::{self, Backups};
+use crate::members::commit_reports::OpenReport;
+use crate::members::leadership::Leadership;
+use crate::members::member_checks::MemberChecks;
+use crate::members::other_history::LogConflicts;
+use crate::members::standing::Standing;
+use crate::members::succession::Succession;
+use crate::peers::records::{PeerRecords, Report};
+use crate::repair::log_repair::LogRepair;
+use crate::requests::forwarded_writes::ForwardedWrites;
+use crate::requests::leases::LeaseUse;
+use crate::requests::pending::{DISK_FULL, PendingRequests};
+use crate::requests::shard_holds::ShardHolds;
 use crate::resources::Resources;
-use crate::shard_holds::ShardHolds;
-use crate::standing::Standing;
-use crate::succession::Succession;
 use crate::workers::{LogReport, LogRequest, SnapshotReport, SnapshotRequest};
 use crate::{FileChecks, FollowerReads, Integrity, Job, Notice, Silence, SnapshotSchedule, StorageRequests};
 

@@ -9,9 +9,9 @@ use quorate_commands::Member;
 use quorate_raft::{Index, InvalidMessage, Membership, NodeId, Status};
 use quorate_store::{ClusterVersion, Defragmentation, Store, Value};
 
-use crate::auto_membership::AutoMembership;
+use crate::disk::recovery::Findings;
+use crate::members::auto_membership::AutoMembership;
 use crate::peers::{BusyHeartbeats, PeerMessage, Peers};
-use crate::recovery::Findings;
 use crate::{ConnectionId, Duty, Group, JobResult, Notice, Phase, Shared, are_members_checked};
 
 /// The state of the replica.

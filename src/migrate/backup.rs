@@ -1,7 +1,7 @@
 //! `quorate backup`: copies the data of a running cluster to a file.
 //!
 //! The node takes a snapshot, as it does anyway to shorten its log, and this command copies it chunk by
-//! chunk; see `src/group/backup.rs`. Every block is checked on its way into the file.
+//! chunk; see `src/group/disk/backup.rs`. Every block is checked on its way into the file.
 
 use std::fmt::Display;
 use std::fs::{

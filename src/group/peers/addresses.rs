@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use quorate_net::{Address, Url};
 use quorate_raft::{Membership, NodeId};
 
-use crate::roster::Roster;
+use crate::members::roster::Roster;
 
 /// The addresses of the other nodes.
 #[derive(Debug, Default)]

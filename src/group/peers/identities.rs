@@ -62,7 +62,7 @@ use quorate_storage::node_files::MemberIdentity;
 use quorate_store::{NodeVersions, UnsupportedVersion};
 use serde::{Deserialize, Serialize};
 
-use crate::roster::Roster;
+use crate::members::roster::Roster;
 
 /// What a founder records under its own id when it learns that it has lost its disk.
 const LOST: MemberIdentity = MemberIdentity { added_by: Index(0), incarnation: Incarnation(0) };

@@ -23,7 +23,7 @@ use super::encode;
 use super::handshake::{PeerStream, Step};
 use super::identities::{Hello, PeerIdentities, Process};
 use super::message::PeerMessage;
-use crate::auto_membership::message::{INQUIRIES, is_complete};
+use crate::members::auto_membership::message::{INQUIRIES, is_complete};
 use crate::{Action, Buffers, ConnectionId, Notice, Read, Received};
 
 /// Shortest time between two heartbeats on an incoming connection: well below any useful election timeout,

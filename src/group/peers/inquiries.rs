@@ -1,11 +1,11 @@
-//! The connections for [inquiries](crate::auto_membership). Each carries one inquiry and its answer.
+//! The connections for [inquiries](crate::members::auto_membership). Each carries one inquiry and its answer.
 
 use std::collections::BTreeMap;
 
 use quorate_base::time::Instant;
 
-use crate::auto_membership::message::{MESSAGE_BYTES_MAX, is_complete};
-use crate::auto_membership::{Question, Reply};
+use crate::members::auto_membership::message::{MESSAGE_BYTES_MAX, is_complete};
+use crate::members::auto_membership::{Question, Reply};
 use crate::{Action, Buffers, ConnectionId, Read, Received};
 
 /// The inquiries in progress.

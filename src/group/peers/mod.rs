@@ -25,8 +25,10 @@ mod addresses;
 mod busy;
 mod client_addresses;
 mod clients_message;
+pub(crate) mod clock_check;
 mod cluster_key;
 mod contacts;
+mod flow_control;
 pub mod handshake;
 pub mod identities;
 mod incoming;
@@ -35,6 +37,8 @@ pub(crate) mod message;
 mod outbox;
 mod outgoing;
 mod output_limit;
+pub(crate) mod records;
+pub(crate) mod silence;
 #[cfg(test)]
 mod tests;
 

@@ -10,7 +10,7 @@ use quorate_store::Rule;
 
 use super::{MeasureMemory, Measured, Measurement, Resources, Task};
 use crate::peers::Peers;
-use crate::records::Report;
+use crate::peers::records::Report;
 use crate::workers::LogRequest;
 use crate::{Group, Notice};
 

@@ -8,7 +8,7 @@ use quorate_store::Value;
 
 use super::cluster::{Cluster, FOLLOWER, LEADER};
 use super::network::{IDS, Network};
-use crate::pending::End;
+use crate::requests::pending::End;
 use crate::{ClientBatch, ConnectionId, Outcome, Requester};
 
 const TIMEOUT: Span = Span::milliseconds(50);

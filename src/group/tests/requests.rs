@@ -13,7 +13,7 @@ use quorate_store::ClusterVersion;
 
 use super::cluster::{CLIENT, Cluster, FOLLOWER, LEADER};
 use super::network::{IDS, Network};
-use crate::pending::PendingRequests;
+use crate::requests::pending::PendingRequests;
 use crate::{
     ClientBatch, ClientsState, ClusterView, Duty, Group, Outcome, RequestNumber, Shared, StateReport,
     StorageRequests,

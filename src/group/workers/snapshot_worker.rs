@@ -16,8 +16,8 @@ use quorate_raft::{Membership, NodeId, Position, SnapshotChunk, SnapshotId};
 use quorate_storage::disk::{CheckProgress, Disk};
 use quorate_storage::snapshot::{DIVERGED_NAME, Received, SnapshotError, Snapshots};
 
-use crate::recovery;
-use crate::recovery::ReplicatedState;
+use crate::disk::recovery;
+use crate::disk::recovery::ReplicatedState;
 
 /// A request to the snapshot worker.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! Requests to the node from which an archive is copied; see `src/group/archive.rs`.
+//! Requests to the node from which an archive is copied; see `src/group/disk/archive.rs`.
 
 use std::io;
 use std::thread;

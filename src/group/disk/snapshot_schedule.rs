@@ -1,0 +1,510 @@
+//! Decides when a snapshot is taken, and tracks its progress.
+//!
+//! The next snapshot is due when the log has grown by twice the size of the last snapshot, and at least by
+//! the configured number of bytes. So snapshots write at most half as many bytes as the log, and the log that
+//! a restart has to read stays in proportion to the data. If a follower needs the last snapshot and its file
+//! is damaged, the next snapshot is due at once.
+//!
+//! While data is loaded, most of the log is data that a snapshot would only write again. So a snapshot also
+//! waits until the log has grown by twice as much as the store, unless the store has grown only a little.
+//!
+//! But only snapshots let the log shrink, and they need space. So they are due earlier on a small disk (see
+//! `disk_plan`), and writes wait for a snapshot if they would take too much space.
+//!
+//! A short entry can contain a long script, which a restart executes again. So the steps of scripts count in
+//! the same way as bytes, with a minimum of their own. So does the time that entries of any kind have taken,
+//! beyond what is usual for their size.
+
+use std::collections::VecDeque;
+
+use quorate_base::limits::SNAPSHOT_CHUNK_BYTES;
+use quorate_base::time::{Now, Span};
+use quorate_commands::Condition;
+use quorate_commands::SaveTimes;
+use quorate_raft::{Index, LogWrite, Position, Status};
+use quorate_replica::Replica;
+
+use crate::disk::disk_plan::{DiskPlan, DiskRecord, DiskRecordFile, MeasureDisk, Waiting};
+use crate::disk::recovery::ReplicatedState;
+use crate::workers::{SnapshotReport, SnapshotRequest};
+
+/// Growth of the log that triggers a snapshot, as a multiple of the size of the last one. A larger factor
+/// saves processor time for each write, and costs disk space and a longer restart, but no memory.
+const GROWTH_FACTOR: u64 = 2;
+
+/// Less growth of the store than this, in bytes, does not postpone a snapshot.
+const LOADED_BYTES_MIN: u64 = 32 << 20;
+
+/// Steps of scripts in the log that trigger a snapshot of a small store. They take one or two seconds.
+const STEPS_MIN: u64 = 50_000_000;
+
+/// The time of log entries that triggers a snapshot of a small store.
+const TIME_MIN: Span = Span::milliseconds(2_000);
+
+/// Ordinary entries are executed faster than this, even on a slow machine.
+const LOG_BYTES_PER_MICROSECOND: u64 = 5;
+
+/// The speed at which a slow machine writes a snapshot.
+const SNAPSHOT_BYTES_PER_MICROSECOND: u64 = 30;
+
+/// Decides when snapshots are taken, and passes the store to the snapshot worker block by block.
+#[derive(Debug)]
+pub struct SnapshotSchedule {
+    /// The least growth of the log between two snapshots, in bytes.
+    growth_min: u64,
+    /// The value of `log_bytes` when the last snapshot was begun.
+    log_bytes_at_start: u64,
+    /// The size of the log at the start of this process, plus all bytes written since. Deleting old entries
+    /// does not reduce it.
+    log_bytes: u64,
+    /// The memory of the store when the last snapshot was begun or received, in bytes. `None` until the first
+    /// call of `next` after a start with a snapshot.
+    memory_at_start: Option<u64>,
+    pub(crate) disk: DiskPlan,
+    /// Whether the disk may have a snapshot beside the newest one.
+    may_have_older: bool,
+    /// The size of the blocks of the present snapshot so far, in bytes.
+    block_bytes: u64,
+    /// Whether log writes must wait for the present snapshot.
+    holds_log: bool,
+    /// The log writes that wait, oldest first. To the consensus core, this is like a slow disk.
+    held_writes: VecDeque<LogWrite>,
+    /// The least number of steps of scripts between two snapshots. Only the simulator changes it.
+    pub steps_min: u64,
+    /// The value of `Replica::entry_steps` when the last snapshot was begun or received.
+    steps_at_start: u64,
+    /// The total of `Replica::entry_time` at that moment.
+    time_at_start: Span,
+    /// How long the recovery has taken, until the first snapshot is begun or received.
+    recovery_time: Span,
+    /// The number of snapshots that were due because of scripts.
+    pub begun_for_scripts: u64,
+    /// The size of the last snapshot.
+    last_bytes: u64,
+    /// The position of the last snapshot that was begun. Reports of the snapshot worker contain it.
+    position: Position,
+    /// The snapshot waits until the log has this entry on disk. Otherwise a restart would discard the log,
+    /// and could not use the previous snapshot if this one is damaged. Only the simulator changes it.
+    pub awaited: Index,
+    /// The next snapshot is due as soon as this entry is applied. Reasons: a backup must include the entry;
+    /// or the last snapshot, which ends with it, is damaged.
+    requested: Option<Index>,
+    /// The last entry of a snapshot that was cancelled because the disk is full. The next request for a
+    /// backup clears it, and fails if that snapshot would have been sufficient.
+    cancelled: Option<Index>,
+    state: SnapshotState,
+    /// Whether a copy of the diverged store is to be written, and whether the present snapshot is that copy.
+    needs_copy: bool,
+    is_copy: bool,
+    /// For INFO.
+    pub(crate) times: SaveTimes,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum SnapshotState {
+    /// No snapshot is being taken.
+    Idle,
+    /// The worker is writing.
+    Writing,
+    /// The worker waits for the next block.
+    Ready,
+}
+
+impl SnapshotSchedule {
+    /// The schedule of a node that has just started. Its last snapshot has `last_bytes`, and was begun when
+    /// `log_bytes_at_start` bytes of log had been written.
+    pub fn new(growth_min: u64, last_bytes: u64, log_bytes_at_start: u64) -> SnapshotSchedule {
+        SnapshotSchedule {
+            growth_min,
+            log_bytes_at_start,
+            log_bytes: log_bytes_at_start,
+            memory_at_start: (last_bytes == 0).then_some(0),
+            disk: DiskPlan::default(),
+            may_have_older: last_bytes > 0,
+            block_bytes: 0,
+            holds_log: false,
+            held_writes: VecDeque::new(),
+            steps_min: STEPS_MIN,
+            steps_at_start: 0,
+            time_at_start: Span(0),
+            recovery_time: Span(0),
+            begun_for_scripts: 0,
+            last_bytes,
+            position: Position::default(),
+            awaited: Index(0),
+            requested: None,
+            cancelled: None,
+            state: SnapshotState::Idle,
+            needs_copy: false,
+            is_copy: false,
+            times: SaveTimes::default(),
+        }
+    }
+
+    /// Counts the time of the recovery, which the next start would need again. `log_bytes`: how many bytes of
+    /// log have been written.
+    pub fn count_recovery(&mut self, time: Span, log_bytes: u64) {
+        (self.recovery_time, self.log_bytes) = (time, log_bytes);
+    }
+
+    /// Plans for the space that this function measures. Otherwise the disk has no limit.
+    pub fn watch_disk(&mut self, measure: MeasureDisk) {
+        self.disk.source = Some(measure);
+    }
+
+    /// Continues with the record of the previous process, and writes later ones to `file`.
+    pub fn keep_disk_record(&mut self, record: DiskRecord, file: Box<dyn DiskRecordFile>) {
+        self.disk.resume(record, file);
+        if self.last_bytes == 0 {
+            self.disk.set_snapshot(0, 0);
+        }
+    }
+
+    fn set_waiting(&mut self, waiting: Waiting, replica: &mut Replica) {
+        // A new start of the log frees space, so it does not wait.
+        self.holds_log =
+            waiting == Waiting::LogWrites && self.held_writes.iter().all(|it| it.start.is_none());
+        replica.delay_growth(waiting >= Waiting::Requests);
+    }
+
+    /// Takes the next log write, if there is one. Returns the write that the log worker gets now.
+    pub(crate) fn admit(&mut self, write: Option<LogWrite>) -> Option<LogWrite> {
+        if self.held_writes.is_empty() && !self.holds_log {
+            return write;
+        }
+        self.held_writes.extend(write);
+        self.held_writes.pop_front_if(|_| !self.holds_log)
+    }
+
+    /// The newest log write that waits for the snapshot.
+    pub fn last_held_write(&self) -> Option<&LogWrite> {
+        self.held_writes.back()
+    }
+
+    /// Whether `admit` would return a write that has waited.
+    pub(crate) fn can_release_write(&self) -> bool {
+        !self.holds_log && !self.held_writes.is_empty()
+    }
+
+    /// If the disk is short of space after a snapshot, changes its report so that all entries in the snapshot
+    /// are deleted from the log. Returns whether it has done so.
+    pub(crate) fn free_log_if_short(&mut self, replica: &Replica, report: &mut SnapshotReport) -> bool {
+        let SnapshotReport::Taken(id, keep_after) = report else { return false };
+        self.disk.measure(memory_of(replica));
+        let is_short = self.disk.is_short(memory_of(replica));
+        if is_short {
+            *keep_after = Some(id.last);
+        }
+        is_short
+    }
+
+    /// Whether the entries since the last snapshot have taken much longer than their size suggests.
+    fn has_slow_entries(&self, replica: &Replica) -> bool {
+        let time = self.recovery_time.0 + replica.entry_time.total.0 - self.time_at_start.0;
+        let usual = (self.log_bytes - self.log_bytes_at_start) / LOG_BYTES_PER_MICROSECOND;
+        time >= usual + TIME_MIN.0.max(GROWTH_FACTOR * self.last_bytes / SNAPSHOT_BYTES_PER_MICROSECOND)
+    }
+
+    /// Called when a snapshot makes it unnecessary to execute the entries until now again.
+    fn reset_work(&mut self, replica: &Replica) {
+        self.steps_at_start = replica.entry_steps;
+        (self.time_at_start, self.recovery_time) = (replica.entry_time.total, Span(0));
+    }
+
+    /// Requests a snapshot that includes this index, for a backup or BGSAVE. A backup repeats the request
+    /// until there is one. Returns `false`, once, if the disk had no space for such a snapshot.
+    pub(crate) fn request(&mut self, index: Index) -> bool {
+        if self.cancelled.take().is_some_and(|last| last >= index) {
+            return false;
+        }
+        if !self.is_in_progress() || self.position.index < index {
+            self.requested = Some(index);
+        }
+        true
+    }
+
+    /// Requests a snapshot that replaces damaged files, even if the last one ends with the same entry.
+    pub(crate) fn request_repair(&mut self, applied: Index) {
+        self.requested = Some(applied);
+    }
+
+    /// Requests a copy of the store, which has diverged.
+    pub(crate) fn keep_copy(&mut self) {
+        self.needs_copy = true;
+    }
+
+    /// Whether that copy is not complete yet.
+    pub(crate) fn is_copying(&self) -> bool {
+        self.needs_copy || self.is_copy && self.is_in_progress()
+    }
+
+    /// Like `next`, for a replica that does not serve. Its store must not get into a snapshot.
+    fn next_in_doubt(&mut self, replica: &mut Replica) -> Option<SnapshotRequest> {
+        match self.state {
+            SnapshotState::Ready if replica.condition().is_halted() => {
+                self.cancel(self.position, replica);
+                Some(SnapshotRequest::Cancel)
+            }
+            SnapshotState::Idle if std::mem::take(&mut self.needs_copy) => Some(self.begin(replica, true)),
+            _ => None,
+        }
+    }
+
+    fn begin(&mut self, replica: &mut Replica, is_copy: bool) -> SnapshotRequest {
+        (self.state, self.is_copy, self.block_bytes) = (SnapshotState::Writing, is_copy, 0);
+        self.position = replica.begin_snapshot();
+        self.awaited = if is_copy { Index(0) } else { self.position.index };
+        SnapshotRequest::Begin(self.position, replica.applied_membership().clone())
+    }
+
+    /// The log worker has written to the log. `bytes` is the new value of `log_bytes`.
+    pub(crate) fn log_written(&mut self, bytes: u64) {
+        self.disk.count_written(bytes.saturating_sub(self.log_bytes));
+        self.log_bytes = bytes;
+    }
+
+    /// The next request to the snapshot worker, if there is one now.
+    pub(crate) fn next(&mut self, replica: &mut Replica, leads: bool) -> Option<SnapshotRequest> {
+        self.set_waiting(Waiting::Nothing, replica);
+        if !self.is_in_progress() {
+            self.disk.is_log_stopped = self.disk.must_stop_log(memory_of(replica));
+        }
+        self.needs_copy &= replica.condition() == Condition::Diverged;
+        if replica.condition() != Condition::Serving && !(self.is_copy && self.is_in_progress()) {
+            return self.next_in_doubt(replica);
+        }
+        let Status { applied, snapshot, durable, .. } = replica.status();
+        let steps = replica.entry_steps - self.steps_at_start;
+        let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
+        let is_expensive = has_long_scripts || self.has_slow_entries(replica);
+        let memory = memory_of(replica);
+        if self.memory_at_start.is_none() {
+            self.memory_at_start = Some(memory);
+            self.disk.set_first_snapshot(memory, self.last_bytes);
+        }
+        self.disk.keep_current(memory);
+        if self.is_in_progress() && durable >= self.awaited {
+            let growth = self.log_bytes - self.log_bytes_at_start;
+            let waiting = match self.disk.waiting(self.block_bytes, growth, memory) {
+                // A follower cannot delay requests, so its log waits in their place.
+                Waiting::Requests if !leads => Waiting::LogWrites,
+                waiting => waiting,
+            };
+            self.set_waiting(waiting, replica);
+        }
+        match self.state {
+            SnapshotState::Writing => None,
+            SnapshotState::Ready if durable < self.awaited => None,
+            SnapshotState::Idle if self.may_have_older && self.disk.is_short(memory) => {
+                // A follower that receives an older one gets the newest instead. It would need that anyway,
+                // because the entries before it are deleted, too.
+                self.may_have_older = false;
+                Some(SnapshotRequest::DeleteOlder { pinned: Vec::new() })
+            }
+            SnapshotState::Idle if !is_expensive && !self.is_due(applied, memory) => None,
+            // Another snapshot would be equal to the last one: nothing was applied since. After a restart,
+            // this is so until the replica knows which entries are committed. But if the last snapshot is
+            // damaged, another one is `requested`.
+            SnapshotState::Idle if applied <= snapshot && self.requested != Some(snapshot) => None,
+            SnapshotState::Idle => {
+                self.log_bytes_at_start = self.log_bytes;
+                self.reset_work(replica);
+                self.begun_for_scripts += u64::from(has_long_scripts);
+                (self.requested, self.cancelled, self.memory_at_start) = (None, None, Some(memory));
+                Some(self.begin(replica, false))
+            }
+            SnapshotState::Ready => {
+                self.state = SnapshotState::Writing;
+                let block = replica.next_snapshot_block();
+                let bytes = block.as_ref().map_or(0, Vec::len) as u64;
+                self.block_bytes += bytes;
+                self.disk.count_written(bytes);
+                let block = block
+                    .map(SnapshotRequest::Block)
+                    .or(self.is_copy.then_some(SnapshotRequest::FinishDiverged));
+                Some(block.unwrap_or_else(|| SnapshotRequest::Finish { pinned: replica.pinned_snapshots() }))
+            }
+        }
+    }
+
+    /// Whether the log has grown enough for the next snapshot, or one was requested. `memory`: the size of
+    /// the store, in bytes.
+    fn is_due(&self, applied: Index, memory: u64) -> bool {
+        let loaded = memory.saturating_sub(self.memory_at_start.unwrap_or(memory));
+        let is_loading = loaded >= LOADED_BYTES_MIN && self.disk.is_known();
+        let (bytes, growth) = (if is_loading { loaded } else { 0 }, self.log_bytes - self.log_bytes_at_start);
+        growth >= self.growth_min.max(GROWTH_FACTOR * bytes.max(self.last_bytes))
+            || self.disk.needs_snapshot(growth, memory)
+            || self.requested.is_some_and(|index| index <= applied)
+    }
+
+    /// Handles a report of the snapshot worker. Returns the request that has to follow at once, if there is
+    /// one.
+    pub(crate) fn report(
+        &mut self,
+        now: Now,
+        replica: &mut Replica,
+        report: SnapshotReport,
+    ) -> Option<SnapshotRequest> {
+        match report {
+            SnapshotReport::Ready => {
+                if self.state == SnapshotState::Writing {
+                    self.state = SnapshotState::Ready;
+                }
+            }
+            SnapshotReport::Taken(id, keep_after) => {
+                self.complete(id.last, id.bytes);
+                self.times.complete(now.monotonic);
+                // The writes that have waited continue, even if the next snapshot begins at once.
+                self.set_waiting(Waiting::Nothing, replica);
+                self.disk.set_snapshot(self.memory_at_start.unwrap_or(0), id.bytes);
+                replica.took_snapshot(id, keep_after);
+            }
+            SnapshotReport::NotTaken(position) => {
+                self.cancelled = Some(position.index).filter(|_| !self.is_copy);
+                self.disk.measure(memory_of(replica));
+                self.disk.failure =
+                    self.cancelled.map(|_| self.disk.spare(self.memory_at_start.unwrap_or(0)));
+                self.disk.age_seconds = 0;
+                // A backup may have kept an older snapshot in its place.
+                self.may_have_older = true;
+                self.cancel(position, replica);
+            }
+            SnapshotReport::Read { to, id, offset, bytes } => {
+                // There are no bytes if the snapshot was deleted or is damaged. The latest snapshot is never
+                // deleted. So if it cannot be read, it is damaged, and the follower needs another snapshot.
+                // If the last attempt to take one was cancelled because the disk is full, wait until the log
+                // has grown.
+                let can_try = !self.is_in_progress() && self.cancelled.is_none();
+                if bytes.is_none() && replica.snapshot() == Some(id) && can_try {
+                    self.requested = Some(id.last.index);
+                }
+                replica.snapshot_chunk_loaded(now, to, id, offset, bytes);
+            }
+            SnapshotReport::ReadForBackup { .. } | SnapshotReport::NotLoaded | SnapshotReport::Checked(_) => {
+                unreachable!("the group handles it")
+            }
+            SnapshotReport::Stored(id, offset) => {
+                self.disk.count_written(SNAPSHOT_CHUNK_BYTES as u64);
+                replica.snapshot_chunk_stored(id, offset);
+            }
+            SnapshotReport::Received(id, state) => {
+                // This node cancels its own snapshot, because the leader's is newer.
+                let was_in_progress = self.is_in_progress();
+                self.cancel(self.position, replica);
+                self.complete(id.last, id.bytes);
+                let ReplicatedState { store, membership } = *state;
+                replica.install(id, store, membership);
+                self.memory_at_start = Some(memory_of(replica));
+                self.disk.set_snapshot(memory_of(replica), id.bytes);
+                self.reset_work(replica);
+                return was_in_progress.then_some(SnapshotRequest::Cancel);
+            }
+        }
+        None
+    }
+
+    /// Called when the snapshot that ends at `position` is durable. If this node has cancelled it too late,
+    /// the next snapshot may be in progress already, and continues.
+    fn complete(&mut self, position: Position, bytes: u64) {
+        (self.last_bytes, self.may_have_older, self.disk.failure) = (bytes, true, None);
+        self.disk.age_seconds = 0;
+        if position == self.position {
+            self.state = SnapshotState::Idle;
+        }
+    }
+
+    /// Ends the snapshot up to `position`, which was not completed. The next one is due when the log has
+    /// grown by as much again, the disk has more space, or the data has shrunk.
+    fn cancel(&mut self, position: Position, replica: &mut Replica) {
+        if position == self.position && self.is_in_progress() {
+            replica.cancel_snapshot();
+            self.state = SnapshotState::Idle;
+        }
+    }
+
+    /// The size of the last snapshot.
+    pub(crate) fn last_bytes(&self) -> u64 {
+        self.last_bytes
+    }
+
+    /// Whether the last snapshot was cancelled because the disk was full.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.cancelled.is_some()
+    }
+
+    /// Whether a snapshot is being taken.
+    pub fn is_in_progress(&self) -> bool {
+        self.state != SnapshotState::Idle
+    }
+}
+
+/// Sets the room that the node would have without the files of other programs, in bytes.
+pub fn set_whole_room(schedule: &mut SnapshotSchedule, bytes: u64) {
+    schedule.disk.whole_room = bytes;
+}
+
+/// The size of the store, in bytes.
+fn memory_of(replica: &Replica) -> u64 {
+    replica.store().databases().memory() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_base::time::{Instant, WallClock};
+    use quorate_raft::{Config, HardState, NodeId, Recovered, SnapshotId, Term};
+    use quorate_store::Store;
+
+    use super::*;
+    use crate::DiskSpace;
+
+    /// Whether the first snapshot is due. Sizes are in MiB.
+    fn is_due(log: u64, loaded: u64, room: u64) -> bool {
+        let mut schedule = SnapshotSchedule::new(16 << 20, 0, 0);
+        schedule.disk.set_space(DiskSpace { free: room << 20, used: 0 }, 0);
+        schedule.log_written(log << 20);
+        schedule.is_due(Index(1), loaded << 20)
+    }
+
+    #[test]
+    fn a_snapshot_waits_while_most_of_the_log_is_new_data() {
+        assert!(!is_due(15, 0, 9_000) && is_due(16, 0, 9_000) && is_due(16, 16, 9_000));
+        assert!(!is_due(199, 100, 9_000) && is_due(200, 100, 9_000));
+    }
+
+    #[test]
+    fn a_snapshot_does_not_wait_if_the_free_space_is_small_or_unknown() {
+        assert!(!is_due(110, 100, 8 * 110) && is_due(111, 100, 8 * 110));
+        assert!(is_due(110, 100, 0) && !is_due(15, 100, 0));
+    }
+
+    #[test]
+    fn a_damaged_snapshot_is_replaced_even_if_nothing_was_applied_since() {
+        let last = Position { index: Index(9), term: Term(1) };
+        let id = SnapshotId { last, bytes: 1_000, digest: 1 };
+        let recovered = Recovered {
+            hard_state: HardState { term: last.term, vote: None },
+            start: last,
+            snapshot: Some(id),
+            applied: last.index,
+            ..Recovered::default()
+        };
+        let config = Config::new(NodeId(1), vec![NodeId(1)]);
+        let mut replica = Replica::new(config, recovered, Store::latest(), Instant(0), 1);
+        let mut schedule = SnapshotSchedule::new(u64::MAX, id.bytes, 0);
+        let now = Now { monotonic: Instant(0), wall: WallClock(0) };
+        let mut read = |bytes, schedule: &mut SnapshotSchedule| {
+            let report = SnapshotReport::Read { to: NodeId(2), id, offset: 0, bytes };
+            schedule.report(now, &mut replica, report);
+            schedule.next(&mut replica, true)
+        };
+        assert!(read(Some([0].into()), &mut schedule).is_none());
+        let next = read(None, &mut schedule);
+        assert!(matches!(next, Some(SnapshotRequest::Begin(position, _)) if position == last), "{next:?}");
+        assert!(read(None, &mut schedule).is_none(), "it is being written");
+        let other = SnapshotId { digest: 2, ..id };
+        schedule.report(now, &mut replica, SnapshotReport::Taken(other, None));
+        assert_eq!(replica.snapshot(), Some(other));
+        assert!(schedule.next(&mut replica, true).is_none());
+    }
+}

@@ -1,0 +1,150 @@
+//! Notices a data directory that has returned to an earlier state, as after a rollback of its machine (R41).
+//!
+//! Such a node has restarted, so all its connections are new. On each, it is told what is committed. While a
+//! voter that has told it is connected, it votes for no log without these entries. That is right for every
+//! node, so it needs no proof of a loss. A voter that was the leader also knows what the receiver has
+//! acknowledged. If that is missing, the receiver counts as damaged.
+//!
+//! The report of any other node only causes a warning: no outsider may stop a cluster.
+
+use quorate_base::identity::Incarnation;
+use quorate_base::time::Instant;
+use quorate_raft::{Envelope, Index, Member, Message, NodeId, Position};
+use quorate_store::Rule;
+
+use crate::peers::records::Report;
+use crate::peers::{PeerMessage, Peers};
+use crate::{CommitReport, Group, Notice, Roster};
+
+/// A report that the log of this node does not confirm yet.
+#[derive(Debug)]
+pub(crate) struct OpenReport {
+    report: CommitReport,
+    has_warned: bool,
+}
+
+impl CommitReport {
+    /// Whether the sender knows that this member was removed. One with a new disk still has its place.
+    fn has_removed(&self, member: &Member) -> bool {
+        !self.members.is_empty() && self.applied >= member.since && !self.members.contains(&member.id)
+    }
+}
+
+impl Group {
+    /// If this node leads, records which committed entries its followers have on their disks.
+    pub(crate) fn record_acknowledgements(&mut self) {
+        let commit = self.replica.status().commit;
+        for member in self.replica.membership().members() {
+            if let Some(matched) = self.replica.matched(member.id) {
+                self.records.record(member.id, Report::Acknowledged(matched.min(commit)));
+            }
+        }
+    }
+
+    /// Sends the report on a new connection, after an invalid message, or when this node was superseded.
+    pub(crate) fn report_commit(&self, to: NodeId, peers: &mut Peers) {
+        let Some(known) = peers.identities.known(to) else { return };
+        // A learner has stored its own entry before it became a voter. Earlier entries may have been
+        // acknowledged by another directory.
+        let recorded = self.records.acknowledged(to).filter(|index| *index >= known.added_by);
+        let acknowledged = recorded.or(self.has_voter(to).then_some(known.added_by)).unwrap_or_default();
+        // No other node may have what a superseded one has committed, and then none could be elected.
+        let commit = if self.is_superseded() { Position::default() } else { self.replica.commit_position() };
+        let membership = self.replica.applied_membership();
+        let members = if self.is_superseded() { &[] } else { membership.members() };
+        let own = Roster::of(membership).identity(self.id());
+        let report = CommitReport {
+            directory: known.incarnation,
+            commit,
+            since: own.filter(|it| it.incarnation == peers.identities.incarnation()).map(|it| it.added_by),
+            applied: self.replica.applied_position().index,
+            members: members.iter().map(|member| member.id).collect(),
+            is_voter: membership.will_vote(self.id()),
+            acknowledged: acknowledged.min(commit.index),
+        };
+        peers.send_if_supported(to, Rule::CommitReports, &PeerMessage::Committed(report));
+    }
+
+    /// Handles a report, before any later request for a vote. `own` is the directory of this node.
+    pub(crate) fn receive_commit_report(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        report: CommitReport,
+        own: Incarnation,
+    ) {
+        if report.directory != own {
+            return;
+        }
+        let membership = self.replica.membership();
+        self.succession
+            .record_removals(from, membership.members().iter().filter(|it| report.has_removed(it)));
+
+        if self.has_voter(from) {
+            self.replica.record_commit(now, report.commit);
+            if self.replica.status().last.index < report.acknowledged && !self.lacks_entries() {
+                self.record_older_copy(now, report.commit);
+            }
+        }
+        self.open_reports.insert(from, OpenReport { report, has_warned: false });
+    }
+
+    /// Forgets the reports that the log has confirmed, or whose senders have left. Warns of the others.
+    pub(crate) fn review_commit_reports(&mut self, now: Instant, peers: &mut Peers) {
+        if self.open_reports.is_empty() {
+            return;
+        }
+
+        let replica = &self.replica;
+        self.open_reports.retain(|from, OpenReport { report, .. }| {
+            let is_confirmed =
+                replica.membership().get(*from).is_some() && report.commit <= replica.commit_position();
+            peers.incoming.is_connected(*from) && !is_confirmed
+        });
+
+        let of_voters = self.open_reports.iter().filter(|(from, _)| self.has_voter(**from));
+        let commit = of_voters.map(|(_, open)| open.report.commit).max();
+        self.replica.replace_reported_commit(now, commit.unwrap_or_default());
+
+        for member in Vec::from_iter(self.of_other_history(peers)) {
+            let open = self.open_reports.get_mut(&member).expect("the node has sent a report");
+            if !std::mem::replace(&mut open.has_warned, true) {
+                peers.notices.push(Notice::ContinuedOlderCopy { member });
+            }
+        }
+    }
+
+    /// For an append: a committed entry of this node in whose place the sender has reported another one.
+    ///
+    /// The consensus core would acknowledge an append that precedes its log in memory, because it assumes
+    /// that every leader has all committed entries (R4).
+    #[inline]
+    pub(crate) fn contradicted_entry(&self, envelope: &Envelope) -> Option<Index> {
+        let reported = self.open_reports.get(&envelope.from)?.report.commit;
+        let own = self.replica.commit_position();
+
+        // Terms never decrease in a log.
+        let is_conflict = reported.index <= own.index && reported.term > own.term;
+        (is_conflict && matches!(envelope.message, Message::Append { .. })).then_some(reported.index)
+    }
+
+    /// The voters whose reports keep this node, which has no leader, from becoming one.
+    pub(crate) fn voters_ahead(&self) -> impl Iterator<Item = NodeId> {
+        let status = self.status();
+        let ahead = self.open_reports.iter().filter(move |(_, open)| status.last < open.report.commit);
+        ahead.map(|(from, _)| *from).filter(move |from| status.leader.is_none() && self.has_voter(*from))
+    }
+
+    /// If this node leads: the nodes that have committed entries, or were added by one, that its log lacks.
+    pub(crate) fn of_other_history(&self, peers: &Peers) -> impl Iterator<Item = NodeId> {
+        self.open_reports.iter().filter(|_| self.leads()).filter_map(|(from, OpenReport { report, .. })| {
+            let is_unknown = |since| peers.identities.roster().has_never_had_member(*from, since);
+            (self.status().last < report.commit || report.since.is_some_and(is_unknown)).then_some(*from)
+        })
+    }
+
+    /// Whether the log of this node has a voter with this id.
+    fn has_voter(&self, id: NodeId) -> bool {
+        self.replica.membership().get(id).is_some_and(|member| !member.role.is_learner())
+    }
+}

@@ -1,0 +1,224 @@
+//! What follows from the reports of the nodes: whose state is right, and whether an entry is skipped.
+
+use quorate_commands::Condition;
+use quorate_raft::{Index, Membership, NodeId};
+use quorate_replica::Checkpoint;
+
+use super::report::StateReport;
+use crate::peers::records::PeerRecords;
+
+/// The latest reports of the nodes that one node hears.
+pub(super) struct Reports<'a> {
+    pub(super) me: NodeId,
+    /// With all its checkpoints, even if it is halted.
+    pub(super) own: &'a StateReport,
+    pub(super) others: &'a PeerRecords,
+    pub(super) membership: &'a Membership,
+    /// The membership at the last entry that this node has applied.
+    pub(super) applied_membership: &'a Membership,
+}
+
+/// Why an entry is not skipped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum NoSkip {
+    /// No voter has failed.
+    NoFailure,
+    /// This voter has executed the entry, or may still do so.
+    MayExecute(NodeId),
+    /// The halted voters are no majority.
+    NoMajority,
+    /// This node may have executed the entry, and may have told a client. An administrator can overrule this.
+    Unknown(NodeId),
+}
+
+impl Reports<'_> {
+    fn of(&self, node: NodeId) -> Option<&StateReport> {
+        if node == self.me { Some(self.own) } else { self.others.state(node) }
+    }
+
+    /// All voters, with their reports.
+    fn voters(&self) -> impl Iterator<Item = (NodeId, Option<&StateReport>)> {
+        let voters = self.membership.members().iter().filter(|member| !member.role.is_learner());
+        voters.map(|member| (member.id, self.of(member.id)))
+    }
+
+    /// The latest entry after which this node has a checkpoint, and a majority has one digest.
+    pub(super) fn majority(&self) -> Option<Checkpoint> {
+        self.own.checkpoints.iter().rev().find_map(|&Checkpoint { index, .. }| {
+            let digest_of = |node| self.of(node)?.digest_at(index);
+            let mut digests = self.voters().filter_map(|(node, _)| digest_of(node));
+            let digest =
+                digests.find(|it| self.membership.has_quorum(|node| digest_of(node) == Some(*it)))?;
+            Some(Checkpoint { index, digest })
+        })
+    }
+
+    /// R32: the condition of this node. `own.confirmed` must be [`Reports::majority`].
+    pub(super) fn compare(&self) -> Condition {
+        let relayed = self.others.states().filter_map(|(_, report)| report.confirmed);
+        let comparable = relayed.filter(|checkpoint| self.own.digest_at(checkpoint.index).is_some());
+        // Of several for the same entry, the last one counts.
+        let right = comparable.chain(self.own.confirmed).max_by_key(|checkpoint| checkpoint.index);
+        let is_wrong = |report: &StateReport| {
+            right.is_some_and(|right| report.digest_at(right.index).is_some_and(|it| it != right.digest))
+        };
+        if is_wrong(self.own) {
+            return Condition::Diverged;
+        }
+        let mut condition = Condition::Serving;
+        for other in self.voters().filter_map(|(node, report)| report.filter(|_| node != self.me)) {
+            let common = |it: &Checkpoint| Some((it.index, self.own.digest_at(it.index)? == it.digest));
+            let Some((index, false)) = other.checkpoints.iter().rev().find_map(common) else { continue };
+            if is_wrong(other) || right.is_some_and(|right| right.index >= index) {
+                continue;
+            }
+            match (self.own.is_trusted, other.is_trusted) {
+                (true, false) => {}
+                (false, true) => return Condition::Diverged,
+                _ => condition = Condition::Disputed,
+            }
+        }
+        condition
+    }
+
+    /// R33: the entry that all nodes must skip. If voters have failed at different entries, it is the last of
+    /// them: those who have failed at it have executed the others.
+    pub(super) fn entry_to_skip(&self) -> Result<Index, NoSkip> {
+        let reports = || self.voters().filter_map(|(_, report)| report);
+        let failed = || reports().filter(|report| report.condition == Condition::Failed);
+        let applied = failed().map(|report| report.applied).max().ok_or(NoSkip::NoFailure)?;
+        let is_forced = failed().any(|report| report.applied == applied && report.may_skip);
+        // Only a failure at this entry is final. Any other halted node may have been repaired since its
+        // report.
+        let is_in_the_way = |report: &StateReport| match is_forced {
+            true => !report.condition.is_halted(),
+            false => (report.condition, report.applied) != (Condition::Failed, applied),
+        };
+        if let Some((node, _)) = self.voters().find(|(_, report)| report.is_some_and(is_in_the_way)) {
+            return Err(NoSkip::MayExecute(node));
+        }
+        if !self.membership.has_quorum(|node| self.of(node).is_some()) {
+            return Err(NoSkip::NoMajority);
+        }
+        match self.possible_witness(applied) {
+            Some(node) if !is_forced => Err(NoSkip::Unknown(node)),
+            _ => Ok(applied.next()),
+        }
+    }
+
+    /// A node that may have executed the entry after `applied`. Learners answer clients, too, and so did the
+    /// members that were removed or replaced after that entry.
+    fn possible_witness(&self, applied: Index) -> Option<NodeId> {
+        let has_never_executed = |report: &StateReport| {
+            (report.condition, report.applied) == (Condition::Failed, applied) && !report.may_have_executed
+        };
+        let mut members = self.membership.members().iter().chain(self.applied_membership.members());
+        let witness = members.find(|member| {
+            let is_gone = self.membership.get(member.id).is_none_or(|present| present.since != member.since);
+            is_gone || !self.of(member.id).is_some_and(has_never_executed)
+        });
+        // The log does not name the founders, so a node that has joined later cannot tell who is gone.
+        witness.map(|member| member.id).or(self.applied_membership.members().is_empty().then_some(self.me))
+    }
+
+    /// The voters that can lead instead of this halted node, and repair it.
+    pub(super) fn successors(&self) -> impl Iterator<Item = NodeId> {
+        let has_failed = self.own.condition == Condition::Failed;
+        let can_lead = move |report: &StateReport| {
+            report.condition == Condition::Serving && (!has_failed || report.applied > self.own.applied)
+        };
+        self.voters().filter(move |(_, report)| report.is_some_and(can_lead)).map(|(node, _)| node)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_base::time::Instant;
+
+    use super::*;
+    use crate::peers::records::Report;
+
+    /// A node with these digests after the entries 1, 2 and so on.
+    fn serving(digests: &[u64]) -> Option<StateReport> {
+        let checkpoints =
+            (1..).zip(digests).map(|(index, digest)| Checkpoint { index: Index(index), digest: *digest });
+        let applied = Index(digests.len() as u64);
+        Some(StateReport { checkpoints: checkpoints.collect(), applied, ..StateReport::default() })
+    }
+
+    fn halted(condition: Condition, applied: u64) -> Option<StateReport> {
+        Some(StateReport { condition, applied: Index(applied), ..StateReport::default() })
+    }
+
+    /// Asks the first of these voters. `None` is one that it does not hear.
+    fn ask(nodes: &[Option<StateReport>]) -> (Condition, Result<Index, NoSkip>) {
+        let ids: Vec<NodeId> = (1..).map(NodeId).take(nodes.len()).collect();
+        let reports = ids.iter().zip(nodes).skip(1).filter_map(|(id, report)| Some((*id, report.clone()?)));
+        let (mut own, mut others, membership) =
+            (nodes[0].clone().unwrap(), PeerRecords::default(), Membership::of_voters(&ids));
+        reports.for_each(|(id, report)| others.record(id, Report::State(Instant(0), report)));
+        let (me, others, membership, applied_membership) = (ids[0], &others, &membership, &membership);
+        own.confirmed = Reports { me, own: &own, others, membership, applied_membership }.majority();
+        let reports = Reports { me, own: &own, others, membership, applied_membership };
+        (reports.compare(), reports.entry_to_skip())
+    }
+
+    fn compare(nodes: &[Option<StateReport>]) -> Condition {
+        ask(nodes).0
+    }
+
+    #[test]
+    fn the_majority_decides_whose_state_is_right() {
+        let (right, wrong, other) = (serving(&[1, 2]), serving(&[1, 7]), serving(&[1, 8]));
+        assert_eq!(compare(&[right.clone(), right.clone(), wrong.clone()]), Condition::Serving);
+        assert_eq!(compare(&[wrong.clone(), right.clone(), right.clone()]), Condition::Diverged);
+        assert_eq!(compare(&[right.clone(), wrong.clone(), other]), Condition::Disputed);
+        assert_eq!(compare(&[right.clone(), wrong.clone(), None]), Condition::Disputed);
+        assert_eq!(compare(&[right.clone(), wrong.clone(), serving(&[1])]), Condition::Disputed);
+        assert_eq!(compare(&[serving(&[1, 2, 3]), serving(&[1, 7, 9]), right.clone()]), Condition::Serving);
+        assert_eq!(compare(&[right.clone(), serving(&[1]), None]), Condition::Serving, "it is only behind");
+        let confirmed = Some(Checkpoint { index: Index(2), digest: 2 });
+        let relaying = right.map(|report| StateReport { confirmed, ..report });
+        assert_eq!(compare(&[wrong, relaying, None]), Condition::Diverged);
+    }
+
+    #[test]
+    fn an_administrator_decides_only_without_a_majority() {
+        let trusted = |digest| serving(&[digest]).map(|report| StateReport { is_trusted: true, ..report });
+        assert_eq!(compare(&[trusted(1), serving(&[2]), None]), Condition::Serving);
+        assert_eq!(compare(&[serving(&[2]), trusted(1), None]), Condition::Diverged);
+        assert_eq!(compare(&[trusted(2), trusted(1), None]), Condition::Disputed);
+        assert_eq!(compare(&[trusted(1), serving(&[2]), serving(&[2])]), Condition::Diverged);
+        assert_eq!(compare(&[serving(&[2]), trusted(1), serving(&[2])]), Condition::Serving);
+    }
+
+    #[test]
+    fn a_member_that_was_removed_after_the_entry_may_have_executed_it() {
+        let (me, own, others) = (NodeId(1), &halted(Condition::Failed, 4).unwrap(), &PeerRecords::default());
+        let (membership, applied_membership) =
+            (&Membership::of_voters(&[me]), &Membership::of_voters(&[me, NodeId(2)]));
+        let reports = Reports { me, own, others, membership, applied_membership };
+        assert_eq!(reports.entry_to_skip(), Err(NoSkip::Unknown(NodeId(2))));
+        let without_founders = Reports { applied_membership: &Membership::default(), ..reports };
+        assert_eq!(without_founders.entry_to_skip(), Err(NoSkip::Unknown(me)));
+    }
+
+    #[test]
+    fn an_entry_is_skipped_only_if_no_voter_can_have_executed_it() {
+        let skip = |nodes: &[Option<StateReport>]| ask(nodes).1;
+        let (failed, diverged) = (|at| halted(Condition::Failed, at), |at| halted(Condition::Diverged, at));
+        assert_eq!(skip(&[failed(4), failed(4), failed(4)]), Ok(Index(5)));
+        assert_eq!(skip(&[failed(2), failed(4), failed(4)]), Err(NoSkip::MayExecute(NodeId(1))));
+        assert_eq!(skip(&[failed(4), failed(4), serving(&[1])]), Err(NoSkip::MayExecute(NodeId(3))));
+        assert_eq!(skip(&[failed(4), failed(4), diverged(5)]), Err(NoSkip::MayExecute(NodeId(3))));
+        assert_eq!(skip(&[failed(4), failed(4), None]), Err(NoSkip::Unknown(NodeId(3))));
+        let forced = failed(4).map(|report| StateReport { may_skip: true, ..report });
+        assert_eq!(skip(&[failed(4), forced.clone(), None]), Ok(Index(5)));
+        assert_eq!(skip(&[failed(2), forced.clone(), diverged(3)]), Ok(Index(5)));
+        let executed = failed(4).map(|report| StateReport { may_have_executed: true, ..report });
+        assert_eq!(skip(&[failed(4), failed(4), executed.clone()]), Err(NoSkip::Unknown(NodeId(3))));
+        assert_eq!(skip(&[failed(4), forced.clone(), executed]), Ok(Index(5)));
+        assert_eq!(skip(&[forced.clone(), None, None]), Err(NoSkip::NoMajority));
+        assert_eq!(skip(&[forced, failed(4), serving(&[1; 5])]), Err(NoSkip::MayExecute(NodeId(3))));
+    }
+}

@@ -1,0 +1,245 @@
+//! Where a request of this node goes: to its replica, to the leader (see `forwarding`), or into a queue.
+
+use quorate_base::time::{Instant, Now};
+use quorate_commands::{Access, AuthenticatedUser};
+use quorate_raft::NodeId;
+use quorate_replica::{AdminRequest, Event, Reply, ReplyTo, Request, RequestNumber, Response};
+use quorate_store::{BlockedId, Value};
+use quorate_wire::resp::errors::EMPTY_SHARD;
+
+use crate::disk::backup;
+use crate::members::auto_membership::changes;
+use crate::peers::Peers;
+use crate::requests::pending::{DISK_FULL, UNCERTAIN};
+use crate::requests::request::check_administration;
+use crate::{BackupRequest, ClientBatch, ConnectionId, Duty, Group, Requester};
+
+impl Group {
+    /// Records a request of a Redis client as pending, and submits it; see `submit_for_session`.
+    pub(crate) fn request_of_client(
+        &mut self,
+        now: Now,
+        client: ConnectionId,
+        mut batch: ClientBatch,
+        reads_own_node: bool,
+        peers: &mut Peers,
+    ) -> RequestNumber {
+        let number = self.pending.next_number();
+        // With an id, an earlier attempt may be in the log, which only the leader knows.
+        if batch.request.once.is_none() {
+            self.replica.reject_oversized(&mut batch.request.batch);
+        }
+        if batch.blocks_until.is_some() {
+            // The store must know which client waits.
+            let id = BlockedId { node: self.id().0, request: number.0 };
+            batch.request.batch = quorate_commands::blocking(id, &batch.request.batch);
+        }
+        // Commands that change what this node reads itself, such as settings and users, end their batch.
+        let changes_node =
+            batch.admin.is_some() || batch.changes_users || batch.is_complete && batch.blocks_until.is_none();
+        self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
+        self.note_unshared_change(number, &batch.request.batch);
+        if reads_own_node || changes_node && batch.is_write() {
+            self.pending.update(number, |pending| pending.reads_own_node = true);
+        }
+        match batch.blocks_until {
+            Some(_) => self.submit_blocking(now, (client, number), batch, peers),
+            None => self.submit(now, number, batch, peers),
+        }
+        number
+    }
+
+    /// Records any other request as pending, and submits it.
+    pub fn request(
+        &mut self,
+        now: Now,
+        client: Requester,
+        batch: ClientBatch,
+        peers: &mut Peers,
+    ) -> RequestNumber {
+        let number = self.pending.next_number();
+        self.pending.add(now.monotonic, number, client, &batch);
+        self.submit(now, number, batch, peers);
+        number
+    }
+
+    /// Sends a request to the leader, or queues it until there is one. Only requests to copy a snapshot (see
+    /// [`backup`]) or to repair the cluster are handled by this node itself.
+    pub(crate) fn submit(
+        &mut self,
+        now: Now,
+        number: RequestNumber,
+        mut batch: ClientBatch,
+        peers: &mut Peers,
+    ) {
+        self.has_new_requests = true;
+        // Without `catch_up`, the batch is empty, and so asks for the read index.
+        if let Some(Err(error)) = batch.catch_up.take().map(|it| self.check_catch_up(it, peers)) {
+            return self.pending.fail(number, error);
+        }
+        if let Some(error) = self.refusal(&batch, peers) {
+            return self.pending.fail(number, error);
+        }
+        if let Some(request) = batch.backup {
+            return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max, peers);
+        }
+        if let Some(values) = self.answer_without_leader(now.monotonic, &batch) {
+            return self.pending.respond(now.monotonic, number, Response::Done(values));
+        }
+        if quorate_commands::must_wait(self.replica.store(), batch.request.batch.commands()) {
+            let Some(rest) = self.hold_for_seal(now.monotonic, number, batch) else { return };
+            batch = rest;
+        }
+        // A new leader knows whether it has data when it has executed its log.
+        let awaits_log = self.lacks_keys_for(&batch.request.batch) && self.leads();
+        if awaits_log || self.shard_holds.holds_own(self.replica.store(), &batch.request.batch) {
+            return self.pending.enqueue(number, batch);
+        }
+        let Some(leader) = self.leader(now.monotonic, peers) else {
+            return self.pending.enqueue(number, batch);
+        };
+        if self.hold_for_subscribers(now.monotonic, &batch.request.batch, peers) {
+            return self.pending.enqueue(number, batch);
+        }
+        if leader != self.id() && batch.is_write() {
+            if !self.admit_write(number, batch.bytes(), leader, peers) {
+                return self.pending.enqueue(number, batch);
+            }
+            // This includes a script that only reads, if its mark asks for a log entry.
+            return self.forward(now.monotonic, number, batch, leader, peers);
+        }
+        if self.read_with_lease(now.monotonic, number, &mut batch, peers) {
+            return;
+        }
+        if leader != self.id() {
+            return match self.read_on_follower(now.monotonic, (number, batch), leader, peers) {
+                // One large write can fill the output.
+                Some(batch) if peers.is_congested(leader) => self.pending.enqueue(number, batch),
+                Some(batch) => self.forward(now.monotonic, number, batch, leader, peers),
+                None => {}
+            };
+        }
+        if let Some(response) = self.end_deferred(&batch.request.batch) {
+            return self.pending.respond(now.monotonic, number, response);
+        }
+        if self.rejects_write(&batch.request) {
+            // If the request has an id, an earlier attempt may still be in the log. So the outcome is
+            // unknown.
+            return self.pending.fail(number, if batch.request.has_token() { UNCERTAIN } else { DISK_FULL });
+        }
+        self.pending.record_local(now.monotonic, number);
+        let reply_to = ReplyTo::Local(number);
+        match batch.admin {
+            Some(admin) => self.administrate(now, reply_to, admin.request, admin.user.as_ref()),
+            None => self.pass_to_replica(now, reply_to, batch.request, self.pending.is_idle_wait(number)),
+        }
+    }
+
+    /// Passes a request of a client of any node to the replica. `is_idle`: whether it is an idle wait.
+    pub(crate) fn pass_to_replica(&mut self, now: Now, reply_to: ReplyTo, request: Request, is_idle: bool) {
+        let undeferred = if is_idle { self.defer(now, reply_to, request) } else { Some((reply_to, request)) };
+        let Some((reply_to, request)) = undeferred else { return };
+
+        if self.pending.has_deferred() {
+            self.append_deferred_before(now, &request.batch);
+        }
+        self.replica.on(now, Event::Request(reply_to, request));
+    }
+
+    /// The error for a request that this node does not serve.
+    fn refusal(&self, batch: &ClientBatch, peers: &Peers) -> Option<&'static str> {
+        if let Some(obstacle) = self.obstacle(Duty::Serve, peers) {
+            Some(obstacle.error())
+        } else if self.lacks_keys_for(&batch.request.batch) && self.has_current_store(peers) {
+            Some(EMPTY_SHARD)
+        } else {
+            None
+        }
+    }
+
+    /// Passes a request of an administrator to the replica, if the user has the permission. If this node does
+    /// not lead, it may not know the latest permissions, so the replica rejects the request instead.
+    pub(crate) fn administrate(
+        &mut self,
+        now: Now,
+        reply_to: ReplyTo,
+        request: AdminRequest,
+        user: Option<&AuthenticatedUser>,
+    ) {
+        let access = Access { users: self.replica.store().users(), user: user.map(AuthenticatedUser::id) };
+        match check_administration(access, &request) {
+            Err(error) if self.leads() => {
+                let response = Response::Done(vec![error.into()]);
+                self.output.replies.push(Reply { reply_to, response });
+            }
+            _ => self.output.replies.extend(changes::administrate(now, reply_to, request, &mut self.replica)),
+        }
+    }
+
+    /// Handles a request of a client that copies a snapshot; see [`backup`].
+    fn back_up(
+        &mut self,
+        now: Instant,
+        number: RequestNumber,
+        request: BackupRequest,
+        bytes_max: usize,
+        peers: &Peers,
+    ) {
+        let value = match request {
+            BackupRequest::Entries(first) => {
+                match self.archives.read(now, (number, first), peers.cluster(), &self.replica) {
+                    Ok(Some(value)) => value,
+                    Ok(None) => return,
+                    Err(error) => return self.pending.fail(number, error),
+                }
+            }
+            BackupRequest::Id => {
+                self.replica.store().unique_id().map_or(Value::Nil, |id| Value::bytes(&id.encode()))
+            }
+            BackupRequest::Read(last, offset) => {
+                match self.backups.read(now, number, (last, offset), bytes_max) {
+                    Ok(()) => return,
+                    Err(error) => return self.pending.fail(number, error),
+                }
+            }
+            BackupRequest::Find(index) => match self.replica.snapshot() {
+                Some(id) if id.last.index >= index => {
+                    self.backups.keep(now, id);
+                    let numbers = [id.last.index.0, id.last.term.0, id.bytes];
+                    let value = |number| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
+                    Value::Array(numbers.map(value).to_vec())
+                }
+                // The client repeats the request until the snapshot is complete.
+                _ if self.snapshots.request(index) => Value::Nil,
+                _ => return self.pending.fail(number, backup::NOT_TAKEN),
+            },
+        };
+        self.pending.respond(now, number, Response::Done(vec![value]));
+    }
+
+    /// The leader, if it can be reached and has not just replied that it does not lead.
+    fn leader(&self, now: Instant, peers: &Peers) -> Option<NodeId> {
+        self.reachable_leader(peers).filter(|leader| !self.pending.has_denied_leading(now, *leader))
+    }
+
+    /// The leader, if this node can send to it. With a firewall, it may only receive from it.
+    pub fn reachable_leader(&self, peers: &Peers) -> Option<NodeId> {
+        self.replica.status().leader.filter(|leader| *leader == self.id() || peers.is_connected(*leader))
+    }
+
+    /// Submits the requests that wait for a leader, if there is one now.
+    pub fn submit_queue(&mut self, now: Now, peers: &mut Peers) {
+        if !self.pending.queued().is_empty() && self.leader(now.monotonic, peers).is_some() {
+            self.submit_all(now, self.pending.queued().iter().copied().collect(), peers);
+        }
+    }
+
+    /// Submits requests that have waited on this node, unless they have ended.
+    pub(crate) fn submit_all(&mut self, now: Now, numbers: Vec<RequestNumber>, peers: &mut Peers) {
+        for number in numbers {
+            if let Some(batch) = self.pending.take_batch(number) {
+                self.submit(now, number, batch, peers);
+            }
+        }
+    }
+}

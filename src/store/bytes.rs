@@ -19,7 +19,7 @@ use quorate_base::limits::VALUE_BYTES_MAX_V3;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::sizes::MOVED_BYTES_MAX;
+use crate::memory::sizes::MOVED_BYTES_MAX;
 
 /// Binary data. Up to 38 bytes are stored inline.
 #[derive(Clone)]

@@ -25,101 +25,65 @@
 //! * [`version`] says which features the nodes of a cluster may use, and how to gate a new one.
 //! * `snapshot` saves a [`Store`] in blocks while it continues to change. A [`Restorer`] loads it.
 
-mod access_times;
-mod archive_state;
-mod backup_state;
-mod blocked;
-mod bucket;
-mod buckets;
 mod bytes;
-mod changes;
-mod databases;
-mod defragmentation;
-mod deleted;
-mod dense_set;
-mod earlier_methods;
-mod entry;
-mod equal_replies;
+mod clients;
 pub mod etcd;
-mod event_classes;
-mod eviction;
-#[cfg(test)]
-mod eviction_tests;
-mod excerpt;
-mod expirations;
-mod extension;
-mod garbage;
-mod hash_ends;
-mod hash_slot_counts;
-mod key;
-mod keyspace;
-mod lent_lists;
-mod messages;
+mod expiry;
+mod hash_table;
+mod keys;
+mod memory;
+mod metadata;
+mod notifications;
 mod object;
-mod old_items;
-mod old_parts;
-mod paused_expiry;
-mod recent_deletions;
-mod record;
-mod restored;
-mod room;
 mod rules;
-mod script_calls;
 mod script_clock;
-mod script_reads;
-pub mod scripts;
-mod session;
-mod settings;
 pub mod shards;
-mod sizes;
-mod slots;
 mod snapshot;
 mod state_machine;
-pub mod subscribers;
-mod table;
-mod tokens;
+mod transactions;
 mod types;
-mod undo;
-mod unique_id;
-mod users;
 mod value;
 pub mod version;
 
-pub use access_times::Usage;
-pub use archive_state::ArchiveState;
-pub use backup_state::{BackupAlert, BackupState, VerifiedBackup};
-pub use blocked::{BlockedClient, BlockedClients, BlockedId, BlockingEvent, GroupName, TooManyBlocked};
 pub use bytes::Bytes;
-pub use changes::{Change, Effect, OutdatedKey};
-pub use databases::Databases;
-pub use defragmentation::Defragmentation;
-pub use entry::{Entry, EntryRef, Revision};
-pub use event_classes::EventClasses;
-pub use eviction::Victims;
-pub use excerpt::{Excerpt, Precomputed};
-pub use key::{Key, KeyRef};
-pub use keyspace::{Expiry, Keyspace};
-pub use messages::Message;
+pub use clients::blocked::{
+    BlockedClient, BlockedClients, BlockedId, BlockingEvent, GroupName, TooManyBlocked,
+};
+pub use clients::subscribers;
+pub use clients::tokens::{Fingerprint, TokenId, TokenRecord, Tokens};
+pub use keys::databases::Databases;
+pub use keys::entry::{Entry, EntryRef, Revision};
+pub use keys::excerpt::{Excerpt, Precomputed};
+pub use keys::key::{Key, KeyRef};
+pub use keys::keyspace::{Expiry, Keyspace};
+pub use memory::access_times::Usage;
+pub use memory::defragmentation::Defragmentation;
+pub use memory::eviction::Victims;
+pub use memory::room::{HISTORY_BYTES_MIN, Room, RoomUsage};
+pub use metadata::archive_state::ArchiveState;
+pub use metadata::backup_state::{BackupAlert, BackupState, VerifiedBackup};
+pub use metadata::scripts;
+pub use metadata::settings::{EvictionPolicy, MemoryLimit, Setting, Settings};
+pub use metadata::unique_id::UniqueId;
+pub use metadata::users::{
+    CommandRule, DEFAULT_USER, DatabaseSet, KeyPattern, PasswordHash, Permissions, TooManyUsers, User,
+    UserId, Users,
+};
+pub use notifications::changes::{Change, Effect, OutdatedKey};
+pub use notifications::event_classes::EventClasses;
+pub use notifications::messages::Message;
+pub use notifications::script_reads::{ScriptReads, UndeclaredKeys};
 pub use object::{
     AnyObject, Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, ListRef, Map, MapRef,
     Name, Object, ObjectRef, ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType,
     stream,
 };
-pub use old_items::OldItems;
-pub use room::{HISTORY_BYTES_MIN, Room, RoomUsage};
 pub use rules::Rule;
 pub use script_clock::ScriptTime;
-pub use script_reads::{ScriptReads, UndeclaredKeys};
-pub use settings::{EvictionPolicy, MemoryLimit, Setting, Settings};
 pub use snapshot::{KeyReader, Restorer, find_shard};
 pub use state_machine::Store;
-pub use tokens::{Fingerprint, TokenId, TokenRecord, Tokens};
+pub use transactions::old_items::OldItems;
+pub use transactions::undo::MovedBytes;
 pub use types::{ClientId, ClusterTime, Database, Origin, RequestId, Token, WallOffset};
-pub use undo::MovedBytes;
-pub use unique_id::UniqueId;
-pub use users::{
-    CommandRule, DEFAULT_USER, DatabaseSet, KeyPattern, PasswordHash, Permissions, TooManyUsers, User,
-    UserId, Users,
-};
 pub use value::Value;
 pub use version::{ClusterVersion, NodeVersions, SupportedVersions, UnsupportedVersion};

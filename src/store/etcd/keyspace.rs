@@ -6,11 +6,11 @@ use quorate_base::codec;
 
 use super::snapshot::{EtcdSnapshot, Part};
 use super::{EtcdKeys, KeyVersion, LeaseId};
-use crate::entry::EntryRef;
-use crate::extension::{Extension, ExtensionSnapshot};
-use crate::restored::RESTORED_MIN;
-use crate::settings::Settings;
-use crate::table::Table;
+use crate::hash_table::table::Table;
+use crate::keys::entry::EntryRef;
+use crate::keys::extension::{Extension, ExtensionSnapshot};
+use crate::metadata::settings::Settings;
+use crate::transactions::restored::RESTORED_MIN;
 use crate::{Bytes, ClusterTime, ClusterVersion, Database, Key, Keyspace, Object, Rule, Store};
 
 /// The value of an entry as the etcd API sees it, which only has strings.

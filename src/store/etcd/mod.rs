@@ -53,11 +53,11 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::bytes::Bytes;
-use super::key::Key;
 use super::object::OrderedMap;
 use super::types::ClusterTime;
 use super::version::ClusterVersion;
 use crate::Rule;
+use crate::keys::key::Key;
 
 /// Maximum number of keys whose revisions are read to find out whether a range has lost a change.
 const CHECKED_KEYS_MAX: usize = 1_024;

@@ -1,8 +1,8 @@
 //! Lets the history and the keys share their values again after a snapshot, which has a copy for each use.
 
 use super::{Change, EtcdKeys, KeyValue};
-use crate::entry::Entry;
-use crate::table::Table;
+use crate::hash_table::table::Table;
+use crate::keys::entry::Entry;
 use crate::{Bytes, Key, Object};
 
 impl EtcdKeys {

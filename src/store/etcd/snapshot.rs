@@ -13,8 +13,8 @@ use super::leases::{Lease, LeaseId};
 use super::lost_changes::Losses;
 use super::{EtcdKeys, KeyVersion};
 use crate::bytes::Bytes;
+use crate::hash_table::table::Table;
 use crate::object::OrderedMap;
-use crate::table::Table;
 use crate::types::ClusterTime;
 
 /// The content of a block.

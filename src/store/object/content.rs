@@ -10,7 +10,7 @@ use super::name::to_integer;
 use super::score::Score;
 use super::small::{HEAD_BYTES, NAME_BYTES_MAX, TREE_BYTES_MAX, integer_bytes, item_bytes};
 use super::tree::tree_memory;
-use crate::sizes::{Sizes, allocated};
+use crate::memory::sizes::{Sizes, allocated};
 
 /// Maximum size of the elements of a medium collection, in bytes. A change may move all of them.
 const MEDIUM_BYTES_MAX: u16 = 16 << 10;

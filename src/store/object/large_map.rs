@@ -11,8 +11,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::content::{Content, Delay, Kind, Tally};
 use super::packed::{Element, Packed, packed_bytes};
 use super::tree::{Place, Tree, TreeBuilder};
-use crate::key::Key;
-use crate::sizes::Sizes;
+use crate::keys::key::Key;
+use crate::memory::sizes::Sizes;
 
 /// The size of the hash in front of each name, in bytes.
 pub(super) const HASH_BYTES: usize = 4;

@@ -14,8 +14,8 @@ use super::large_map::{HASH_BYTES, LargeMap};
 use super::packed::{Element, Packed, packed_bytes};
 use super::score::{SCORE_BYTES, Score};
 use super::tree::{Place, Removed, Tree, TreeBuilder, tree_memory};
-use crate::key::Key;
-use crate::sizes::Sizes;
+use crate::keys::key::Key;
+use crate::memory::sizes::Sizes;
 
 /// Searching a member takes about as long as reading this number of members in their order.
 const MEMBERS_PER_SEARCH: usize = 32;

@@ -10,7 +10,7 @@ use super::name::Name;
 use super::packed::{Elements, Layout, Packed};
 use super::small::HEAD_BYTES;
 use super::tree::{LEAF_ELEMENTS_MAX, Tree, TreeRange, tree_memory};
-use crate::sizes::Sizes;
+use crate::memory::sizes::Sizes;
 
 /// Maximum size of the stored values of a list in a record, in bytes. Each change copies them.
 const SHORT_BYTES_MAX: usize = 1 << 10;

@@ -20,8 +20,8 @@ use super::packed::{Element, Packed};
 use super::small::{Head, Item, Items, Small, SmallRef, TREE_BYTES_MAX};
 use super::tree::{LEAF_BYTES_MAX, Removed, Tree, TreeRange};
 use crate::Rule;
-use crate::key::Key;
-use crate::sizes::{Sizes, allocated};
+use crate::keys::key::Key;
+use crate::memory::sizes::{Sizes, allocated};
 use crate::version::ClusterVersion;
 
 /// A map from names to values. [`Map::view`] reads it.

@@ -17,8 +17,8 @@ use super::large_map::{digest, to_tree_key};
 use super::name::{Name, to_integer};
 use super::score::Score;
 use super::small::{integer_bytes, to_number};
-use crate::key::Key;
-use crate::sizes::allocated;
+use crate::keys::key::Key;
+use crate::memory::sizes::allocated;
 
 /// The memory of a [`Medium`] without its elements, in bytes.
 pub(super) const MEDIUM_BYTES: usize = 64;

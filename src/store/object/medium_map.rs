@@ -3,7 +3,7 @@
 use super::content::Kind;
 use super::large_map::{LargeMap, STAYS_SORTED_MIN, digest_of_place, tag_of_name};
 use super::medium::{Medium, MediumItem};
-use crate::key::Key;
+use crate::keys::key::Key;
 
 fn tag_of(item: MediumItem<'_>) -> u16 {
     tag_of_name(&item.name())

@@ -10,7 +10,7 @@
 use std::iter;
 use std::sync::Arc;
 
-use crate::sizes::{MOVED_BYTES_MAX, allocated};
+use crate::memory::sizes::{MOVED_BYTES_MAX, allocated};
 
 /// Comes before a length of 255 or more, which takes four bytes. A shorter one takes a single byte.
 const LONG: u8 = u8::MAX;

@@ -16,8 +16,8 @@ use super::packed::{Element, Packed};
 use super::score::{SCORE_BYTES, Score};
 use super::small::{Gap, Head, Item, Items, Small, SmallRef, TREE_BYTES_MAX};
 use super::tree::{Removed, Tree, TreeRange};
-use crate::key::Key;
-use crate::sizes::{Sizes, allocated};
+use crate::keys::key::Key;
+use crate::memory::sizes::{Sizes, allocated};
 
 /// Members with scores. [`SortedSet::view`] reads them.
 #[derive(Clone, Debug)]

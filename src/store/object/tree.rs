@@ -19,7 +19,7 @@ use std::sync::Arc;
 use quorate_base::work;
 
 use super::packed::{Element, Elements, Layout, OVERHEAD_BYTES, Packed};
-use crate::sizes::allocated;
+use crate::memory::sizes::allocated;
 use digests::CachedDigest;
 
 mod comparison;

@@ -1,4 +1,4 @@
-//! The trees of a value, for a [defragmentation](crate::defragmentation).
+//! The trees of a value, for a [defragmentation](crate::memory::defragmentation).
 
 use super::Object;
 use super::tree::Tree;

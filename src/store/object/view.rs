@@ -6,7 +6,7 @@ use quorate_base::portable::counted_size;
 
 use super::{Collection, Hash, Object, ObjectRef, ObjectType, Removed, Set, Stream};
 use crate::bytes::INLINE_BYTES_MAX;
-use crate::sizes::Sizes;
+use crate::memory::sizes::Sizes;
 
 // The sizes of collections without their elements. An index of expiry times has the key of an expiring hash.
 const EXPIRING_HASH_SIZES: Sizes = Sizes::new(72, 192);

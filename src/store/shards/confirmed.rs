@@ -9,7 +9,7 @@ use quorate_base::limits::TOMBSTONES_BYTES_MAX;
 use super::directory::ShardId;
 use super::items::{Item, ItemName, TOMBSTONE_BYTES, Version};
 use crate::Rule;
-use crate::settings::Setting;
+use crate::metadata::settings::Setting;
 use crate::state_machine::Store;
 
 impl Item {

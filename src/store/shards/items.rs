@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::directory::ShardId;
 use crate::bytes::Bytes;
-use crate::scripts::ScriptHash;
+use crate::metadata::scripts::ScriptHash;
 
 /// The size that counts for a tombstone in addition to its name, in bytes.
 pub(super) const TOMBSTONE_BYTES: usize = 48;

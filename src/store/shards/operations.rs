@@ -21,7 +21,7 @@ use super::sharing::Exchange;
 use super::slot_set::SlotSet;
 use super::state::{Arrival, Cleanup, Departure, Move, Shard};
 use crate::Rule;
-use crate::keyspace::Keyspace;
+use crate::keys::keyspace::Keyspace;
 use crate::state_machine::Store;
 use crate::types::{ClusterTime, Database};
 use crate::value::Value;

@@ -7,9 +7,9 @@ use quorate_base::limits::STREAM_PATCH_BYTES_MAX;
 use quorate_base::lower_limits;
 use serde::{Deserialize, Serialize};
 
-use crate::entry::{EntryRef, Revision};
-use crate::key::{Key, KeyRef};
-use crate::keyspace::{Expiry, Keyspace};
+use crate::keys::entry::{EntryRef, Revision};
+use crate::keys::key::{Key, KeyRef};
+use crate::keys::keyspace::{Expiry, Keyspace};
 use crate::object::{
     Collection, Edit, Editable, Edits, ExpiringHash, Hash, LISTED_MAX, List, Object, ObjectType, Set,
     SortedSet, Stream,

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::items::{Item, ItemName, Version, Versions};
 use super::state::Shard;
 use crate::bytes::Bytes;
-use crate::scripts::{Library, ScriptHash};
-use crate::settings::{Setting, Settings};
+use crate::metadata::scripts::{Library, ScriptHash};
+use crate::metadata::settings::{Setting, Settings};
+use crate::metadata::users::{DEFAULT_USER, DatabaseSet, Permissions, User};
 use crate::state_machine::Store;
-use crate::users::{DEFAULT_USER, DatabaseSet, Permissions, User};
 use crate::value::Value;
 
 /// Counters and [`User::created`] stay below this, so that they cannot overflow.
@@ -268,7 +268,7 @@ impl Store {
                     return self.put_libraries(before).and(Err(cause));
                 }
             }
-            ItemName::Script(hash) => crate::scripts::keep(self, *hash, &items[0].content, true),
+            ItemName::Script(hash) => crate::metadata::scripts::keep(self, *hash, &items[0].content, true),
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use super::directory::{Claim, Directory, ShardId};
 use super::recovery::Recovery;
 use super::slot_set::SlotSet;
 use crate::bytes::Bytes;
-use crate::key::Key;
+use crate::keys::key::Key;
 use crate::types::ClusterTime;
 
 /// [`Shard::failure`] contains this if the memory of the receiver was full.

@@ -16,11 +16,11 @@ use quorate_base::lower_limits;
 
 use super::block::PartialCollection;
 use crate::bytes::{Bytes, INLINE_BYTES_MAX};
-use crate::entry::{Entry, EntryRef};
-use crate::key::{Key, KeyRef};
+use crate::keys::entry::{Entry, EntryRef};
+use crate::keys::key::{Key, KeyRef};
 use crate::object::{Object, ObjectRef};
-use crate::old_parts::OldParts;
-use crate::undo::CHANGE_BYTES;
+use crate::transactions::old_parts::OldParts;
+use crate::transactions::undo::CHANGE_BYTES;
 
 /// Copying a string of up to this length needs about as much memory as sharing it, in bytes.
 const COPIED_BYTES_MAX: usize = 512;

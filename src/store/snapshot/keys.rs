@@ -13,11 +13,11 @@ use std::mem;
 use super::block::Block;
 use super::iterator::Remaining;
 use super::kept::{KeptValues, Unwritten, is_long_string};
-use crate::entry::{EntryRef, Revision};
-use crate::extension::ExtensionSnapshot;
-use crate::key::{Key, KeyRef};
+use crate::hash_table::table::Table;
+use crate::keys::entry::{EntryRef, Revision};
+use crate::keys::extension::ExtensionSnapshot;
+use crate::keys::key::{Key, KeyRef};
 use crate::object::Removed;
-use crate::table::Table;
 use crate::types::Database;
 
 /// Iterates over the keys as they were at a certain revision.

@@ -22,7 +22,7 @@
 //!   text, 5 error (each length as u32, then the bytes), 6 array (count as u32, then the values), 7 map, 8
 //!   set, 9 pairs (each like an array), 10 double (as in a sorted set), 11 null array, 12 map
 //!   that RESP2 sends as pairs (like an array). In a shard, the highest bit of the sequence number says that
-//!   the [`Placement`](crate::session::Placement) (u16) follows it.
+//!   the [`Placement`](crate::clients::session::Placement) (u16) follows it.
 //! * 4, users; omitted if they have never been changed. The encoding is that of `util::codec`: the number of
 //!   changes (u64), a list of names and users, and a list of names and selectors if there are any.
 //! * 5, the cluster version (u16), the first block; omitted if the version is 3.

@@ -4,8 +4,8 @@ use std::mem;
 
 use super::block::{Block, Content, DecodedReply, PartialCollection, Reader};
 use crate::bytes::Bytes;
-use crate::entry::{EntryRef, Revision};
-use crate::key::{Key, KeyRef};
+use crate::keys::entry::{EntryRef, Revision};
+use crate::keys::key::{Key, KeyRef};
 use crate::object::{Builder, Object};
 use crate::shards::Arrival;
 use crate::types::{ClusterTime, Database};

@@ -1,9 +1,9 @@
-//! Moves the nodes of a tree to new allocations, for a [defragmentation](crate::defragmentation).
+//! Moves the nodes of a tree to new allocations, for a [defragmentation](crate::memory::defragmentation).
 
 use std::sync::Arc;
 
 use super::{Node, Tree};
-use crate::sizes::ALLOCATION_BYTES;
+use crate::memory::sizes::ALLOCATION_BYTES;
 
 impl Tree {
     /// Moves the nodes from position `at` on, until `bytes_left` is 0. Returns the next position.

@@ -9,7 +9,7 @@ use quorate_store::{Bytes, ClusterVersion, Database, Key, Rule};
 use quorate_wire::resp::number::parse_i64;
 
 use super::error::CommandError;
-use super::shortage::Shortage;
+use crate::limits::shortage::Shortage;
 
 /// The longest name of a user, in bytes.
 pub(crate) const USER_NAME_BYTES_MAX: usize = 256;

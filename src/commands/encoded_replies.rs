@@ -7,7 +7,7 @@ use quorate_wire::resp::Protocol;
 
 use crate::batch::Batch;
 use crate::invocation::Invocation;
-use crate::reply_room;
+use crate::limits::reply_room;
 use crate::spec::Run;
 
 /// Lets the reads of a batch reply with `Value::Encoded`, as long as the batch stays on this node.

@@ -7,8 +7,8 @@ use quorate_base::prng::Prng;
 use quorate_store::{ClusterVersion, Store, Value};
 
 use crate::batch::Batch;
+use crate::help::syntax::{self, Argument, Form, KEY_NAMES};
 use crate::spec::{Command, Flags};
-use crate::syntax::{self, Argument, Form, KEY_NAMES};
 use crate::table::COMMANDS;
 
 const GROUPS: [&str; 6] = ["string", "list", "hash", "set", "sorted-set", "stream"];
@@ -70,7 +70,7 @@ pub fn choose(commands: &[&'static Command], prng: &mut Prng) -> &'static Comman
 
 /// Whether a read has the same reply on every node, until the next log entry.
 pub fn has_stable_reply(command: &Command) -> bool {
-    !command.properties.tips.unwrap_or_default().contains(&crate::tips::VARYING_OUTPUT)
+    !command.properties.tips.unwrap_or_default().contains(&crate::help::tips::VARYING_OUTPUT)
 }
 
 /// A command with random arguments.

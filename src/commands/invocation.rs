@@ -4,9 +4,9 @@ use quorate_base::limits::REPLY_BYTES_MAX;
 use quorate_store::{Database, Origin, UserId};
 
 use super::arguments::{Arguments, Words};
-use super::mark::Mark;
-use super::shortage::Shortage;
 use super::spec::Command;
+use crate::batch::mark::Mark;
+use crate::limits::shortage::Shortage;
 use crate::spec::{Flags, Run};
 
 /// One command of a batch.

@@ -38,58 +38,27 @@
 //! on the words of the request. So all nodes that execute the same commands have the same data.
 
 mod acl;
-mod allowance;
-mod archive;
+mod admin;
 mod arguments;
-mod backups;
 mod batch;
-mod clients;
-mod cluster;
-mod cluster_settings;
-mod connection;
+mod clustering;
+mod connections;
 mod context;
-mod cross_slot;
 mod encoded_replies;
 mod error;
 pub mod etcd;
 mod execute;
-mod fullness;
 pub mod generator;
-mod growth;
-mod hot_keys;
-mod idle_values;
-mod info;
-mod introspection;
+mod help;
 mod invocation;
-mod item_scope;
 mod keyspace;
 mod leader_state;
-mod mark;
-mod memory_limit;
-mod memory_report;
-mod migrate;
-mod monitoring;
-pub mod parts;
+mod limits;
 mod properties;
-mod pubsub;
-mod refusal;
-mod renamed;
-mod reply_room;
 mod scripts;
-mod sentinel;
-mod server;
-mod settings;
-mod shards;
-mod sharing;
-mod shortage;
 mod sources;
 mod spec;
-mod subcommands;
-pub mod subscriber_counts;
-mod syntax;
 mod table;
-mod tips;
-mod topology;
 
 #[cfg(test)]
 mod tests;
@@ -99,14 +68,26 @@ pub use acl::{
     Access, UserRules, allows_on_some_keys, allows_request, allows_subscriptions, authentication,
     check_local, check_queued, check_rules, hash_password,
 };
+pub use admin::cluster_settings::{changes_cluster, cluster_settings, is_for_cluster};
+pub use admin::hot_keys::HotKeys;
+pub use admin::migrate::{MigrateRequest, first_migrate_secret};
+pub use admin::server::{Wait, parse_wait};
+pub use admin::settings::saved_settings;
 pub use arguments::{Arguments, Words, to_database, to_key};
+pub use batch::mark::Mark;
 pub use batch::{
     Attempt, Batch, Commands, Malformed, Update, activated_version, blocking, eviction, first_password,
     identification, identified, new_version, new_wall_offset, password_reset, replica_count, skipped_entry,
     skipping, transaction, unblocking,
 };
-pub use cluster_settings::{changes_cluster, cluster_settings, is_for_cluster};
-pub use connection::{Credentials, Handshake, Hello};
+pub use clustering::cross_slot::record_cross_slot;
+pub use clustering::item_scope::ItemScope;
+pub use clustering::parts;
+pub use clustering::sentinel::switch_master;
+pub use clustering::shards::{STILL_MOVING, publishes_to_all_shards, shard_operation, without_sealed};
+pub use connections::connection::{Credentials, Handshake, Hello};
+pub use connections::pubsub::{end_moved_subscriptions, write_message};
+pub use connections::subscriber_counts;
 pub use context::{
     AuthenticatedUser, Call, ClientState, ClientTotals, ClientsInfo, ClockInfo, CommandCounts, Condition,
     DenialLog, DenialSource, FileHealth, Invalidation, KeyCounts, KeyspaceInfo, LeaderChange,
@@ -121,7 +102,6 @@ pub use context::{
     SaveTimes, ServerFacts, backup_reports, record_input, record_output, show_group, show_server,
     update_rdb_saves,
 };
-pub use cross_slot::record_cross_slot;
 pub use encoded_replies::{Encoding, accept_encoded_replies};
 pub use error::CommandError;
 pub use execute::idle_waits::{unblocked_by, with_fixed_ids, would_wait};
@@ -130,25 +110,18 @@ pub use execute::{
     keeping_scripts, known_replies, large, leading_reads, may_only_read, must_wait, next_claim, prefetch,
     read, read_within, redirection, replies_without_change, slots_of, stored_replies, with_logged_scripts,
 };
-pub use fullness::{Fullness, refuse_growth, without_growth, without_growth_of, without_growth_on_disk};
-pub use growth::{Growth, copied_bytes, padding_of};
-pub use hot_keys::HotKeys;
 pub use invocation::Invocation;
-pub use item_scope::ItemScope;
 pub use keyspace::blocking::{may_wait, timeout, timeout_in_version};
-pub use keyspace::payloads::{ObjectBuilder, visit};
+pub use keyspace::generic::payloads::{ObjectBuilder, visit};
 pub use keyspace::streams::message_of_fields;
 pub use keyspace::transactions::{WatchedKey, revision_of};
 pub use leader_state::{LeaderState, leader_states};
-pub use mark::Mark;
-pub use migrate::{MigrateRequest, first_migrate_secret};
-pub use pubsub::{end_moved_subscriptions, write_message};
-pub use refusal::Refusal;
-pub use renamed::RenamedCommands;
-pub use sentinel::switch_master;
-pub use server::{Wait, parse_wait};
-pub use settings::saved_settings;
-pub use shards::{STILL_MOVING, publishes_to_all_shards, shard_operation, without_sealed};
+pub use limits::fullness::{
+    Fullness, refuse_growth, without_growth, without_growth_of, without_growth_on_disk,
+};
+pub use limits::growth::{Growth, copied_bytes, padding_of};
+pub use limits::refusal::Refusal;
+pub use scripts::renamed::RenamedCommands;
 pub use sources::{has_short_reply, may_change_key, visit_sources};
 pub use spec::{Categories, Command, Flags, KeyUse, Keys, Outcome, Run, Special};
 pub use table::{COMMANDS, find, find_again, find_name, find_named};

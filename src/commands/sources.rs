@@ -3,9 +3,9 @@
 //! A result is a reply, or what a command such as COPY stores. If it does not fit, the connection refuses the
 //! writes behind it that would change its sources. Only the keys that a command names count.
 
-use super::keyspace::geo::{self, GEORADIUS_STORE};
 use super::spec::{Command, Flags, KeyUse, Keys};
 use super::table::find_name;
+use crate::keyspace::sorted_set::geo::{self, GEORADIUS_STORE};
 
 /// Whether the reply to a command is usually a number, a status or an id, however many arguments it has.
 pub fn has_short_reply(command: &Command) -> bool {

@@ -583,7 +583,10 @@ impl Keys {
             }
             Keys::Migrated => {
                 return Some(
-                    crate::migrate::keys(words)?.iter().map(|key| (*key, usage::RW_ACCESS_DELETE)).collect(),
+                    crate::admin::migrate::keys(words)?
+                        .iter()
+                        .map(|key| (*key, usage::RW_ACCESS_DELETE))
+                        .collect(),
                 );
             }
             Keys::Sorted => {

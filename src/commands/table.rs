@@ -5,15 +5,19 @@
 
 use super::arguments::Arguments;
 use super::error::CommandError;
-use super::keyspace::{
-    bitfields, bitmaps, blocking, counters, expiry, field_expiry, geo, hashes, hyperloglog, keys, lists,
-    objects, payloads, sets, sort, sorted_sets, streams, strings, transactions,
-};
+use super::keyspace::{blocking, lists, streams, transactions};
 use super::spec::{Command, Flags};
-use super::{
-    acl, clients, cluster, cluster_settings, connection, introspection, memory_limit, monitoring, pubsub,
-    scripts, sentinel, server,
-};
+use super::{acl, scripts};
+use crate::admin::{cluster_settings, monitoring, server};
+use crate::clustering::{cluster, sentinel};
+use crate::connections::{clients, connection, pubsub};
+use crate::help::introspection;
+use crate::keyspace::generic::{expiry, keys, objects, payloads, sort};
+use crate::keyspace::hash::{field_expiry, hashes};
+use crate::keyspace::set::sets;
+use crate::keyspace::sorted_set::{geo, sorted_sets};
+use crate::keyspace::string::{bitfields, bitmaps, counters, hyperloglog, strings};
+use crate::limits::memory_limit;
 
 /// The rows of all families. COMMAND returns the commands in this order.
 const FAMILIES: &[&[Command]] = &[
@@ -26,10 +30,10 @@ const FAMILIES: &[&[Command]] = &[
     cluster_settings::COMMANDS,
     memory_limit::COMMANDS,
     monitoring::COMMANDS,
-    super::hot_keys::COMMANDS,
+    crate::admin::hot_keys::COMMANDS,
     cluster::COMMANDS,
     sentinel::COMMANDS,
-    super::shards::COMMANDS,
+    crate::clustering::shards::COMMANDS,
     strings::COMMANDS,
     counters::COMMANDS,
     bitmaps::COMMANDS,
@@ -46,7 +50,7 @@ const FAMILIES: &[&[Command]] = &[
     keys::COMMANDS,
     objects::COMMANDS,
     payloads::COMMANDS,
-    super::migrate::COMMANDS,
+    crate::admin::migrate::COMMANDS,
     sort::COMMANDS,
     expiry::COMMANDS,
     transactions::COMMANDS,

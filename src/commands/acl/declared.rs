@@ -16,8 +16,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{changed_user, put, rules};
 use crate::arguments::Arguments;
 use crate::batch::Batch;
+use crate::clustering::sharing::{check_deletions, check_joined};
 use crate::error::CommandError;
-use crate::sharing::{check_deletions, check_joined};
 use crate::spec::{Command, Keys, Outcome, Run, commands};
 
 pub(crate) const COMMANDS: &[Command] = commands! {

@@ -39,12 +39,14 @@ pub(super) use rules::to_logged_rules;
 use super::arguments::{Arguments, USER_NAME_BYTES_MAX, to_integer};
 use super::context::{Call, SavedFile, denials};
 use super::error::CommandError;
-use super::keyspace::geo;
 use super::spec::{CATEGORY_NAMES, Command, Flags, Keys, Outcome, Run, commands};
-use super::subcommands::{container, help};
 use super::table::{COMMANDS as TABLE, find_any_arity, find_name};
+use crate::admin::settings;
+use crate::clustering::parts;
+use crate::help::subcommands::{container, help};
+use crate::help::tips;
+use crate::keyspace::sorted_set::geo;
 use crate::properties::Items;
-use crate::{parts, settings, tips};
 
 /// The largest number of bits of a generated password, as in Redis.
 const GENERATED_BITS_MAX: i64 = 4096;

@@ -13,11 +13,11 @@ use quorate_store::{
 use quorate_wire::resp::number::matches;
 
 use super::databases;
+use crate::connections::pubsub;
 use crate::context::subscriptions::{Kind, Subscriptions};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::keyspace::sort;
-use crate::pubsub;
+use crate::keyspace::generic::sort;
 use crate::spec::{CATEGORY_NAMES, Command, Flags, KeyUse};
 use crate::table::find_name;
 

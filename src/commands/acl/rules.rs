@@ -518,8 +518,9 @@ impl UserRules {
     pub fn digests(name: &str, user: &User) -> [u64; 3] {
         let UserRules { state, mut passwords, permissions } = UserRules::of(user);
         passwords.sort();
-        [("state", state), ("passwords", passwords), ("permissions", permissions)]
-            .map(|(kind, rules)| crate::parts::digest(kind, name, &quorate_base::codec::encode(&rules)))
+        [("state", state), ("passwords", passwords), ("permissions", permissions)].map(|(kind, rules)| {
+            crate::clustering::parts::digest(kind, name, &quorate_base::codec::encode(&rules))
+        })
     }
 
     /// The three parts in one list.

@@ -7,7 +7,7 @@ use quorate_store::{BlockedId, ClusterVersion, Database, PasswordHash, UniqueId,
 
 use super::Batch;
 use super::update::Update;
-use crate::cluster::to_version;
+use crate::clustering::cluster::to_version;
 use crate::error::CommandError;
 use crate::keyspace::blocking::BLOCK;
 use crate::keyspace::transactions::{EXEC, WatchedKey};
@@ -135,7 +135,7 @@ mod tests {
     use quorate_store::{BlockedId, Key, Keyspace, Store, Value};
 
     use super::*;
-    use crate::memory_limit::OUT_OF_MEMORY;
+    use crate::limits::memory_limit::OUT_OF_MEMORY;
     use crate::without_growth;
 
     /// The database and the name of each command.

@@ -36,6 +36,7 @@
 
 mod internal;
 mod legacy;
+pub(crate) mod mark;
 mod update;
 
 use std::fmt;
@@ -58,15 +59,15 @@ use super::acl;
 use super::arguments::Words;
 use super::error::CommandError;
 use super::invocation::Invocation;
-use super::keyspace::geo::{
-    GEORADIUS_STORE, {self},
-};
 use super::keyspace::transactions;
-use super::mark::Mark;
 use super::properties::ScriptSource;
-use super::shortage::Shortage;
 use super::spec::{Command, Flags, Keys, Run};
 use super::table::find_name;
+use crate::batch::mark::Mark;
+use crate::keyspace::sorted_set::geo::{
+    GEORADIUS_STORE, {self},
+};
+use crate::limits::shortage::Shortage;
 
 /// Precedes the user of a batch. No command has this number of words.
 const USER: u8 = 0;

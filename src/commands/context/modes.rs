@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::node_info::{ClientsInfo, NodeInfo};
 use super::output_limits::OutputLimits;
 use super::stand_in::StandIn;
-use crate::hot_keys::HotKeys;
+use crate::admin::hot_keys::HotKeys;
 
 /// Whether a client gets replies, as chosen with CLIENT REPLY.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]

@@ -2,7 +2,7 @@
 
 use quorate_base::time::{Instant, Span};
 
-use crate::refusal::Refusal;
+use crate::limits::refusal::Refusal;
 
 /// Refusals of one kind last if they have recurred for this time.
 const LASTING: Span = Span::milliseconds(10_000);
@@ -74,7 +74,7 @@ impl Refusals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::memory_limit::{OUT_OF_MEMORY, does_not_fit};
+    use crate::limits::memory_limit::{OUT_OF_MEMORY, does_not_fit};
 
     #[test]
     fn only_refusals_that_recur_last() {

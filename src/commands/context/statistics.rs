@@ -21,7 +21,7 @@ use super::node_facts::{NodeFacts, SaveTimes, ServerFacts};
 use super::refusals::Refusals;
 use super::slow_log::{LatencyEvents, SlowLog};
 use super::traffic::Traffic;
-use crate::refusal::Refusal;
+use crate::limits::refusal::Refusal;
 use crate::spec::Command;
 
 /// The statistics of a node, shared by the code that updates and reads them.

@@ -7,9 +7,9 @@
 use quorate_store::{Origin, Store};
 
 use crate::batch::Batch;
+use crate::batch::mark::Mark;
 use crate::invocation::Invocation;
 use crate::keyspace::work;
-use crate::mark::Mark;
 
 /// The connection that may cache the result of this script, or of the script that calls this command.
 #[inline]

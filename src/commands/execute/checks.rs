@@ -8,7 +8,7 @@ use quorate_store::{Store, UserId};
 use crate::acl;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::memory_limit::OUT_OF_MEMORY;
+use crate::limits::memory_limit::OUT_OF_MEMORY;
 use crate::spec::{Command, Flags};
 
 /// Checks the cluster version, the permissions, the hash slots, and the memory limit, in this order.

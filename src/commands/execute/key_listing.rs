@@ -14,8 +14,8 @@ use quorate_wire::resp::number::matches;
 use super::{check, reply};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::keyspace::scan::check_key_count;
-use crate::reply_room;
+use crate::keyspace::generic::scan::check_key_count;
+use crate::limits::reply_room;
 use crate::spec::{Flags, Outcome};
 
 /// After this many restarts, a listing visits all keys in one step. Otherwise it might never end.

@@ -26,13 +26,14 @@ use quorate_base::lower_limits;
 use quorate_store::{Database, Excerpt, Key, Precomputed, Store, Value};
 
 use super::{check, is_too_long, reply, room, temporary};
-use crate::allowance::{self, Allowance};
 use crate::batch::{Batch, Commands};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::keyspace::{copies, payloads, work};
-use crate::memory_limit::does_not_fit;
-use crate::reply_room;
+use crate::keyspace::generic::payloads;
+use crate::keyspace::{copies, work};
+use crate::limits::allowance::{self, Allowance};
+use crate::limits::memory_limit::does_not_fit;
+use crate::limits::reply_room;
 use crate::spec::{Flags, Outcome, Run};
 
 /// The job for an entry may exceed the free memory by that divided by this. Otherwise the thread of the node

@@ -12,8 +12,8 @@ use super::is_too_long;
 use crate::batch::{Batch, Update};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::memory_limit::{OUT_OF_MEMORY, does_not_fit};
-use crate::refusal::{LIMIT_ERRORS, Refusal};
+use crate::limits::memory_limit::{OUT_OF_MEMORY, does_not_fit};
+use crate::limits::refusal::{LIMIT_ERRORS, Refusal};
 use crate::spec::{Flags, Run};
 
 /// The size of a reply to a command with [`Flags::SHORT_REPLY`] that succeeds, in bytes. The longest is the

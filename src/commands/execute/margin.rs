@@ -1,4 +1,5 @@
-//! Executes the commands that the leader has marked with a [`Shortage`]; see [`fullness`](crate::fullness).
+//! Executes the commands that the leader has marked with a [`Shortage`]; see
+//! [`fullness`](crate::limits::fullness).
 //!
 //! | request | full | exhausted |
 //! |---|---|---|
@@ -16,11 +17,11 @@ use quorate_store::{Database, Store};
 
 use super::limits::aborts_transaction;
 use crate::error::{CommandError, DISCARDED};
-use crate::fullness::is_producer;
 use crate::invocation::Invocation;
-use crate::memory_limit::refusal;
+use crate::limits::fullness::is_producer;
+use crate::limits::memory_limit::refusal;
+use crate::limits::shortage::Shortage;
 use crate::properties::WhenFull;
-use crate::shortage::Shortage;
 use crate::spec::{Outcome, Run};
 
 /// The largest hash with the status of a worker, in bytes.

@@ -284,7 +284,7 @@ pub fn read_within(store: &Store, invocation: &mut Invocation<'_>, bytes_max: us
         return Ok(read(store, invocation));
     }
     invocation.limit_reply(bytes_max);
-    crate::reply_room::within(bytes_max, || read(store, invocation))
+    crate::limits::reply_room::within(bytes_max, || read(store, invocation))
 }
 
 /// Loads the entries for the keys of these commands into the CPU caches. Otherwise the CPU would wait
@@ -453,7 +453,7 @@ fn run(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
             if !is_sharded {
                 store.relay(args[0], args[1]);
             }
-            Ok(crate::subscriber_counts::receivers(store, invocation, is_sharded))
+            Ok(crate::connections::subscriber_counts::receivers(store, invocation, is_sharded))
         }
         Run::Local(_) | Run::Subscription(_) | Run::Special(_) => {
             unreachable!("a batch holds commands about the store")

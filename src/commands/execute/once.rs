@@ -11,11 +11,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::routing::{Slots, slots_of};
 use crate::batch::Batch;
+use crate::batch::mark::Mark;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::keyspace::geo;
-use crate::mark::Mark;
-use crate::memory_limit::does_not_fit;
+use crate::keyspace::sorted_set::geo;
+use crate::limits::memory_limit::does_not_fit;
 use crate::spec::{Command, Flags, Run};
 use crate::table::find_name;
 

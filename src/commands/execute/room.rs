@@ -8,12 +8,12 @@ use quorate_base::limits::{REPLY_BYTES_MAX, RESTORED_BYTES_MAX};
 use quorate_store::{Database, Rule, Store};
 
 use super::temporary;
-use crate::allowance::{self, Allowance, REPLY_COPIES};
 use crate::error::{CommandError, DISCARDED};
-use crate::growth::padded_length;
 use crate::invocation::Invocation;
 use crate::keyspace::{copies, work};
-use crate::memory_limit::does_not_fit;
+use crate::limits::allowance::{self, Allowance, REPLY_COPIES};
+use crate::limits::growth::padded_length;
+use crate::limits::memory_limit::does_not_fit;
 use crate::spec::{Categories, Command, Flags, Keys, Outcome, Run};
 
 /// A script or a transaction that has used all free memory can still get a reply of this size, in bytes.

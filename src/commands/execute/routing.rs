@@ -149,7 +149,7 @@ pub(super) fn check(shard: &Shard, invocation: &Invocation<'_>) -> Result<(), Co
 pub(super) fn check_publisher(store: &Store, channel: &[u8]) -> Result<(), CommandError> {
     match store.shard().filter(|_| store.version().has(Rule::MessagesNeedSharedUsers)) {
         Some(shard) if shard.has_left() => Err(redirection(shard, hash_slot(channel), false)),
-        Some(_) => crate::sharing::check_joined(store),
+        Some(_) => crate::clustering::sharing::check_joined(store),
         None => Ok(()),
     }
 }

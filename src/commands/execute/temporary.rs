@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use quorate_base::budget::Shares;
 use quorate_store::{Key, Keyspace, Store};
 
-use crate::allowance;
 use crate::invocation::Invocation;
 use crate::keyspace::work;
+use crate::limits::allowance;
 use crate::properties::Temporary;
 use crate::spec::{Categories, Flags, Keys};
 

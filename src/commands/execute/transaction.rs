@@ -8,11 +8,11 @@ use super::checks::{check, is_open};
 use super::limits::{SHORT_REPLY_BYTES, aborts_transaction, may_reach_limit};
 use super::margin::Trial;
 use super::{REPLY_HEAD_BYTES, execute_all, notifications, reply, room};
-use crate::allowance::{Held, REPLY_COPIES};
 use crate::batch::{Batch, Commands};
 use crate::error::{CommandError, DISCARDED};
 use crate::invocation::Invocation;
 use crate::keyspace::transactions::WatchedKey;
+use crate::limits::allowance::{Held, REPLY_COPIES};
 use crate::spec::{Outcome, Run};
 
 /// `_exec commands [key revision]...`

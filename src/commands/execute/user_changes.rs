@@ -8,11 +8,11 @@ use quorate_store::{ClusterVersion, DEFAULT_USER, Rule, Store, Users};
 use crate::UserRules;
 use crate::acl;
 use crate::arguments::Arguments;
+use crate::clustering::sharing::{check_deletions, check_joined};
 use crate::error::CommandError;
 use crate::etcd::{follow_role, replace_users, role_of_user};
 use crate::invocation::Invocation;
 use crate::properties::Items;
-use crate::sharing::{check_deletions, check_joined};
 use crate::spec::{Flags, Outcome};
 
 /// Executes a command that changes users.

@@ -13,7 +13,7 @@ use super::collections::numbered_keys;
 use super::lists::{
     End, to_pop_count, {self},
 };
-use super::sorted_sets::{
+use super::sorted_set::sorted_sets::{
     is_maximum, pop_members, {self},
 };
 use super::streams::{StreamRead, claims, wait_time};

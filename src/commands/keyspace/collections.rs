@@ -10,10 +10,10 @@ use quorate_store::{ClusterVersion, Collection, Key, Keyspace, Name, Rule, Value
 use quorate_wire::resp::ReplyWriter;
 use quorate_wire::resp::number::matches;
 
-use crate::allowance;
 use crate::arguments::{Arguments, to_integer, to_keys, to_option, to_pattern};
 use crate::error::CommandError;
-use crate::reply_room;
+use crate::limits::allowance;
+use crate::limits::reply_room;
 use crate::spec::Outcome;
 
 /// HSCAN, SSCAN and ZSCAN return a collection with up to this many elements in one call, whatever COUNT is.

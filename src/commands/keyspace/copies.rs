@@ -7,7 +7,7 @@
 use quorate_store::{Key, Keyspace, SortedSet, Store};
 
 use super::collections::{numbered_keys, to_count};
-use super::score_ranges::{By, Query};
+use super::sorted_set::score_ranges::{By, Query};
 use crate::arguments::Arguments;
 use crate::invocation::Invocation;
 use crate::spec::{Categories, Flags, Keys};

@@ -16,37 +16,17 @@
 //! | `work` | estimates how long a command takes |
 //! | `options`, `decimal`, `scan`, `collections` | what several commands share |
 
-pub(super) mod bitfields;
-pub(super) mod bitmaps;
 pub(super) mod blocking;
-pub(super) mod cluster_scan;
 pub(super) mod collections;
 pub(super) mod copies;
-pub(super) mod counters;
-pub(super) mod decimal;
 pub(super) mod events;
-pub(super) mod expiry;
-pub(super) mod field_expiry;
-mod field_options;
-pub(super) mod geo;
-pub(super) mod geohash;
-pub(super) mod hashes;
-pub(super) mod hyperloglog;
-pub(super) mod keys;
+pub(crate) mod generic;
+pub(crate) mod hash;
 pub(super) mod lists;
-mod live_fields;
-pub(super) mod objects;
-pub(super) mod options;
-pub(super) mod payloads;
-pub(super) mod scan;
-pub(super) mod score_ranges;
 pub(crate) mod searches;
-mod set_operations;
-pub(super) mod sets;
-pub(super) mod sort;
-pub(super) mod sorted_sets;
+pub(crate) mod set;
+pub(crate) mod sorted_set;
 pub(super) mod streams;
-pub(super) mod strings;
+pub(crate) mod string;
 pub(super) mod transactions;
-pub(super) mod weighted_sets;
 pub(super) mod work;

@@ -9,8 +9,9 @@ use quorate_base::lower_limits;
 use quorate_store::{Key, Keyspace, SortedSet};
 
 use super::collections::{numbered_keys, positions, to_count};
-use super::score_ranges::{By, Query};
-use super::{scan, sets};
+use super::generic::scan;
+use super::set::sets;
+use super::sorted_set::score_ranges::{By, Query};
 use crate::arguments::{Arguments, to_key, to_pattern};
 use crate::error::CommandError;
 use crate::spec::Command;

@@ -7,14 +7,14 @@ use quorate_wire::resp::errors::ErrorKind;
 use quorate_wire::resp::number::matches;
 
 use super::{NOT_BUSY, shebang};
+use crate::admin::server::check_flush_mode;
 use crate::arguments::{Arguments, to_option};
+use crate::clustering::sharing::{change_libraries, was_deleted};
 use crate::error::CommandError;
+use crate::help::subcommands::{container, help};
+use crate::help::tips;
 use crate::properties::{Code, Items};
-use crate::server::check_flush_mode;
-use crate::sharing::{change_libraries, was_deleted};
 use crate::spec::{Command, Keys, Outcome, Run, commands};
-use crate::subcommands::{container, help};
-use crate::tips;
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "function" -2 [CONTAINER VERSION_5] [] Keys::None,

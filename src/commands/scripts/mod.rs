@@ -2,6 +2,7 @@
 //! them.
 
 mod functions;
+pub(crate) mod renamed;
 pub(super) mod shebang;
 
 pub(super) use functions::COMMANDS as FUNCTION_COMMANDS;
@@ -10,11 +11,11 @@ use quorate_store::{ClusterVersion, Store, Value};
 
 use super::arguments::{Arguments, to_option};
 use super::error::CommandError;
-use super::server::check_flush_mode;
 use super::spec::{Command, Keys, Outcome, Run, commands, usage};
-use super::subcommands::{container, help};
+use crate::admin::server::check_flush_mode;
+use crate::help::subcommands::{container, help};
+use crate::help::tips;
 use crate::properties::{Code, ScriptSource};
-use crate::tips;
 
 /// The keys of scripts that write.
 const WRITTEN: Keys = Keys::Script(usage::RW_VARIABLE);

@@ -3,7 +3,7 @@
 use quorate_store::{BlockedId, Database, OutdatedKey, UserId};
 
 use super::*;
-use crate::memory_limit::OUT_OF_MEMORY;
+use crate::limits::memory_limit::OUT_OF_MEMORY;
 
 /// Executes a command as the user `alice`. Returns the first line of the reply.
 fn execute_as_alice(store: &mut Store, is_memory_full: bool, command: &str) -> String {

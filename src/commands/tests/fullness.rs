@@ -7,7 +7,7 @@ use super::scripts::of_words;
 use super::*;
 use crate::Fullness::{Exhausted, Full, Maxmemory};
 use crate::generator;
-use crate::memory_limit::OUT_OF_MEMORY;
+use crate::limits::memory_limit::OUT_OF_MEMORY;
 
 /// A request. `;` separates the commands of a transaction, and those of a script after `lua `.
 pub(super) fn request(text: &str) -> Batch {

@@ -4,7 +4,7 @@ use quorate_store::subscribers::Kind::{self, Channel, Pattern, ShardChannel};
 use quorate_store::subscribers::{Count, Report};
 
 use super::*;
-use crate::subscriber_counts::{Receipt, forgetting, reporting};
+use crate::connections::subscriber_counts::{Receipt, forgetting, reporting};
 
 fn report(node: u16, (series, number): (u64, u64), counts: &[(Kind, &str, u32)]) -> Report {
     let counts =

@@ -14,22 +14,22 @@ use super::registry::{Registered, Registry};
 use super::values::{ReplyForm, error_table, to_script, with_field};
 use super::{hash_of, work};
 use crate::acl::missing::is_missing;
-use crate::allowance::Held;
+use crate::admin::server::Wait;
 use crate::arguments::{Words, to_database, to_option};
+use crate::batch::mark::Mark;
 use crate::error::CommandError;
 use crate::execute;
 use crate::execute::checks::{check_permission, check_version, unknown_in_script};
 use crate::execute::limits::is_limit;
 use crate::invocation::Invocation;
-use crate::keyspace::geo::{
+use crate::keyspace::searches;
+use crate::keyspace::sorted_set::geo::{
     GEORADIUS_STORE, {self},
 };
-use crate::keyspace::searches;
 use crate::keyspace::streams::has_block_option;
-use crate::mark::Mark;
-use crate::renamed::original_name;
+use crate::limits::allowance::Held;
+use crate::scripts::renamed::original_name;
 use crate::scripts::shebang::ALLOW_OOM;
-use crate::server::Wait;
 use crate::spec::{Command, Flags, Outcome, Special};
 use crate::table::{find_any_arity, find_name};
 

@@ -17,11 +17,11 @@ use super::registry::Registry;
 use super::{check_text, hash_of, machine};
 use crate::arguments::{Arguments, to_option};
 use crate::batch::Batch;
+use crate::clustering::sharing::is_name_taken;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::memory_limit::does_not_fit;
+use crate::limits::memory_limit::does_not_fit;
 use crate::scripts::shebang;
-use crate::sharing::is_name_taken;
 use crate::spec::Outcome;
 
 /// The state of `math.random` while a library is executed.

@@ -12,10 +12,10 @@ use quorate_store::{ClusterVersion, Database, Rule, Setting, Store, Value};
 use super::host::{Access, HostFunction, ScriptHost};
 use super::loaded::COMPILED_BYTES;
 use super::{check_text, reply, values};
-use crate::allowance::Held;
 use crate::error::CommandError;
 use crate::execute::room;
 use crate::invocation::Invocation;
+use crate::limits::allowance::Held;
 use crate::scripts::missing_script;
 use crate::scripts::shebang::{
     ALLOW_OOM, NO_WRITES, {self},

@@ -50,12 +50,12 @@ use ring::digest;
 
 use crate::arguments::{Arguments, to_integer};
 use crate::batch::Batch;
+use crate::clustering::sharing::change_libraries;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
-use crate::memory_limit::does_not_fit;
+use crate::limits::memory_limit::does_not_fit;
 use crate::properties::{Code, ScriptSource};
 use crate::scripts::missing_script;
-use crate::sharing::change_libraries;
 use crate::spec::{Command, Outcome, Run};
 
 /// The hash by which clients call a script.

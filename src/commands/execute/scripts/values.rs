@@ -4,7 +4,7 @@ use quorate_lua as lua;
 use quorate_lua::{Error, Machine, Name};
 use quorate_store::{ClusterVersion, Value};
 
-use crate::keyspace::sorted_sets::score_text;
+use crate::keyspace::sorted_set::sorted_sets::score_text;
 
 /// The memory of a string in an array of a script, beside its bytes.
 pub(super) const ELEMENT_BYTES: usize = 64;

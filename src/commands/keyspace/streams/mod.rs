@@ -19,10 +19,10 @@ use quorate_store::{Key, Keyspace, Rule, Value};
 use super::copies;
 use crate::arguments::Arguments;
 use crate::error::CommandError;
+use crate::help::subcommands::{container, help};
+use crate::help::tips;
 use crate::properties::WhenFull;
 use crate::spec::{Command, Keys, Run, commands, usage};
-use crate::subcommands::{container, help};
-use crate::tips;
 
 pub(crate) mod claims;
 mod entries;

@@ -1,0 +1,4 @@
+//! Commands for sets.
+
+mod set_operations;
+pub(crate) mod sets;

@@ -10,12 +10,12 @@ use quorate_base::time::{Instant, Span};
 use quorate_raft::{Config, NodeId, ReadMode, Replication, Transport};
 use quorate_store::MemoryLimit;
 
-use crate::events::OutsideEvent;
-use crate::options::RunOptions;
-use crate::settings::{ELECTION_TIMEOUT, Settings};
-use crate::trace::Trace;
-use crate::wires::{End, WireId};
-use crate::world::{IdleTraffic, World};
+use crate::environment::events::OutsideEvent;
+use crate::environment::wires::{End, WireId};
+use crate::environment::world::{IdleTraffic, World};
+use crate::reports::trace::Trace;
+use crate::runs::options::RunOptions;
+use crate::runs::settings::{ELECTION_TIMEOUT, Settings};
 
 /// The speed of disks and network.
 #[derive(Clone, Copy, Debug)]

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::coverage::{CoverageReport, Factor, Occurrences};
+use crate::reports::coverage::{CoverageReport, Factor, Occurrences};
 
 /// The table of excuses.
 pub(super) fn table(report: &CoverageReport) -> String {

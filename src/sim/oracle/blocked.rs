@@ -5,7 +5,7 @@
 //! added elements to several keys, the store decides which key comes first.
 //!
 //! To identify a request, its number is written into the last digits of the timeout of its blocking command:
-//! `BLPOP l0 l1 0.2000000017` is request 17. For streams, see `sim/streams.rs`.
+//! `BLPOP l0 l1 0.2000000017` is request 17. For streams, see `sim/workload/streams.rs`.
 
 use quorate_commands::{Batch, Invocation};
 use quorate_store::{BlockedId, BlockingEvent, Rule, Value};
@@ -16,7 +16,7 @@ use super::collections::{
 use super::model::{ReferenceModel, as_sent, is_denial, lacks_margin};
 use super::streams;
 use super::violation::{Checked, fail};
-use crate::requests::{NUMBER_DIGITS, words};
+use crate::workload::requests::{NUMBER_DIGITS, words};
 
 /// A client that waits.
 #[derive(Clone, Debug)]

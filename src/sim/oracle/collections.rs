@@ -9,7 +9,7 @@ use quorate_commands::Invocation;
 use quorate_store::{Bytes, Value};
 use quorate_wire::resp::number::parse_i64;
 
-use crate::requests::is_checked;
+use crate::workload::requests::is_checked;
 
 /// What a command does.
 pub(super) struct Effect {

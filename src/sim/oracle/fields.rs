@@ -7,7 +7,7 @@ use quorate_store::{Rule, Store, Value};
 use quorate_wire::resp::number::parse_i64;
 
 use super::violation::{Checked, fail};
-use crate::requests::is_checked;
+use crate::workload::requests::is_checked;
 
 /// For each key: its fields with their expiry times, including expired ones.
 #[derive(Default)]

@@ -11,9 +11,9 @@ use quorate_store::{DEFAULT_USER, Store, UserId, Value};
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::violation::{Checked, Violation, fail};
-use crate::generated::NUMBER_KEY;
-use crate::requests::{token_of, words};
-use crate::resp::parse;
+use crate::workload::generated::NUMBER_KEY;
+use crate::workload::requests::{token_of, words};
+use crate::workload::resp::parse;
 
 /// The beginnings of the errors with which a store refuses a request, whatever its command is.
 const REFUSALS: [&str; 4] = ["MOVED", "TRYAGAIN", "CLUSTERDOWN", "OOM "];

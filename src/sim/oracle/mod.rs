@@ -47,9 +47,9 @@ use view::{Link, LogView, PendingWrite};
 pub(super) use violation::{Checked, fail};
 pub use violation::{INVARIANTS, Violation};
 
-use super::bug::Bug;
-use super::settings::Settings;
-use super::trace::{mix, mix_bytes};
+use crate::bugs::bug::Bug;
+use crate::reports::trace::{mix, mix_bytes};
+use crate::runs::settings::Settings;
 
 /// The oracle's state for one node.
 #[derive(Default)]

@@ -28,11 +28,13 @@ use super::generated::{GeneratedReplies, note_success};
 use super::scripts::ScriptUsage;
 use super::streams;
 use super::violation::{Checked, Violation, fail};
-use crate::bug::Bug;
-use crate::command_bugs::apply_with_bug;
-use crate::random_scripts::is_random_call;
-use crate::requests::{add_copy, is_checked, is_cut, is_limit, lacks_room, reached_limit, token_of};
-use crate::settings::Settings;
+use crate::bugs::bug::Bug;
+use crate::bugs::command_bugs::apply_with_bug;
+use crate::runs::settings::Settings;
+use crate::workload::random_scripts::is_random_call;
+use crate::workload::requests::{
+    add_copy, is_checked, is_cut, is_limit, lacks_room, reached_limit, token_of,
+};
 
 /// A client request.
 #[derive(Clone, Debug)]

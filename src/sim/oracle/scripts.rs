@@ -1,5 +1,5 @@
 //! What scripts do, without an interpreter: the model executes the plain commands from which a script was
-//! generated (`sim/scripts.rs`).
+//! generated (`sim/workload/scripts.rs`).
 //!
 //! The model also knows which scripts and functions are stored. It represents each of them as a key whose
 //! name is the hash of the script or the name of the function.
@@ -16,9 +16,9 @@ use super::collections::{
 };
 use super::model::{ReferenceModel, as_sent};
 use super::violation::{Checked, fail};
-use crate::bug::Bug;
-use crate::requests::{OUT_OF_MEMORY, is_cut};
-use crate::scripts::{Behaviour, LIBRARY, LIBRARY_NAME, SCRIPTS, Script, ScriptCall};
+use crate::bugs::bug::Bug;
+use crate::workload::requests::{OUT_OF_MEMORY, is_cut};
+use crate::workload::scripts::{Behaviour, LIBRARY, LIBRARY_NAME, SCRIPTS, Script, ScriptCall};
 
 /// The reply to a call of a function without the flag `allow-oom`: none of the simulated ones has it.
 const FUNCTION_OUT_OF_MEMORY: &str =

@@ -8,7 +8,7 @@ use quorate_store::{Bytes, Value};
 use serde::{Deserialize, Serialize};
 
 use super::collections::Effect;
-use crate::requests::is_cut;
+use crate::workload::requests::is_cut;
 
 /// A stream.
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -5,9 +5,9 @@ use quorate_group::peers::PeerMessage;
 use quorate_wire::frame::FRAME_HEAD_BYTES;
 
 use super::Message;
-use crate::trace_text;
-use crate::wires::{End, Side, WireId, frames};
-use crate::world::World;
+use crate::environment::wires::{End, Side, WireId, frames};
+use crate::environment::world::World;
+use crate::reports::trace_text;
 
 /// The picture has only the beginning of longer messages.
 const TEXT_BYTES_MAX: usize = 1_000;

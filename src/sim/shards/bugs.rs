@@ -13,8 +13,8 @@ use super::checker::id_of;
 use super::set::ShardSet;
 use super::store_bugs::{KINDS_OF_REPLIES, has_piece};
 use super::workload::{Kind, Request};
-use crate::bug::Bug;
-use crate::shard_counters::MoveStep;
+use crate::bugs::bug::Bug;
+use crate::reports::shard_counters::MoveStep;
 
 /// The number of the variant `Request` among the messages between shards.
 pub(super) const REQUEST: u32 = 3;

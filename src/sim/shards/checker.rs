@@ -18,14 +18,14 @@ use super::generations::served_by;
 use super::store_bugs::{apply_with_bug, has_piece};
 use super::users::check_user;
 use super::workload::key;
-use crate::bug::Bug;
-use crate::coverage::Coverage;
-use crate::excuse::Excuse;
-use crate::feature::Feature;
+use crate::bugs::bug::Bug;
+use crate::environment::world::World;
 use crate::oracle::{Checked, GeneratedReplies, StampInterval, fail};
-use crate::requests::token_of;
-use crate::shard_counters::{MoveStep, ShardCounters, Situation};
-use crate::world::World;
+use crate::reports::coverage::Coverage;
+use crate::reports::excuse::Excuse;
+use crate::reports::feature::Feature;
+use crate::reports::shard_counters::{MoveStep, ShardCounters, Situation};
+use crate::workload::requests::token_of;
 
 /// Timestamps and clock readings are in whole milliseconds.
 const ROUNDING_MS: i64 = 10;

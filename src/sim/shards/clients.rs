@@ -12,15 +12,15 @@ use super::bugs::confirms_by_bug;
 use super::links::ShardWire;
 use super::set::{SetEvent, ShardSet};
 use super::workload::{self, Kind, Request};
-use crate::clients::first_error;
-use crate::feature::Feature;
-use crate::generated::GeneratedRequest;
-use crate::history::RequestOutcome;
+use crate::checks::history::RequestOutcome;
+use crate::environment::wires::{End, WireId, machine_for_clients};
 use crate::oracle::{Checked, fail};
-use crate::resp::{encode, parse};
-use crate::settings::up_to;
-use crate::shard_counters::Situation;
-use crate::wires::{End, WireId, machine_for_clients};
+use crate::reports::feature::Feature;
+use crate::reports::shard_counters::Situation;
+use crate::runs::settings::up_to;
+use crate::workload::clients::first_error;
+use crate::workload::generated::GeneratedRequest;
+use crate::workload::resp::{encode, parse};
 
 /// The number of attempts after which a client gives up while faults are active.
 const ATTEMPTS_MAX: u64 = 8;

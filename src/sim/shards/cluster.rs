@@ -3,8 +3,8 @@
 use quorate_commands::Batch;
 use quorate_group::{ClientBatch, Requester};
 
-use crate::excuse::Excuse;
-use crate::world::World;
+use crate::environment::world::World;
+use crate::reports::excuse::Excuse;
 
 /// Parts of the errors for requests that need another shard.
 const ERRORS_ABOUT_OTHERS: [&str; 4] = [

@@ -3,11 +3,11 @@
 use quorate_base::time::Span;
 
 use super::set::{SetEvent, ShardSet};
-use crate::bug::Bug;
-use crate::fault::Fault;
+use crate::bugs::bug::Bug;
+use crate::failures::fault::Fault;
 use crate::oracle::Checked;
-use crate::settings::ELECTION_TIMEOUT;
-use crate::shard_counters::{MoveStep, Situation};
+use crate::reports::shard_counters::{MoveStep, Situation};
+use crate::runs::settings::ELECTION_TIMEOUT;
 
 impl ShardSet {
     /// Called when a move has reached another step in this shard.

@@ -7,9 +7,9 @@ use quorate_store::Store;
 use quorate_store::shards::{Shard, ShardId, SlotSet};
 
 use super::checker::{Checker, Record, slot_of};
-use crate::excuse::Excuse;
 use crate::oracle::{Checked, GeneratedReplies, fail};
-use crate::shard_counters::Situation;
+use crate::reports::excuse::Excuse;
+use crate::reports::shard_counters::Situation;
 
 /// The slots whose requests a shard executes.
 pub(super) fn served_by(shard: &Shard) -> SlotSet {

@@ -9,10 +9,10 @@ use std::mem::{replace, swap};
 use quorate_base::time::Instant;
 
 use super::set::ShardSet;
-use crate::options::RunOptions;
+use crate::environment::world::{Lender, World};
 use crate::oracle::Violation;
-use crate::trace::Trace;
-use crate::world::{Lender, World};
+use crate::reports::trace::Trace;
+use crate::runs::options::RunOptions;
 
 /// The set of a world that is lent out. It has an unused world in that place.
 struct OtherShards {

@@ -14,9 +14,9 @@ use quorate_wire::frame::{FRAME_HEAD_BYTES, Frames};
 
 use super::bugs::REQUEST;
 use super::set::ShardSet;
-use crate::events::Event;
-use crate::shard_counters::Situation;
-use crate::wires::{Chunk, End, Side, WireId};
+use crate::environment::events::Event;
+use crate::environment::wires::{Chunk, End, Side, WireId};
+use crate::reports::shard_counters::Situation;
 
 /// A wire in the world of a shard.
 pub(super) type ShardWire = (usize, WireId);

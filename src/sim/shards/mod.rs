@@ -1,7 +1,8 @@
 //! Runs with several shards, between which slots move.
 //!
-//! Each shard is a [`World`](crate::world::World) with its own machines, faults and oracle, but without
-//! clients. All worlds share one virtual clock, so the entries of all logs are committed in one order.
+//! Each shard is a [`World`](crate::environment::world::World) with its own machines, faults and oracle,
+//! but without clients. All worlds share one virtual clock, so the entries of all logs are
+//! committed in one order.
 //!
 //! | module | contents |
 //! |---|---|

@@ -9,10 +9,10 @@ use quorate_store::{Database, Rule};
 use super::checker::{id_of, slot_of};
 use super::set::ShardSet;
 use super::workload::{Kind, Request, words};
-use crate::bug::Bug;
-use crate::events::Event;
-use crate::excuse::Excuse;
-use crate::wires::address_of;
+use crate::bugs::bug::Bug;
+use crate::environment::events::Event;
+use crate::environment::wires::address_of;
+use crate::reports::excuse::Excuse;
 
 impl ShardSet {
     /// The next command, if there is something to do.

@@ -13,14 +13,14 @@ use quorate_wire::resp::hash_slot::hash_slot;
 
 use super::set::ShardSet;
 use super::workload::{read_request, words};
-use crate::coverage::Coverage;
-use crate::feature::Feature;
-use crate::options::RunOptions;
+use crate::environment::world::World;
 use crate::oracle::{Checked, Violation, fail};
-use crate::settings::ELECTION_TIMEOUT;
-use crate::statistics::{RunResult, RunStatistics};
-use crate::trace::mix;
-use crate::world::World;
+use crate::reports::coverage::Coverage;
+use crate::reports::feature::Feature;
+use crate::reports::statistics::{RunResult, RunStatistics};
+use crate::reports::trace::mix;
+use crate::runs::options::RunOptions;
+use crate::runs::settings::ELECTION_TIMEOUT;
 
 /// The time in which the shards must complete their plans and become idle after the last fault.
 const RECOVERY_TIMEOUT: Span = ELECTION_TIMEOUT.times(400);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_store::Value;
 
 use super::workload::{Kind, Request, key};
-use crate::history::RequestOutcome;
+use crate::checks::history::RequestOutcome;
 use crate::oracle::{Checked, fail};
 
 /// What the clients know about the queue of each hash tag.

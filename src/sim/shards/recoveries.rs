@@ -14,12 +14,12 @@ use quorate_store::{Rule, Store};
 use super::checker::id_of;
 use super::set::{SetEvent, ShardSet};
 use super::workload::write_request;
-use crate::bug::Bug;
-use crate::events::Event;
-use crate::excuse::Excuse;
-use crate::feature::Feature;
+use crate::bugs::bug::Bug;
+use crate::environment::events::Event;
 use crate::oracle::{Checked, Violation, fail};
-use crate::settings::ELECTION_TIMEOUT;
+use crate::reports::excuse::Excuse;
+use crate::reports::feature::Feature;
+use crate::runs::settings::ELECTION_TIMEOUT;
 
 /// The faults go on for at least this number of events after a copy, and after a recovery.
 const FURTHER_EVENTS: u64 = 2_500;

@@ -14,17 +14,17 @@ use super::recoveries::Recoveries;
 use super::settings::SetSettings;
 use super::subscribers::Subscribers;
 use super::users::CutOffFollower;
-use crate::bug::Bug;
-use crate::events::{Event, OutsideEvent};
-use crate::fault::Fault;
-use crate::generated::{CommandMix, has_generated_requests};
-use crate::history::History;
-use crate::options::RunOptions;
+use crate::bugs::bug::Bug;
+use crate::checks::history::History;
+use crate::environment::events::{Event, OutsideEvent};
+use crate::environment::world::World;
+use crate::failures::fault::Fault;
 use crate::oracle::{Checked, Violation};
-use crate::settings::up_to;
-use crate::shard_counters::Situation;
-use crate::trace::{RunSize, Trace};
-use crate::world::World;
+use crate::reports::shard_counters::Situation;
+use crate::reports::trace::{RunSize, Trace};
+use crate::runs::options::RunOptions;
+use crate::runs::settings::up_to;
+use crate::workload::generated::{CommandMix, has_generated_requests};
 
 /// An event outside of the shards. One with the number of an attempt is ignored if a later one has begun.
 #[derive(Clone, Copy, Debug)]

@@ -8,10 +8,10 @@ use quorate_base::time::Span;
 use quorate_raft::Replication;
 use quorate_store::{ClusterVersion, EvictionPolicy, MemoryLimit, SupportedVersions};
 
-use crate::bug::Bug;
-use crate::fault::Fault;
-use crate::options::RunOptions;
-use crate::settings::{ELECTION_TIMEOUT, Origin, Settings};
+use crate::bugs::bug::Bug;
+use crate::failures::fault::Fault;
+use crate::runs::options::RunOptions;
+use crate::runs::settings::{ELECTION_TIMEOUT, Origin, Settings};
 
 /// The first cluster version with shards, and the first with safe recoveries.
 const FIRST_VERSION: ClusterVersion = ClusterVersion::V6;

@@ -5,8 +5,8 @@ use quorate_commands::{Update, apply, is_remembered};
 use quorate_store::shards::Shard;
 use quorate_store::{Store, Value};
 
-use crate::bug::Bug;
-use crate::requests::token_of;
+use crate::bugs::bug::Bug;
+use crate::workload::requests::token_of;
 
 /// The first byte of a block with stored replies, and of one with collections; see
 /// docs/internals/disk-format.md.

@@ -12,9 +12,9 @@ use quorate_store::Value;
 use super::links::ShardWire;
 use super::set::{SetEvent, ShardSet};
 use super::workload::words;
+use crate::environment::wires::End;
 use crate::oracle::{Checked, fail};
-use crate::resp::{encode, parse};
-use crate::wires::End;
+use crate::workload::resp::{encode, parse};
 
 /// The longest time between two steps of these clients.
 const STEP_GAP: Span = Span::milliseconds(100);

@@ -5,10 +5,10 @@ use quorate_store::Store;
 
 use super::set::{SetEvent, ShardSet};
 use super::workload::{USER, change_of_user};
-use crate::fault::Fault;
+use crate::failures::fault::Fault;
 use crate::oracle::{Checked, fail};
-use crate::settings::ELECTION_TIMEOUT;
-use crate::shard_counters::Situation;
+use crate::reports::shard_counters::Situation;
+use crate::runs::settings::ELECTION_TIMEOUT;
 
 /// A follower that has received nothing since a new shard has joined.
 #[derive(Clone, Copy, Debug)]

@@ -149,7 +149,7 @@ pub(super) fn as_checked(invocation: &Invocation<'_>) -> Option<Batch> {
         }
         return quorate_commands::transaction(&[], &inner).ok();
     }
-    match &crate::requests::words(invocation)[..] {
+    match &crate::workload::requests::words(invocation)[..] {
         [b"eval", INCREMENT, _, key] => Some(Batch::one(&[b"incrby", *key, b"1"])),
         words @ [b"set" | b"append" | b"incrby", [.., b'}', b'v' | b'c'], _] => Some(Batch::one(words)),
         _ => None,

@@ -54,6 +54,8 @@ class Replica:
         self.applied_mids: Set[str] = set()
         # Requests that wait for the next message of a leader.
         self.waiting: List[Message] = []
+        # The requests that this replica has appended as a leader, by their index.
+        self.accepted: Dict[int, List[Message]] = {}
         # The other replicas get a second to start.
         self.deadline = time.monotonic() + 1 + random.uniform(0, ELECTION_TIMEOUT)
         if bug != "no-hello":
@@ -178,6 +180,7 @@ class Replica:
             self.answer(request)
         elif leads:
             fields = {name: request.get(name) for name in ("type", "key", "value", "src", "MID")}
+            self.accepted.setdefault(len(self.log), []).append(request)
             self.log.append({"term": self.term, **fields})
             if self.bug == "early-reply" and request["type"] == "put":
                 self.answer(request)
@@ -202,6 +205,9 @@ class Replica:
                 self.applied_mids.add(entry["MID"])
             if "MID" in entry and self.leader == self.me:
                 self.answer(entry)
+            for request in self.accepted.pop(self.commit, []):
+                if request["MID"] != entry.get("MID"):
+                    self.send(request["src"], "redirect", MID=request["MID"])
 
     def answer(self, request: Message) -> None:
         value = {"value": self.store.get(request["key"], "")} if request["type"] == "get" else {}

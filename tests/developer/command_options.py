@@ -13,7 +13,7 @@ class UsageError(Exception):
 
 
 class BuildFailed(Exception):
-    """The build failed; cargo has printed the reason."""
+    """The build failed, and has printed the reason."""
 
 
 class Parser(argparse.ArgumentParser):

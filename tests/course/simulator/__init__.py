@@ -8,6 +8,7 @@ is the process of one simulation, and `campaign` starts several of them. `course
 `random_runs` and `scenario_runs` are the commands of `run.py`.
 
 `journal` records a run, for `explanation` and `picture`. `evidence` and `contents` read it, and
-`diagnosis` derives hints from that. `scripted` runs the `scenarios`, which are made of `steps`,
-and `dialect_probe` finds the dialect of a program.
+`diagnosis` derives hints from that. `lost_credit` explains grades, and `unanswered` lost requests.
+`scripted` runs the `scenarios`, which are made of `steps`, and `dialect_probe` finds the dialect of
+a program. `places` has the paths, and `exit_status` reports the errors of all commands.
 """

@@ -15,7 +15,9 @@ from collections import deque
 from dataclasses import dataclass
 from typing import Any, Callable, Deque, Dict, List, Optional, Sequence
 
-from developer import build, interruption
+from developer import interruption
+
+from . import places
 
 END_TIMEOUT = 10.0
 RETRIES_MAX = 2
@@ -42,7 +44,7 @@ class Run:
     # Only tests whether the program connects, and whether it gets a long time for that.
     is_probe: bool = False
     is_patient: bool = False
-    # The file for the picture, which is written if the run fails, or always.
+    # The file for the picture, which is written if the run fails or loses credit, or always.
     picture: Optional[str] = None
     always_draws: bool = False
 
@@ -73,7 +75,7 @@ class _Process:
         with theirs, interruption.deferred():
             self.process = subprocess.Popen(
                 [sys.executable, "-SB", "-m", "course.simulator.single_run"], stdin=theirs,
-                cwd=build.TESTS)
+                cwd=places.IMPORTS)
         self.socket = ours
         self.buffer = b""
         self.result: Optional[Dict[str, Any]] = None

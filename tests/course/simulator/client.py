@@ -18,14 +18,19 @@ MID_ALPHABET = string.ascii_uppercase + string.digits
 MID_LENGTH = 16
 KEY_LENGTH = 32
 WRONG_VALUE = "get returned a wrong value"
+# Without a leader, a request can be redirected thousands of times in a second.
+REPEATS_SHOWN = 10
 
 
 class Operation:
-    """A request of a client and its result. The history of a run consists of all operations."""
+    """A request of a client and its result. The history of a run consists of all operations.
+
+    After a `redirect` or `fail`, the next operation keeps `since`, and has one more of `repeats`.
+    """
 
     __slots__ = (
         "client", "mid", "kind", "key", "value", "invoked", "answered", "outcome", "result",
-        "replica", "replier",
+        "replica", "replier", "since", "repeats",
     )
 
     def __init__(self, client: str, mid: str, kind: str, key: str, value: Optional[str],
@@ -41,6 +46,8 @@ class Operation:
         self.result: Any = None
         self.replica: Optional[str] = None
         self.replier: Optional[str] = None
+        self.since = invoked
+        self.repeats = 0
 
     def request(self, destination: Optional[str], leader: str) -> Dict[str, Any]:
         message = {"src": self.client, "dst": destination, "leader": leader, "type": self.kind,
@@ -106,20 +113,26 @@ class Client:
             self._ask("put", key, digest(self.values[key]))
 
     def _ask(self, kind: str, key: str, value: Optional[str]) -> None:
-        self.ask_at(self._destination(), kind, key, value)
+        self.ask_at(self.destination(), kind, key, value)
 
-    def ask_at(self, destination: Optional[str], kind: str, key: str,
-               value: Optional[str]) -> Operation:
+    def _repeat(self, operation: Operation) -> None:
+        self.ask_at(self.destination(), operation.kind, operation.key, operation.value, operation)
+
+    def ask_at(self, destination: Optional[str], kind: str, key: str, value: Optional[str],
+               previous: Optional[Operation] = None) -> Operation:
         mid = "".join(self._routing.choices(MID_ALPHABET, k=MID_LENGTH))
         operation = Operation(self.identity, mid, kind, key, value, time.monotonic())
         operation.replica = destination
+        if previous is not None:
+            operation.since = previous.since
+            operation.repeats = previous.repeats + 1
         self.open[mid] = operation
         self.counters.operations.append(operation)
         if destination is not None:
             self.send(destination, json.dumps(operation.request(destination, self.leader)).encode())
         return operation
 
-    def _destination(self) -> Optional[str]:
+    def destination(self) -> Optional[str]:
         """The known leader if it is running, otherwise a random running replica, or None.
 
         As in the original simulators, a client forgets a leader that has exited before it creates
@@ -155,7 +168,7 @@ class Client:
             self.completed.add(mid)
             self._complete(operation, message)
         else:
-            self._ask(operation.kind, operation.key, operation.value)
+            self._repeat(operation)
 
     def _complete(self, operation: Operation, message: Dict[str, Any]) -> None:
         """Handles an ok: a put is acknowledged, and a get must return the last acknowledged put.

@@ -6,14 +6,10 @@ import re
 import shutil
 from typing import Any, Dict, List, Optional
 
-from developer import build
-from developer.command_options import BuildFailed, UsageError, at_least, writable
+from developer.command_options import UsageError, at_least, writable
 
-from . import program_file
+from . import places, program_file
 from .campaign import Run
-
-COURSE = os.path.join(build.REPOSITORY, "tests", "course")
-PICTURES = os.path.join(build.REPOSITORY, "target", "pictures")
 
 EPILOG = """\
 exit status: 0 all passed, 1 a check failed, 64 invalid arguments or config, 70 internal error,
@@ -24,14 +20,16 @@ exit status: 0 all passed, 1 a check failed, 64 invalid arguments or config, 70 
 def add_common(parser: argparse.ArgumentParser) -> None:
     """Adds the common options of all simulations."""
     parser.add_argument("--replica", metavar="PATH", default=None,
-                        help="replica program to test (default: bin/3700kvstore)")
+                        help="replica program to test (default: %s)"
+                        % places.shown(places.REPLICA))
     parser.add_argument("--jobs", metavar="N", type=at_least(1), default=1,
                         help="number of parallel simulations (default 1)")
     parser.add_argument("--json", metavar="FILE", type=writable, default=None,
                         help="write the results to FILE as JSON")
     parser.add_argument("--html", metavar="FILE", default=None,
                         help="write a picture of the run to FILE; several runs add their names to "
-                        "it (default: only failed runs, in target/pictures)")
+                        "it (default: only runs that fail or lose credit, in %s)"
+                        % places.shown(places.PICTURES))
     parser.add_argument("-s", "--silence", action="store_true",
                         help="do not show the output of the replicas")
 
@@ -39,9 +37,7 @@ def add_common(parser: argparse.ArgumentParser) -> None:
 def find_replica(path: Optional[str]) -> str:
     """The absolute path of the program to test. The default program is built if necessary."""
     if path is None:
-        if build.build_if_needed() != 0:
-            raise BuildFailed()
-        path = build.LAUNCHER
+        path = places.default_replica()
     found = os.path.abspath(path)
     if not os.path.exists(found) and os.sep not in path:
         found = shutil.which(path) or found
@@ -54,17 +50,23 @@ def find_replica(path: Optional[str]) -> str:
     return found
 
 
-def plan_pictures(runs: List[Run], html: Optional[str]) -> None:
-    """Chooses the file for the picture of each run."""
+def picture_file(html: Optional[str]) -> Optional[str]:
+    """Checks the option --html, and returns its absolute path."""
     if html is not None:
         html = os.path.abspath(html)
         if os.path.isdir(html) or not os.access(os.path.dirname(html), os.W_OK):
             raise UsageError("--html: is %s, must be a file in a writable directory" % html)
+    return html
+
+
+def plan_pictures(runs: List[Run], html: Optional[str]) -> None:
+    """Chooses the file for the picture of each run."""
+    html = picture_file(html)
     for run in runs:
         name = "%s-%d" % (re.sub(r" (#|seed )\d+$", "", run.label), run.seed)
         run.always_draws = html is not None
         if html is None:
-            run.picture = os.path.join(PICTURES, name + ".html")
+            run.picture = os.path.join(places.PICTURES, name + ".html")
         else:
             stem, extension = os.path.splitext(html)
             run.picture = html if len(runs) == 1 else "%s-%s%s" % (stem, name, extension)

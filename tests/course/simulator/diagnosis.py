@@ -5,11 +5,11 @@ or it needs other scenarios to have passed, which exclude the other mistakes.
 """
 
 from collections import Counter
-from typing import Collection, List, Optional, Sequence, Set, Tuple
+from typing import Collection, List, NamedTuple, Optional, Sequence, Set, Tuple
 
 from . import contents
 from .client import Operation
-from .evidence import Evidence, Leadership, before, end_of, listed
+from .evidence import Evidence, Focus, Leadership, before, end_of, listed
 from .journal import CUT, DELIVERED, LATE, REPEATED, fields_of, type_of
 from .linearizability import NEVER
 
@@ -19,6 +19,13 @@ ELECTIONS = (*VOTE_COUNTING, "stale-candidate", "missed-entry", "longer-log")
 REPLICATION = ("first-read", "lagging-follower", "minority-write")
 # If these pass too, a new leader begins with the right state.
 TAKEOVER = ("returning-leader", "reelected-leader", "first-write")
+
+
+class Cause(NamedTuple):
+    """A hint, and the moment that it is about, unless that is the wrong reply itself."""
+
+    hint: str
+    focus: Optional[Focus] = None
 
 
 class OldValue:
@@ -63,14 +70,19 @@ class OldValue:
             role += ", and had not received the value"
         return [first, "%s %s." % (self.reader, role)]
 
-    def hint(self) -> str:
+    def cause(self) -> Cause:
         """The first hint that applies. Causes come before what can follow from them."""
         causes = (self._early_ok, self._uncommitted_read, self._elected_by_minority,
                   self._two_leaders, self._read_at_follower, self._read_in_minority,
                   self._applied_twice, self._read_before_applying, self._replaced_leader_obeyed,
                   self._cut_by_old_append, self._earlier_term_committed, self._outdated_winner,
                   self._conflicts_kept, self._not_applied_by_leader, self._lost_without_fault)
-        return next(filter(None, (cause() for cause in causes)), "")
+        return next(filter(None, (cause() for cause in causes)), Cause(""))
+
+    def _first_arrival(self, senders: Collection[str], receiver: str) -> Focus:
+        """The first message of these replicas between the two replies."""
+        messages = self.evidence.received(receiver, self.written_at, self.read_at)
+        return Focus(next(it[0] for it in messages if it[1] in senders), receiver)
 
     def _have_passed(self, *scenarios: str) -> bool:
         return self.passed.issuperset(scenarios)
@@ -80,7 +92,7 @@ class OldValue:
         return bool(put.kind == "put" and self.evidence.leadership(put.replica, put.invoked)
                     and self.evidence.stayed_in_minority(put.replica, put.invoked, until))
 
-    def _early_ok(self) -> Optional[str]:
+    def _early_ok(self) -> Optional[Cause]:
         evidence = self.evidence
         if self.reader == self.writer:
             return None
@@ -93,19 +105,21 @@ class OldValue:
         for put in suspects:
             holders = before(evidence.spread(put).possible, end_of(put))
             if len(holders) < evidence.majority:
-                return ("%s acknowledged %s put that at most %s had. Reply only when a majority of "
+                hint = ("%s acknowledged %s put that at most %s had. Reply only when a majority of "
                         "all replicas has confirmed this very entry (Raft, 5.3)." % (
                             put.replier, "a" if put is self.put else "another", listed(holders)))
+                return Cause(hint, Focus(end_of(put), put.replier))
         return None
 
-    def _uncommitted_read(self) -> Optional[str]:
+    def _uncommitted_read(self) -> Optional[Cause]:
         if (self.witness is self.put or self.is_replicated
                 or not self._is_stranded(self.put, self.written_at)):
             return None
-        return ("%s returned a value that no majority had. Apply an entry only when it is "
+        hint = ("%s returned a value that no majority had. Apply an entry only when it is "
                 "committed (Raft, 5.3)." % self.writer)
+        return Cause(hint, Focus(self.written_at, self.writer))
 
-    def _elected_by_minority(self) -> Optional[str]:
+    def _elected_by_minority(self) -> Optional[Cause]:
         evidence, reading = self.evidence, self.reading
         if not (reading and evidence.shows_elections and evidence.acknowledged(*reading)
                 and evidence.journal.was(self.reader, CUT, reading.start)):
@@ -114,11 +128,12 @@ class OldValue:
         asked = {message[2] for message in evidence.sent(self.reader, cut, reading.start)}
         if len(asked) < len(evidence.replicas) - 1:
             return None  # The election may have begun before the partition.
-        return ("%s became leader in a minority. A candidate needs a majority of all replicas, and "
+        hint = ("%s became leader in a minority. A candidate needs a majority of all replicas, and "
                 "counts only votes for its current term, each voter once (Raft, 5.2)."
                 % self.reader)
+        return Cause(hint, Focus(reading.start, self.reader))
 
-    def _two_leaders(self) -> Optional[str]:
+    def _two_leaders(self) -> Optional[Cause]:
         evidence, reading, writing = self.evidence, self.reading, self.writing
         if not (reading and writing and evidence.shows_elections and self.reader != self.writer
                 and reading.start < self.written_at and self._have_passed(*VOTE_COUNTING)):
@@ -129,27 +144,30 @@ class OldValue:
         term = evidence.term(reading)
         if term is None or term != evidence.term(writing):
             return None
-        return ("%s and %s both became leader of term %d. A replica has one vote in a term, also "
+        hint = ("%s and %s both became leader of term %d. A replica has one vote in a term, also "
                 "as a candidate, and a majority must grant theirs (Raft, 5.2)." % (
                     self.reader, self.writer, term))
+        return Cause(hint, Focus(later.start, later.replica))
 
-    def _read_at_follower(self) -> Optional[str]:
+    def _read_at_follower(self) -> Optional[Cause]:
         if (self.reading or not self.writing or self.reader == self.writer
                 or self.evidence.leadership(self.reader, self.get.invoked)
                 or self.evidence.sent(self.reader, self.get.invoked, self.read_at)
                 or self.get.replica != self.reader):
             return None
-        return ("%s answered by itself although it was not the leader. A follower can be behind, "
+        hint = ("%s answered by itself although it was not the leader. A follower can be behind, "
                 "so it redirects (Raft, 8)." % self.reader)
+        return Cause(hint)
 
-    def _read_in_minority(self) -> Optional[str]:
+    def _read_in_minority(self) -> Optional[Cause]:
         if not (self.reading and self.reader not in before(self.spread.possible, self.read_at)
                 and self.reading.start < self.put.invoked
                 and self.evidence.stayed_in_minority(self.reader, self.put.invoked, self.read_at)):
             return None
-        return ("%s answered in a minority. Before a read, a majority must confirm that the leader "
+        hint = ("%s answered in a minority. Before a read, a majority must confirm that the leader "
                 "still leads; a lease must end before another can be elected (Raft, 8)."
                 % self.reader)
+        return Cause(hint)
 
     def _right_reads(self) -> List[Operation]:
         """The gets to which the same leader returned the missing value."""
@@ -158,19 +176,22 @@ class OldValue:
                 and self.reading
                 and self.evidence.leadership(get.replier, end_of(get)) == self.reading]
 
-    def _applied_twice(self) -> Optional[str]:
+    def _applied_twice(self) -> Optional[Cause]:
         if not self._have_passed("late-reply", "diverged-log"):
             return None  # The leader may apply puts when they arrive.
         right = min(map(end_of, self._right_reads()), default=NEVER)
-        if not any(fate == REPEATED and right < time < self.read_at
-                   and sender not in self.evidence.replicas
-                   and fields_of(raw).get("value") == self.get.result
-                   for time, sender, _, raw, fate in self.evidence.journal.messages):
+        copies = [Focus(time, receiver)
+                  for time, sender, receiver, raw, fate in self.evidence.journal.messages
+                  if fate == REPEATED and right < time < self.read_at
+                  and sender not in self.evidence.replicas
+                  and fields_of(raw).get("value") == self.get.result]
+        if not copies:
             return None
-        return ("The old value came back after the copy of its put. All replicas remember the MIDs "
+        hint = ("The old value came back after the copy of its put. All replicas remember the MIDs "
                 "that they have applied, and skip repetitions (Raft, 8).")
+        return Cause(hint, copies[0])
 
-    def _read_before_applying(self) -> Optional[str]:
+    def _read_before_applying(self) -> Optional[Cause]:
         right = self._right_reads()
         if not (self.reading and self.is_new_leader and right
                 and self._have_passed("lagging-follower")
@@ -178,10 +199,11 @@ class OldValue:
                 and sum(put.value == self.put.value for put in self.evidence.operations) == 1
                 and not self.evidence.acknowledged(self.reader, self.reading.start, self.read_at)):
             return None
-        return ("%s returned the right value later. A new leader commits and applies an entry of "
+        hint = ("%s returned the right value later. A new leader commits and applies an entry of "
                 "its own term before it answers a get (Raft, 8)." % self.reader)
+        return Cause(hint)
 
-    def _replaced_leader_obeyed(self) -> Optional[str]:
+    def _replaced_leader_obeyed(self) -> Optional[Cause]:
         evidence, writing = self.evidence, self.writing
         if not (writing and self.is_replicated and evidence.shows_elections
                 and self._have_passed(*ELECTIONS, *REPLICATION)):
@@ -191,19 +213,21 @@ class OldValue:
                 # An old leader that has won again may also have kept conflicting entries.
                 if (evidence.acknowledged(old.replica, old.start, writing.start)
                         and not evidence.received(old.replica, writing.start, self.read_at)):
-                    return ("The put was lost after messages of the replaced leader %s had "
+                    hint = ("The put was lost after messages of the replaced leader %s had "
                             "arrived. Reject appends with an older term (Raft, 5.1)." % old.replica)
+                    return Cause(hint, self._first_arrival([old.replica], holder))
         return None
 
-    def _cut_by_old_append(self) -> Optional[str]:
+    def _cut_by_old_append(self) -> Optional[Cause]:
         copies = [message for message in self.evidence.between(self.written_at, self.read_at)
                   if message[4] == REPEATED and message[1] == self.writer]
         if not (copies and self.is_new_leader and self._have_passed(*ELECTIONS, *REPLICATION)):
             return None
-        return ("The put survives this failover unless old messages of the leader arrive again. A "
+        hint = ("The put survives this failover unless old messages of the leader arrive again. A "
                 "follower cuts its log only at an entry with another term (Raft, figure 2).")
+        return Cause(hint, Focus(copies[0][0], copies[0][2]))
 
-    def _earlier_term_committed(self) -> Optional[str]:
+    def _earlier_term_committed(self) -> Optional[Cause]:
         evidence, writing = self.evidence, self.writing
         if not (writing and self.put.invoked < writing.start and self.is_new_leader
                 and self.is_replicated and self._have_passed(*ELECTIONS, *REPLICATION)
@@ -216,11 +240,12 @@ class OldValue:
         heard = evidence.leaders_heard(self.reader, self.put.invoked, self.read_at)
         if heard - rivals or not (heard or any(it.replica == self.reader for it in rivals)):
             return None
-        return ("%s committed a put of an earlier term, and %s won with a newer entry. Count "
+        hint = ("%s committed a put of an earlier term, and %s won with a newer entry. Count "
                 "replicas only for entries of the current term (Raft, 5.4.2 and figure 8)." % (
                     self.writer, self.reader))
+        return Cause(hint, Focus(self.written_at, self.writer))
 
-    def _outdated_winner(self) -> Optional[str]:
+    def _outdated_winner(self) -> Optional[Cause]:
         evidence, reading, writing = self.evidence, self.reading, self.writing
         if not (reading and writing and self.is_new_leader and self.is_replicated
                 and writing.start < self.put.invoked and self.reader not in self.holders
@@ -240,26 +265,28 @@ class OldValue:
                 or any(evidence.journal.was(voter, CUT, put.invoked)
                        for voter in voters for put in stranded)):
             return None
-        return ("%s won an election without a committed entry. It needs granted votes of a "
+        hint = ("%s won an election without a committed entry. It needs granted votes of a "
                 "majority, and a voter grants one only if the candidate's log is at least as up to "
                 "date: by the terms of the last entries, then by length (Raft, 5.2 and 5.4.1)."
                 % self.reader)
+        return Cause(hint, Focus(reading.start, self.reader))
 
-    def _conflicts_kept(self) -> Optional[str]:
+    def _conflicts_kept(self) -> Optional[Cause]:
         evidence, writing = self.evidence, self.writing
-        if not (writing and self.is_new_leader and self.is_replicated
+        heard = evidence.leaders_heard(self.reader, self.written_at, self.read_at)
+        if not (writing and self.is_new_leader and self.is_replicated and heard
                 and self._have_passed(*ELECTIONS, *REPLICATION, *TAKEOVER)
-                and self._have_passed("late-reply", "old-leader", "figure-8")
-                and evidence.leaders_heard(self.reader, self.written_at, self.read_at)):
+                and self._have_passed("late-reply", "old-leader", "figure-8")):
             return None
         stranded = [put for put in evidence.operations
                     if put.invoked < writing.start and self._is_stranded(put, self.written_at)]
         if not any(self.reader in before(evidence.spread(put).possible, self.written_at)
                    for put in stranded[:1]):
             return None
-        return ("%s had uncommitted entries of an earlier leader. A follower replaces conflicts, "
+        hint = ("%s had uncommitted entries of an earlier leader. A follower replaces conflicts, "
                 "and commits and applies only entries that it has matched with the leader's log, "
                 "by index and term (Raft, 5.3)." % self.reader)
+        return Cause(hint, self._first_arrival({it.replica for it in heard}, self.reader))
 
     def _first_fault(self) -> float:
         """Messages that are lost at random are no events."""
@@ -267,14 +294,15 @@ class OldValue:
         losses = [it[0] for it in self.evidence.between(0, NEVER) if it[4] != DELIVERED]
         return min(events + losses, default=NEVER)
 
-    def _not_applied_by_leader(self) -> Optional[str]:
+    def _not_applied_by_leader(self) -> Optional[Cause]:
         if not (self.reading and self.reading == self.writing and self.witness is self.put
                 and self.read_at < self._first_fault()):
             return None
-        return ("%s acknowledged the put itself, and no fault followed. A leader applies its puts "
+        hint = ("%s acknowledged the put itself, and no fault followed. A leader applies its puts "
                 "in order, each before its ok, and also if the key exists already." % self.reader)
+        return Cause(hint)
 
-    def _lost_without_fault(self) -> Optional[str]:
+    def _lost_without_fault(self) -> Optional[Cause]:
         evidence, reading = self.evidence, self.reading
         if not (reading and reading in self.successors and self.writing):
             return None
@@ -289,9 +317,10 @@ class OldValue:
         if self._right_reads() or not evidence.acknowledged(self.reader, reading.start,
                                                             self.get.invoked):
             return None
-        return ("%s had the put before any fault, and has skipped or lost it. In every role, a "
+        hint = ("%s had the put before any fault, and has skipped or lost it. In every role, a "
                 "replica keeps its log and its store, and applies each committed entry, in order "
                 "(Raft, 5.3)." % self.reader)
+        return Cause(hint, Focus(self.spread.seen[self.reader], self.reader))
 
 
 class NoProgress:

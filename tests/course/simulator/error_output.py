@@ -15,6 +15,13 @@ LINE_BYTES_MAX = 500
 SHOWN_LINES = 5
 # The main line of a stack trace in Python, Java, JavaScript, Go or Rust.
 ERROR = re.compile(r"(?!\s).*(Error\b|Exception\b|panic:|panicked)")
+# A frame of a stack trace in Python, and in Java, JavaScript, Go or Rust.
+PYTHON_FRAME = re.compile(r'\s+File ".*", line \d+')
+FRAME = re.compile(r"\s+(at .*|/.*\.go):\d+")
+LIBRARY = re.compile(
+    r'/lib/(python|pypy)\d|-packages/|File "<|node_modules/|node:|/rustc/|/\.cargo/|/pkg/mod/|'
+    r"/go[^/]*/src/(?!github)|at (java|javax|jdk|sun|kotlin|scala|org\.json|com\.google|"
+    r"com\.fasterxml)\.")
 
 
 class ErrorOutput:
@@ -69,14 +76,25 @@ class ErrorOutput:
 
     def last_lines(self) -> List[str]:
         """The last few lines. Most languages print the error and its place before the rest of the
-        stack, so these two take the place of others if they are further up.
+        stack, so these two take the place of others if they are further up. If that place is in a
+        library, the program's own last line is shown too.
         """
         lines = [line.rstrip().expandtabs(4) for line in self._tail() if line.strip(" \t\r^~")]
+        frames = [number for number, line in enumerate(lines) if PYTHON_FRAME.match(line)]
+        own = [number for number in frames if not LIBRARY.search(lines[number])]
+        if own and own[-1] < len(lines) - SHOWN_LINES <= frames[-1]:
+            unindented = [line for line in lines[frames[-1]:] if not line.startswith(" ")]
+            return [*lines[own[-1]:own[-1] + 2], "...", lines[frames[-1]], *unindented[:1]]
+
         errors = [number for number, line in enumerate(lines) if ERROR.match(line)]
         if not errors or errors[-1] >= len(lines) - SHOWN_LINES:
             return lines[-SHOWN_LINES:]
 
-        beginning = [*lines[errors[-1]:errors[-1] + 2], "..."]
+        error, place, *stack = lines[errors[-1]:]
+        callers = [line for line in stack if FRAME.match(line) and not LIBRARY.search(line)]
+        if callers and (LIBRARY.search(place) or not FRAME.match(place)):
+            return [error, place, "...", callers[0]]
+        beginning = [error, place, "..."]
         return beginning + lines[len(beginning) - SHOWN_LINES:]
 
     def _tail(self) -> List[str]:

@@ -20,6 +20,14 @@ class Leadership(NamedTuple):
     end: float
 
 
+class Focus(NamedTuple):
+    """The moment at which the picture opens, and the label of its mark."""
+
+    time: float
+    lane: Optional[str]
+    label: str = "cause"
+
+
 class Spread(NamedTuple):
     """When each replica first got a value.
 
@@ -74,6 +82,12 @@ class Evidence:
     def received(self, replica: str, start: float, end: float) -> List[Message]:
         return [message for message in self.between(start, end)
                 if message[2] == replica and message[4] in ARRIVED]
+
+    def carriers(self, request: Operation, end: float) -> List[Message]:
+        """The messages between replicas that visibly contain the MID or the value of a request."""
+        texts = [it for it in (request.mid, request.value or "") if len(it) >= VALUE_LENGTH_MIN]
+        return [message for message in self.between(request.invoked, end)
+                if any(contents.contains(message[3], text) for text in texts)]
 
     def contacts(self, replica: str, start: float, end: float) -> Set[str]:
         """The replica, and those whose messages it got without a delay."""

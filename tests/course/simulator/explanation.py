@@ -8,17 +8,23 @@ import re
 from collections import Counter
 from typing import Any, List, NamedTuple, Optional, Sequence, Tuple
 
+from . import unanswered
 from .client import Operation
 from .diagnosis import NoProgress, OldValue, of_stall
-from .evidence import Evidence, end_of
-from .journal import LEADER, MESSAGE_BYTES_MAX, Mistake, fields_of, type_of
+from .evidence import Evidence, Focus, end_of
+from .journal import (DELIVERED, LEADER, MESSAGE_BYTES_MAX, Message, Mistake, Stall, fields_of,
+                      type_of)
+from .linearizability import NEVER
 from .simulation import Simulation
+from .unanswered import Unanswered
 from .wire import RECEIVE_MAX
 
 LINES = 10
 HISTORY_LINES = 7
 VALUE_LENGTH = 10
 MESSAGE_LENGTH = 160
+# In a graded run, a shorter time without an ok may only be a slow election.
+STALL_SECONDS = 10.0
 
 ENVELOPE = "A message is one JSON object in UTF-8, with src, dst, leader and type."
 IDS = 'src, dst and leader are strings of four hexadecimal digits; "FFFF" is all, or unknown.'
@@ -45,17 +51,27 @@ PROTOCOL_RULES = (
 MISSING_FILE = re.compile(r": not found|line \d+: .*No such file|can't open file|jarfile|"
                           r"ClassNotFound|Cannot find module")
 
+FIRST_STEP = ("Build the election next: after a random timeout, a replica asks the others for "
+              "their votes. The winner sends heartbeats, and names itself in the field leader "
+              "(Raft, 5.2).")
+SECOND_STEP = ("Build the requests next: the leader answers a put with ok when a majority has it, "
+               "and the other replicas answer with a redirect (Raft, 5.3 and 8).")
+
 Line = Tuple[float, str]
 
 
 class Explanation(NamedTuple):
-    """The text, and what the picture marks. `since` is the time of the first line of history."""
+    """The text, and what the picture marks. `since` is the time of the first line of history.
+    The picture opens at the `focus`, if there is one. A run that `has_passed` has only lost credit.
+    """
 
     lines: List[str]
     time: float
     since: float
     lane: Optional[str] = None
     key: Optional[str] = None
+    focus: Optional[Focus] = None
+    has_passed: bool = False
 
 
 def explain(simulation: Simulation, wrong_get: Optional[Operation],
@@ -68,7 +84,24 @@ def explain(simulation: Simulation, wrong_get: Optional[Operation],
         return _protocol(simulation, mistake)
     if simulation.ended_early and failed_checks:
         return _too_many_messages(simulation)
-    return _no_progress(simulation, failed_checks[0]) if failed_checks else None
+    if not failed_checks:
+        return None
+
+    stall = simulation.stall
+    if stall and stall.rule:
+        return _broken_rule(simulation, stall)
+    if stall and stall.requests:
+        return _lost_requests(simulation, stall.text, stall.requests)
+    return _no_progress(simulation, failed_checks[0])
+
+
+def printable(lines: Sequence[str]) -> List[str]:
+    """A replica's message must not break lines or control the terminal."""
+    return ["".join(c if c.isprintable() else ascii(c)[1:-1] for c in line) for line in lines]
+
+
+def timed(simulation: Simulation, line: Line) -> str:
+    return "%9.3f s  %s" % (line[0] - simulation.started, line[1])
 
 
 def _short(value: Any) -> str:
@@ -115,12 +148,8 @@ def _compose(simulation: Simulation, headline: str, history: List[Line], rule: s
     ending += ["Seen: " + fact for fact in facts] + ["Rule: " + rule]
     ending += ["Hint: " + hint] if hint else []
     kept = sorted(list(dict.fromkeys(history))[:min(HISTORY_LINES, LINES - 1 - len(ending))])
-    lines = [headline]
-    lines += ["%9.3f s  %s" % (moment - simulation.started, text) for moment, text in kept]
-    lines += ending
-    # A replica's message must not break lines or control the terminal.
-    lines = ["".join(c if c.isprintable() else ascii(c)[1:-1] for c in line) for line in lines]
-    return Explanation(lines, history[0][0], kept[0][0])
+    lines = [headline, *(timed(simulation, line) for line in kept), *ending]
+    return Explanation(printable(lines), history[0][0], kept[0][0])
 
 
 def _wrong_value(simulation: Simulation, get: Operation) -> Explanation:
@@ -148,6 +177,7 @@ def _wrong_value(simulation: Simulation, get: Operation) -> Explanation:
     history += map(_line, done)
     facts: List[str] = []
     hint = ""
+    focus = None
     if not sources and get.result != "":
         rule = "A get returns a value that was put for its key."
         facts = ["That value was put for the key %s." % put.key
@@ -163,11 +193,12 @@ def _wrong_value(simulation: Simulation, get: Operation) -> Explanation:
         if missed and not simulation.journal.omitted:
             case = OldValue(Evidence(simulation), get, witness[0], missed[0],
                             simulation.passed_scenarios)
-            facts, hint = case.facts(_short(missed[0].value)), case.hint()
+            facts = case.facts(_short(missed[0].value))
+            hint, focus = case.cause()
     replies = [moment for moment, _, receiver, _, _ in simulation.journal.messages
                if receiver == get.client and moment <= end_of(get)]
     return _compose(simulation, headline, history, rule, hint, facts)._replace(
-        time=max(replies, default=end_of(get)), lane=get.replier, key=get.key)
+        time=max(replies, default=end_of(get)), lane=get.replier, key=get.key, focus=focus)
 
 
 def _overflow(simulation: Simulation) -> str:
@@ -229,17 +260,78 @@ def _protocol(simulation: Simulation, mistake: Mistake) -> Explanation:
         lane=mistake.replica)
 
 
+def _frequent_types(messages: Sequence[Message]) -> str:
+    types = Counter(type_of(fields_of(message[3])) for message in messages)
+    return "The most frequent types: " + ", ".join("%s (%d)" % it for it in types.most_common(3))
+
+
 def _too_many_messages(simulation: Simulation) -> Explanation:
-    types = Counter(type_of(fields_of(raw)) for _, sender, receiver, raw, _
-                    in simulation.journal.messages
-                    if sender in simulation.replicas and receiver in simulation.replicas)
     end = simulation.ended
     return _compose(
         simulation, "The replicas sent too many messages.",
         [(end, "the run is stopped"), *_context(simulation, end, end)],
         "A run ends after %d messages between replicas." % simulation.config.max_packets,
-        facts=["The most frequent types: "
-               + ", ".join("%s (%d)" % it for it in types.most_common(3))])
+        facts=[_frequent_types(Evidence(simulation).between(0, NEVER))])
+
+
+def _broken_rule(simulation: Simulation, stall: Stall) -> Explanation:
+    headline = "Failed: %s." % stall.text
+    if stall.requests:
+        last = max(stall.requests, key=end_of)
+        explanation = _compose(simulation, headline, [_line(last), *map(_line, stall.requests)],
+                               stall.rule, stall.hint)
+        return explanation._replace(lane=last.replier, key=last.key, since=stall.since)
+
+    messages = [it for it in Evidence(simulation).between(stall.since, NEVER)
+                if it[1] in stall.replicas and it[2] in stall.replicas]
+    history = [(moment, "%s sends %s" % (sender, _excerpt(raw.decode("utf-8", "replace"))))
+               for moment, sender, _, raw, _ in messages[:1]]
+    history += [event for event in simulation.journal.events if event[0] >= stall.since]
+    history += [(simulation.ended, "the run ends")]
+    explanation = _compose(simulation, headline, history, stall.rule, stall.hint,
+                           [_frequent_types(messages)])
+    return explanation._replace(focus=Focus(history[0][0], None))
+
+
+def _lost_requests(simulation: Simulation, check: str, lost: Sequence[Operation]) -> Explanation:
+    """Explains requests without an ok, in a run in which the replicas have answered others."""
+    requests = Unanswered(Evidence(simulation), lost, simulation.started, simulation.ended)
+    first = requests.example
+    # What followed the request matters as much as what led to it.
+    context = dict.fromkeys(_context(simulation, simulation.ended, first.invoked))
+    history = [requests.story(), *sorted(context, key=lambda it: abs(it[0] - first.invoked))]
+    hint = _overflow(simulation) or (requests.hint() if simulation.is_scenario else "")
+    explanation = _compose(simulation, "Failed: %s." % check, history[:5], unanswered.RULE, hint,
+                           requests.facts()[:3])
+    return explanation._replace(lane=first.replica, key=first.key,
+                                focus=Focus(first.invoked, first.replica, "no reply"))
+
+
+def _next_step(simulation: Simulation, evidence: Evidence) -> str:
+    """What to build, if the program has answered nothing but `fail`."""
+    if {operation.outcome for operation in evidence.operations} - {None} != {"fail"}:
+        return ""
+    if not simulation.messages:
+        return FIRST_STEP
+    # One leader, which all the others have named.
+    has_leader = evidence.shows_elections and len(evidence.leaderships) == 1 and all(
+        fields_of(message[3]).get("leader") == evidence.leaderships[0].replica
+        for message in evidence.between((simulation.started + simulation.ended) / 2, NEVER))
+    return SECOND_STEP if has_leader and not evidence.journal.omitted else ""
+
+
+def _start_of_stall(evidence: Evidence, stall: Optional[Stall], since: float) -> Focus:
+    """The first moment of a stall that has something to show."""
+    if stall and stall.hint:
+        for request in evidence.operations:
+            if request.invoked >= since and request.outcome is None:
+                return Focus(request.invoked, request.replica, "no reply")
+        for leadership in evidence.leaderships:
+            if leadership.start >= since:
+                return Focus(leadership.start, leadership.replica, "new leader")
+
+    moments = (it[0] for it in evidence.between(since, NEVER) if it[4] == DELIVERED)
+    return Focus(next(moments, since), None, "no progress")
 
 
 def _misdirected_reply(simulation: Simulation) -> str:
@@ -269,16 +361,22 @@ def _no_progress(simulation: Simulation, check: str) -> Explanation:
         return _compose(simulation, "No verdict: %s." % check, [(end, "the run ends")],
                         "Time counts only while the machine keeps up. Try again with less load.",
                         facts=["The simulator itself was delayed again and again."])
+    last_ok = max((end_of(it) for it in operations if it.outcome == "ok"), default=0.0)
     if stall:
-        operations = [operation for operation in operations if operation.invoked >= stall.since]
-        first = (operations + [it for it in waiting if it.invoked >= stall.since])[-1]
+        since = stall.since
+        operations = [operation for operation in operations if operation.invoked >= since]
+        first = (operations + [it for it in waiting if it.invoked >= since])[-1]
+    elif waiting and "unanswered" in check and end - last_ok < STALL_SECONDS:
+        return _lost_requests(simulation, check, waiting)
     else:
-        first = (waiting + operations)[0]
+        # The first request after the last ok, if the replicas have stopped answering.
+        later = [it for it in operations if it.invoked > last_ok and end - last_ok >= STALL_SECONDS]
+        first = (later + operations)[0]
+        since = first.invoked
     history = [(end_of(first), "%s (key %s)" % (_line(first)[1], first.key))]
     history += _context(simulation, end, first.invoked)
     evidence = Evidence(simulation)
-    facts, hint = of_stall(evidence, stall.replicas if stall else simulation.running,
-                           stall.since if stall else first.invoked, end)
+    facts, hint = of_stall(evidence, stall.replicas if stall else simulation.running, since, end)
     outcomes = Counter(operation.outcome or "no reply" for operation in operations)
     facts.append(
         "The requests got: %s." % ", ".join("%s (%d)" % it for it in outcomes.most_common()))
@@ -286,8 +384,10 @@ def _no_progress(simulation: Simulation, check: str) -> Explanation:
            or getattr(it.endpoint, "buffer", b"").rstrip().endswith(b"}")
            for it in simulation.replicas.values()):
         hint = "In the dialect stream, each message must end with } and a line feed."
+    elif step := _next_step(simulation, evidence):
+        hint = step
     elif not stall:
-        hint = _overflow(simulation)
+        hint = _overflow(simulation) or (hint if end - last_ok >= STALL_SECONDS else "")
     elif not hint:
         hint = stall.hint or NoProgress(
             evidence, stall.replicas, stall.since, end, simulation.passed_scenarios).hint()
@@ -296,4 +396,5 @@ def _no_progress(simulation: Simulation, check: str) -> Explanation:
     rule = "While a majority is connected, it elects a leader, keeps it, and answers requests."
     # The cause of a stall is in the messages before the request, such as those of an election.
     return _compose(simulation, headline, history, rule, hint, facts)._replace(
-        lane=first.replica, key=first.key, since=simulation.started)
+        lane=first.replica, key=first.key, since=simulation.started,
+        focus=_start_of_stall(evidence, stall, since))

@@ -10,6 +10,8 @@ import time
 from collections import deque
 from typing import Any, Callable, Deque, Dict, List, NamedTuple, Optional, Sequence, Tuple
 
+from .client import Operation
+
 # With more, a run keeps the messages before its first mistake, or else the last ones.
 BYTES_MAX = 64 << 20
 MESSAGE_BYTES_MAX = 8192
@@ -44,7 +46,8 @@ class Mistake(NamedTuple):
 
 class Stall(NamedTuple):
     """Connected replicas have not answered since this time. If `is_busy`, that proves nothing.
-    A script gives a `hint` if the situation itself shows the cause.
+    A script gives a `hint` if the situation itself shows the cause. If the replicas did make
+    progress, it names the `rule` that they broke, or else only the `requests` without a reply.
     """
 
     text: str
@@ -52,6 +55,8 @@ class Stall(NamedTuple):
     since: float
     is_busy: bool
     hint: str = ""
+    requests: Sequence[Operation] = ()
+    rule: str = ""
 
 
 class Journal:
@@ -65,6 +70,9 @@ class Journal:
         self.mistake: Optional[Mistake] = None
         # The first reply with another value than a client of the course expects.
         self.wrong_reply: Optional[Dict[str, Any]] = None
+        # The number of requests and replies that were left out between two redirects.
+        self.bounces = 0
+        self._reserved: Dict[str, Message] = {}
         self._bytes = 0
         self._current: Dict[Tuple[str, str], str] = {}
 
@@ -76,6 +84,23 @@ class Journal:
             removed = self.messages.pop() if self.wrong_reply else self.messages.popleft()
             self._bytes -= len(removed[3]) + MESSAGE_OVERHEAD
             self.omitted += 1
+
+    def reserve_request(self, mid: str, client: str, replica: str, raw: bytes, fate: str) -> None:
+        """Records a request that was repeated many times, unless it is repeated once more."""
+        self._reserved[mid] = (time.monotonic(), client, replica, raw, fate)
+
+    def drop_request(self, mid: str) -> bool:
+        """Leaves out a reserved request and its reply. Returns whether it was reserved."""
+        was_reserved = self._reserved.pop(mid, None) is not None
+        self.bounces += 2 * was_reserved
+        return was_reserved
+
+    def close(self) -> None:
+        """Adds the reserved requests to the messages."""
+        if self._reserved:
+            merged = [*self.messages, *self._reserved.values()]
+            self.messages = deque(sorted(merged, key=lambda message: message[0]))
+            self._reserved.clear()
 
     def add_event(self, text: str) -> float:
         """Returns the time of the event."""

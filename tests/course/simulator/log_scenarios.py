@@ -5,7 +5,7 @@ import sys
 from typing import List, Optional, Sequence, Set, Tuple
 
 from . import contents
-from .client import Operation
+from .client import Operation, digest
 from .journal import DELIVERED, HELD, LOST, REPEATED
 from .plain_scenarios import ATTEMPT_SECONDS, ask_everyone
 from .scripted import REPLY_TIMEOUT, ScriptedRun, Sent, Stalled, Steps
@@ -16,6 +16,8 @@ from .steps import (KEY, SETTLING_WAIT, UNCOMMITTED_PUTS, audit, begin, favor, f
 BACKLOG, SMALL_BACKLOG = 66, 34
 # More puts than the usual limits of an append, such as 100 or 256, and how many are sent at once.
 LONG_LOG, LONG_LOG_BURST = 270, 15
+# As many puts as the longest test of the course has requests.
+COURSE_LOG, COURSE_LOG_BURST = 500, 10
 LOSS = 0.15
 OTHER_KEY = "shape"
 
@@ -130,6 +132,31 @@ def long_log(run: ScriptedRun) -> Steps[None]:
     yield from run.wait(0.6)
     run.partition(run.others(leader))
     yield from audit(run, run.others(leader))
+
+
+def dead_follower(run: ScriptedRun) -> Steps[None]:
+    leader = yield from begin(run)
+    alive = run.others(run.others(leader)[0])
+    run.partition(alive)
+
+    for _ in range(COURSE_LOG // COURSE_LOG_BURST):
+        # As long as the keys and values of the course.
+        *keys, last = (digest(run.new_key()).upper() for _ in range(COURSE_LOG_BURST))
+        for key in keys:
+            run.ask("put", key, leader, client=1, value=digest(key))
+        leader = yield from run.complete("put", last, alive, value=digest(last))
+
+    # The next leader knows nothing about the logs of the two that are gone.
+    yield from run.wait(0.6)
+    alive.remove(leader)
+    run.partition(alive)
+    yield from audit(run, alive)
+
+    # Now the appends are as long as they get.
+    run.heal()
+    yield from fill(run)
+    yield from run.wait(2 * REPLY_TIMEOUT)
+    yield from read(run)
 
 
 def _diverge(run: ScriptedRun, uncommitted: int, committed: int) -> Steps[Tuple[str, str, str]]:

@@ -1,20 +1,15 @@
-"""Writes the picture of a run. `quorate-sim` uses the same page; its model.js describes the data.
-"""
+"""Writes the picture of a run. The model.js of its page describes the data."""
 
 import json
 import os
 import re
 from typing import Any, Dict, List, Optional
 
-from developer import build
-
-from . import contents
+from . import contents, places
 from .dialect import thresholds
 from .explanation import Explanation
 from .journal import ARRIVED, fields_of, type_of
 from .simulation import Simulation
-
-PAGE = os.path.join(build.REPOSITORY, "src", "sim", "picture", "page")
 
 
 def html(data: Dict[str, Any]) -> str:
@@ -22,7 +17,7 @@ def html(data: Dict[str, Any]) -> str:
         if name == "data":
             # Without a `<`, the data cannot end its element.
             return json.dumps(data, separators=(",", ":")).replace("<", "\\u003c")
-        with open(os.path.join(PAGE, name), encoding="utf-8") as source:
+        with open(os.path.join(places.PAGE, name), encoding="utf-8") as source:
             return source.read()
 
     return re.sub(r"\{\{([a-z.]+)\}\}", lambda found: part(found[1]), part("page.html"))
@@ -65,14 +60,19 @@ def data_of(simulation: Simulation, title: str, failure: Optional[Explanation]) 
     return {
         "title": "%s (%s, seed %d)" % (title, simulation.dialect.name, simulation.seed),
         "end": micros(max(simulation.ended, failure.time if failure else 0)),
-        "replicas": simulation.identities, "messages": messages, "omitted": journal.omitted,
+        "replicas": simulation.identities, "messages": messages,
+        "omitted": journal.omitted, "bounces": journal.bounces,
         "states": [dict(change._asdict(), time=micros(change.time)) for change in journal.states],
         "events": [(micros(moment), text) for moment, text in journal.events],
         "logs": sorted(((micros(moment), name, text) for name, it in simulation.replicas.items()
                         if it.process for output in (it.process.errors, it.process.printed)
                         for moment, text in output.lines()), key=lambda line: line[0]),
-        "failure": failure and dict(
-            failure._asdict(), time=micros(failure.time), since=micros(failure.since)),
+        "failure": failure and {
+            "lines": failure.lines, "lane": failure.lane, "key": failure.key,
+            "time": micros(failure.time), "since": micros(failure.since),
+            "focus": failure.focus and dict(
+                failure.focus._asdict(), time=micros(failure.focus.time)),
+            "hasPassed": failure.has_passed},
         "grade": grade if simulation.is_graded else None,
     }
 

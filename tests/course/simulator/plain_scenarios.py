@@ -5,13 +5,15 @@ from typing import Callable, List
 
 from . import contents
 from .client import Operation, digest
-from .journal import DELIVERED, LEADER, LOST
+from .journal import DELIVERED, LEADER, LOST, Stall
 from .scripted import ScriptedRun, Stalled, Steps
 from .steps import KEY, audit, begin, fill, read, write
 
 BURST = 6
 # The time for replies, after which the same kind of requests is tried again. It grows each time.
 ATTEMPT_SECONDS = 5.0
+# Heartbeats every 10 ms and their replies stay below this number of messages in a second.
+IDLE_RATE_MAX = 1000
 
 # These four hints are given only while single requests keep getting their replies.
 SIMULTANEOUS = ("Single requests get their replies. Each request needs its own, also if several "
@@ -26,6 +28,10 @@ RESEND = ("A leader sends an entry again until the follower has confirmed it, al
 
 MAJORITY = ("The leader answered until two followers fell silent. It commits an entry as soon as "
             "any majority has it, and counts itself (Raft, 5.3).")
+
+START = ("The tests of the course fail if a message is for a replica that has not connected. A "
+         "replica sends nothing to the others until its first election timeout.")
+TRAFFIC = "A test of the course is stopped after 20,000 messages between replicas."
 
 
 def _demand_replies(run: ScriptedRun, failure: str,
@@ -99,8 +105,24 @@ def idle_leader(run: ScriptedRun) -> Steps[None]:
     failure = "replaced their leader in every pause between requests"
     for _ in run.attempts(failure, run.identities, HEARTBEATS):
         followers = run.others((yield from fill(run)))
+        since = time.monotonic()
+        earlier = run.messages
         if not (yield from run.new_leader(followers, run.election_wait)):
             break
+
+    rate = (run.messages - earlier) / (time.monotonic() - since)
+    if rate > IDLE_RATE_MAX:
+        text = "without requests and faults, the replicas sent %d messages in a second" % rate
+        raise Stalled(Stall(text, run.identities, since, False, rule=TRAFFIC))
+    yield from run.complete("get", KEY)
+
+
+def early_start(run: ScriptedRun) -> Steps[None]:
+    if run.hasty:
+        moment, sender, receiver = run.hasty
+        text = "%s sent a message as soon as it had connected, before %s had" % (sender, receiver)
+        raise Stalled(Stall(text, run.identities, moment, False, rule=START))
+    yield from write(run)
     yield from run.complete("get", KEY)
 
 

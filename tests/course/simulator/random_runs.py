@@ -9,14 +9,14 @@ from typing import Any, Dict, List
 from developer import command_options
 from developer.command_options import EXIT_FAILED, EXIT_PASSED, UsageError, at_least
 
-from . import common_options, random_config, report
+from . import common_options, places, random_config, report
 from .campaign import Campaign, Run
-from .dialect import names, supported
-from .dialect_probe import dialects_of, preferred
+from .dialect import names
+from .dialect_probe import choose_dialect
 from .progress import Progress
 from .results import UNGRADED_CHECKS
 
-KEPT_SEEDS = os.path.join(common_options.COURSE, "random-seeds.txt")
+KEPT_SEEDS = os.path.join(places.CONFIGS, "random-seeds.txt")
 LIFETIME, SHORT_LIFETIME = 10, 6
 LIFETIME_MIN = 5
 SHORT_MARK = "short"
@@ -41,7 +41,7 @@ def parser() -> argparse.ArgumentParser:
                       help="run the seeds in a file: one per line, with # comments")
     made.add_argument("--short", action="store_true",
                       help="run only the seeds marked 'short' in the file (default: "
-                      "tests/course/random-seeds.txt), for %d seconds each" % SHORT_LIFETIME)
+                      "%s), for %d seconds each" % (places.shown(KEPT_SEEDS), SHORT_LIFETIME))
     made.add_argument("--dialect", choices=names() + (random_config.MIXED,),
                       help="protocol of the course's simulator, or mixed: depends on the seed "
                       "(default: that of the program, or mixed if it has all)")
@@ -100,10 +100,8 @@ def main(arguments: List[str]) -> int:
     lifetime = options.lifetime or (SHORT_LIFETIME if options.short else LIFETIME)
     seeds = chosen_seeds(options)
     replica = common_options.find_replica(options.replica)
-    chosen = options.dialect
-    if chosen is None:
-        found = dialects_of(replica) if options.replica else supported()
-        chosen = random_config.MIXED if len(found) == len(names()) else preferred(found)
+    common_options.picture_file(options.html)
+    chosen = options.dialect or choose_dialect(replica, random_config.MIXED)
     runs = []
     for seed in seeds:
         document, dialect = random_config.generate(seed, lifetime, chosen)

@@ -46,14 +46,14 @@ def run_text(result: Dict[str, Any], about: str) -> str:
         for name, tier in result["tiers"]:
             lines.append(_line(TIER_TITLES[name], "%s (tier %d)" % (TIER_NAMES[tier], tier)))
     if result["explanation"]:
-        lines += ["", "## What Went Wrong"]
+        lines += ["", "## What Cost Credit" if verdict(result) else "## What Went Wrong"]
     if explanation_lines(result):
         lines += [""] + explanation_lines(result)
     return "\n".join(lines)
 
 
 def explanation_lines(result: Dict[str, Any]) -> List[str]:
-    """Why a run failed, and where its picture is."""
+    """Why a run failed or lost credit, and where its picture is."""
     lines = list(result["explanation"])
     if "picture" in result:
         lines.append("Picture: " + min(os.path.relpath(result["picture"]), result["picture"],

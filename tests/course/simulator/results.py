@@ -4,9 +4,9 @@ import time
 from collections import defaultdict
 from typing import Any, Dict, List, Optional, Tuple
 
-from . import linearizability
+from . import linearizability, lost_credit
 from .checks import Check, correctness, tiers
-from .client import Operation
+from .client import REPEATS_SHOWN, Operation
 from .dialect import thresholds
 from .explanation import Explanation, explain
 from .linearizability import NEVER, Access
@@ -50,6 +50,8 @@ def history(operations: List[Operation], trusts_redirects: bool = True) -> Dict[
     for operation in operations:
         if operation.outcome == "redirect" and trusts_redirects:
             continue
+        if not trusts_redirects and operation.repeats > REPEATS_SHOWN and operation.outcome != "ok":
+            continue  # Its first attempts can already take effect at any time.
         known = operation.outcome == "ok"
         value = operation.value if operation.kind == "put" else operation.result
         if operation.kind == "get" and not isinstance(value, str):
@@ -123,7 +125,10 @@ def figures(simulation: Simulation) -> Dict[str, Any]:
 
 
 def summarise(simulation: Simulation) -> Tuple[Dict[str, Any], Optional[Explanation]]:
-    """The complete record of a run, and why it failed. It has tiers only if all checks pass."""
+    """The complete record of a run, and why it failed or lost credit. It has tiers only if all
+    checks pass.
+    """
+    simulation.journal.close()
     record = figures(simulation)
     checks = correctness(simulation.config, record)
     if simulation.journal.mistake or simulation.is_scenario:
@@ -138,6 +143,8 @@ def summarise(simulation: Simulation) -> Tuple[Dict[str, Any], Optional[Explanat
     explanation = explain(simulation, wrong_get, [
         check.text for check in checks
         if not check.passed and (simulation.is_graded or check.name in UNGRADED_CHECKS)])
+    if explanation is None and reached and simulation.is_graded:
+        explanation = lost_credit.explain(simulation, reached)
     if record["median"] == NO_LATENCY:
         record["median"] = None
     record.update(

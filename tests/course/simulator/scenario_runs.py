@@ -13,7 +13,7 @@ from developer.command_options import EXIT_FAILED, EXIT_PASSED, UsageError, at_l
 from . import common_options, report
 from .campaign import Campaign, Run
 from .dialect import names
-from .dialect_probe import UNSCHEDULED, dialects_of, preferred
+from .dialect_probe import UNSCHEDULED, choose_dialect
 from .scenarios import LAST_PLAIN_STAGE, SCENARIOS
 
 DESCRIPTION = """\
@@ -122,7 +122,8 @@ def main(arguments: List[str]) -> int:
             raise UsageError("%s: no such scenario; there are %s" % (name, ", ".join(SCENARIOS)))
 
     replica = common_options.find_replica(options.replica)
-    dialect = options.dialect or preferred(dialects_of(replica))
+    common_options.picture_file(options.html)
+    dialect = options.dialect or choose_dialect(replica)
     runs = [run_of(name, dialect, replica, options.seed + repetition, options.silence)
             for name in options.scenarios or SCENARIOS for repetition in range(options.repeat)]
     common_options.plan_pictures(runs, options.html)

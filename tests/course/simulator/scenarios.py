@@ -6,6 +6,7 @@ and send requests, so every correct implementation passes, whatever its timing.
 
 from typing import Callable, Dict, NamedTuple, Optional
 
+from . import client_scenarios as clients
 from . import election_scenarios as elections
 from . import log_scenarios as logs
 from . import plain_scenarios as plain
@@ -13,6 +14,7 @@ from .client import Operation
 from .linearizability import check_history
 from .results import history
 from .scripted import REPLY_TIMEOUT, ScriptedRun, Steps
+from .timer_scenario import busy_timer
 
 # After a failure in a stage up to this one, the later stages would only show it again. So even
 # --keep-going stops there.
@@ -56,6 +58,7 @@ SCENARIOS: Dict[str, Scenario] = {
     "failover": Scenario(1, plain.failover, "two leaders fail, one after the other"),
     "rare-requests": Scenario(
         2, plain.rare_requests, "a missing key, an empty value, and a value that returns"),
+    "early-start": Scenario(2, plain.early_start, "some replicas connect later than others"),
     "idle-leader": Scenario(2, plain.idle_leader, "no faults and no requests for a while"),
     "lost-append": Scenario(2, plain.lost_append, "the appends of the last put are lost once"),
     "no-majority": Scenario(2, plain.no_majority, "all elections fail for a while"),
@@ -67,6 +70,7 @@ SCENARIOS: Dict[str, Scenario] = {
     "late-reply": Scenario(
         2, logs.late_reply, "replies to an old append arrive after a new put", rounds=2),
     "long-log": Scenario(3, logs.long_log, "hundreds of puts, and then a new leader"),
+    "dead-follower": Scenario(3, logs.dead_follower, "hundreds of puts while a follower is gone"),
     "first-read": Scenario(
         3, logs.first_read, "a get is the first request of a new leader", rounds=2),
     "minority-election": Scenario(
@@ -92,5 +96,14 @@ SCENARIOS: Dict[str, Scenario] = {
     "figure-8": Scenario(6, logs.figure_8, "an entry of an earlier term reaches a majority"),
     "diverged-log": Scenario(
         7, logs.diverged_log, "a replica whose log had to be repaired becomes the leader"),
-    "repeated-put": Scenario(8, logs.repeated_put, "a put arrives again after a newer one"),
+    "reply-order": Scenario(8, clients.reply_order, "a get and a put of one key overlap"),
+    "busy-timer": Scenario(8, busy_timer, "requests keep arriving when an election is due"),
+    "held-requests": Scenario(8, clients.held_requests, "requests arrive during an election"),
+    "busy-failover": Scenario(
+        8, clients.busy_failover, "leaders fail while clients follow each redirect at once"),
+    "busy-losses": Scenario(
+        8, clients.busy_losses, "messages are lost, and clients never repeat a request"),
+    "stranded-requests": Scenario(
+        8, clients.stranded_requests, "requests wait at a leader that is then replaced"),
+    "repeated-put": Scenario(9, logs.repeated_put, "a put arrives again after a newer one"),
 }

@@ -8,6 +8,7 @@ import itertools
 import json
 import time
 from collections import deque
+from functools import partial
 from typing import (Any, Callable, Deque, Dict, Generator, Iterator, List, Optional, Sequence,
                     Set, Tuple, TypeVar)
 
@@ -31,6 +32,9 @@ REDIRECT_PAUSE = 0.05
 SELF_REDIRECTS_MAX = 20
 RECENT_MESSAGES = 64
 HELD_MAX = 4096
+# A replica that writes to another this soon after connecting has not waited at all.
+HASTE = 0.04
+STARTING_TICK_MS = 5
 
 Result = TypeVar("Result")
 Steps = Generator[None, None, Result]
@@ -71,7 +75,7 @@ class ScriptedClient(Client):
             self.open[operation.mid] = operation
             self.send(replica, json.dumps(operation.request(replica, replica)).encode())
 
-    def _ask(self, kind: str, key: str, value: Optional[str]) -> None:
+    def _repeat(self, operation: Operation) -> None:
         """Does not repeat a request that was redirected to another replica."""
 
     def _complete(self, operation: Operation, message: Dict[str, Any]) -> None:
@@ -82,13 +86,24 @@ class ScriptedClient(Client):
 
 
 class ScriptedRun(Simulation):
-    client_type = ScriptedClient
     is_scenario = True
 
     def __init__(self, script: Callable[["ScriptedRun"], Steps[None]], passed: Sequence[str],
                  *arguments: Any):
+        # The replicas that the clients of the course take for alive.
+        self.reachable: List[str] = []
         super().__init__(*arguments)
+        self.reachable += self.identities
+        self.course_clients = self._askers[CLIENTS:]
         self.passed_scenarios = passed
+        # The longest time for which the script is not continued.
+        self.tick_ms = TICK_MS
+        # The first message that a replica sent in haste, to one that had not connected.
+        self.hasty: Optional[Tuple[float, str, str]] = None
+        # The last times at which each replica had certainly not connected, or sent anything new.
+        self.silent_at = dict.fromkeys(self.identities, 0.0)
+        self._heard: Set[str] = set()
+        self._unconnected_at = dict.fromkeys(self.identities, time.monotonic())
         # Applies until the next change of the partition.
         self.fate: Optional[Fate] = None
         self.held: Deque[Sent] = deque(maxlen=HELD_MAX)
@@ -106,6 +121,11 @@ class ScriptedRun(Simulation):
         self._values = ("v%d-%.4s" % (number, digest(str(number))) for number in itertools.count(1))
         self._keys = ("key%d" % number for number in itertools.count(1))
 
+    def _new_client(self, number: int, identity: str) -> Client:
+        kind = ScriptedClient if number < CLIENTS else Client
+        return kind(identity, self.counters, self.reachable, str(self.seed),
+                    partial(self._send_request, identity), self._report_incorrect)
+
     @property
     def values_read(self) -> int:
         return sum(client.values_read for client in self._scripted)
@@ -122,8 +142,19 @@ class ScriptedRun(Simulation):
             for client in self._scripted:
                 client.follow_redirects()
             self._advance()
-            self._handle_ready(TICK_MS)
+            self._handle_ready(self.tick_ms)
         self.ended = time.monotonic()
+
+    def _handle_ready(self, wait_ms: int) -> None:
+        before = time.monotonic()
+        self._heard.clear()
+        super()._handle_ready(wait_ms if self._is_running else STARTING_TICK_MS)
+
+        for identity, replica in self.replicas.items():
+            if identity not in self._heard:
+                self.silent_at[identity] = before
+            if not replica.endpoint.connected:
+                self._unconnected_at[identity] = before
 
     def _advance(self) -> None:
         if self.finished or not self._is_running:
@@ -137,10 +168,13 @@ class ScriptedRun(Simulation):
             self._finish()
 
     def _on_message(self, replica: Replica, raw: bytes) -> None:
+        self._heard.add(replica.identity)
         super()._on_message(replica, raw)
         self._advance()
 
     def _forward(self, source: str, destination: str, raw: bytes) -> None:
+        if not self._is_running:
+            self._note_haste(destination)
         self._note_candidate(source, raw)
         fate = self.fate(source, destination, raw) if self.fate else DELIVERED
         if fate in (DELIVERED, REPEATED):
@@ -152,6 +186,12 @@ class ScriptedRun(Simulation):
         elif fate == REPEATED and self.network.connects(source, destination):
             self._deliver([(source, destination, raw)], REPEATED)
         self.recent.append((source, destination, raw))
+
+    def _note_haste(self, receiver: str) -> None:
+        now = time.monotonic()
+        if (now - self._unconnected_at[self._sender] < HASTE
+                and not self.replicas[receiver].endpoint.connected):
+            self.hasty = self.hasty or (now, self._sender, receiver)
 
     def _note_candidate(self, sender: str, raw: bytes) -> None:
         """Some candidates name themselves as the leader, so the types of messages also count."""
@@ -254,6 +294,11 @@ class ScriptedRun(Simulation):
         if self.leads(replica):
             asker.leader = replica
         return asker.ask_at(replica, kind, key, value)
+
+    def ask_again(self, key: str, replica: str, previous: Optional[Operation]) -> Operation:
+        """Sends a put that counts as a repetition, so that the journal keeps only a few of them."""
+        value = previous.value if previous else next(self._values)
+        return self._scripted[-1].ask_at(replica, "put", key, value, previous)
 
     def copy_of(self, put: Operation, replica: str) -> Sent:
         return put.client, replica, json.dumps(put.request(replica, replica)).encode()

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Callable, Dict, List, Optional, Sequence
 
 from . import message_form, wire
-from .client import WRONG_VALUE, Client, Counters
+from .client import REPEATS_SHOWN, WRONG_VALUE, Client, Counters
 from .config import EVENT_TYPES, Config
 from .dialect import Dialect, Schedule, schedule
 from .journal import DELIVERED, LEADER, Journal, Stall
@@ -44,7 +44,6 @@ class Replica:
 class Simulation:
     """One simulation. After `run`, its counters contain the results."""
 
-    client_type = Client
     is_scenario = False
 
     def __init__(self, config: Config, dialect: Dialect, program: str, seed: int, silence: bool,
@@ -96,12 +95,12 @@ class Simulation:
     def _new_clients(self) -> Dict[str, Client]:
         first = self.config.replicas + 16
         identities = ["%04X" % number for number in range(first, first + CLIENTS)]
-        return {
-            identity: self.client_type(
-                identity, self.counters, self.running, str(self.seed),
-                partial(self._send_request, identity), self._report_incorrect)
-            for identity in identities
-        }
+        return {identity: self._new_client(number, identity)
+                for number, identity in enumerate(identities)}
+
+    def _new_client(self, number: int, identity: str) -> Client:
+        return Client(identity, self.counters, self.running, str(self.seed),
+                      partial(self._send_request, identity), self._report_incorrect)
 
     # Start and end.
 
@@ -238,7 +237,9 @@ class Simulation:
             self.leader = leader
             self.leaders.append(leader)
         if destination in self.clients:
-            self.journal.add_message(self._sender, destination, raw)
+            if message["type"] not in ("redirect", "fail") or not self.journal.drop_request(
+                    str(message.get("MID"))):
+                self.journal.add_message(self._sender, destination, raw)
             self.clients[destination].reply(message)
         elif destination in self.replicas:
             self._count(1)
@@ -268,7 +269,11 @@ class Simulation:
 
     def _send_request(self, client: str, destination: str, raw: bytes) -> None:
         fate = self._send(self.replicas[destination], raw)
-        self.journal.add_message(client, destination, raw, fate)
+        latest = self.counters.operations[-1]
+        if latest.repeats > REPEATS_SHOWN and latest.client == client:
+            self.journal.reserve_request(latest.mid, client, destination, raw, fate)
+        else:
+            self.journal.add_message(client, destination, raw, fate)
 
     def _send(self, replica: Replica, raw: bytes) -> str:
         """Returns the fate of the message, for the journal."""

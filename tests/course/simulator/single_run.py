@@ -136,7 +136,7 @@ def main() -> int:
     interruption.install()
     parent = Parent()
     home = os.getcwd()
-    directory = tempfile.mkdtemp(prefix="quorate-course-")
+    directory = tempfile.mkdtemp(prefix="course-run-")
     try:
         os.chdir(directory)
         parent.send("result", run_simulation(parent.receive_parameters(), parent))

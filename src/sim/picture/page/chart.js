@@ -128,16 +128,16 @@ function drawMessages(pen) {
 function drawMarks(pen, label) {
   const isVisible = time => view.from <= time && time <= view.to;
   pen.lineWidth = 2;
-  if (run.failure && isVisible(run.failure.time)) {
-    const x = xOf(run.failure.time);
+  for (const mark of marks.filter(({ time }) => isVisible(time))) {
+    const x = xOf(mark.time);
     pen.strokeStyle = theme("bad");
     line(pen, x, 24, x, chartHeight);
-    if (centers.has(run.failure.lane)) {
+    if (centers.has(mark.lane)) {
       pen.beginPath();
-      pen.arc(x, centers.get(run.failure.lane), 11, 0, 2 * Math.PI);
+      pen.arc(x, centers.get(mark.lane), 11, 0, 2 * Math.PI);
       pen.stroke();
     }
-    label("violation", x - 1, 30, theme("card"), theme("bad"));
+    label(mark.label, x - 1, 30, theme("card"), theme("bad"));
   }
   if (view.selected) drawArrow(pen, view.selected, theme("text"), true);
   pen.lineWidth = 1;
@@ -230,7 +230,7 @@ function drawOverview() {
   pen.lineWidth = 2;
   pen.strokeRect(place(view.from) + 1, 1, place(view.to) - place(view.from), height - 2);
   pen.fillStyle = theme("bad");
-  if (run.failure) pen.fillRect(place(run.failure.time) - 1, 0, 3, height);
+  for (const { time } of marks) pen.fillRect(place(time) - 1, 0, 3, height);
 }
 
 // The message whose arrow is closest to a point of the chart, or null if none is near.

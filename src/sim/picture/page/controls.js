@@ -1,6 +1,8 @@
 // The text around the chart, and the handlers of mouse, touch and keyboard.
 
 const ROWS_AT_ONCE = 100;
+// A message is recorded shortly before or after the event that it causes.
+const FOCUS_TOLERANCE = 2000;
 
 // Strings among the children become text nodes.
 function element(tag, properties, ...children) {
@@ -82,9 +84,9 @@ function show(from = view.from, to = view.to) {
   listLogs();
 }
 
-// Without a center, zooms at the selected message or the violation, if one is visible.
+// Without a center, zooms at the selected message or a mark, if one is visible.
 function zoom(factor, center) {
-  center ??= [view.selected?.time, run.failure?.time, timeAt(plot.left + plot.width / 2)]
+  center ??= [view.selected?.time, ...marks.map(mark => mark.time), timeAt(plot.left + plot.width / 2)]
     .find(time => view.from <= time && time <= view.to);
   const [from, to] = [view.from, view.to].map(edge => timeAt(xOf(center) + (xOf(edge) - xOf(center)) * factor));
   if (to - from >= SPAN_MIN) show(from, to);
@@ -115,6 +117,20 @@ function showFailure() {
     show(Math.min(around[0].time - SPAN_MIN, view.from), Math.max(around.at(-1).time + SPAN_MIN, view.to));
   }
   select(earlier.findLast(message => message.time === time && message.from === lane) ?? null);
+}
+
+// Shows the messages around the focus, and selects the one that it is about.
+function showFocus() {
+  const { time, lane } = opening;
+  const earlier = view.matching.filter(message => message.time <= time);
+  const count = Math.ceil(byId("chart").clientWidth / PIXELS_PER_LABEL / 3);
+  const around = view.matching.slice(Math.max(0, earlier.length - count), earlier.length + count);
+  const first = positionOf(Math.min(around[0]?.time ?? time, time - SPAN_MIN));
+  const last = positionOf(Math.max(around.at(-1)?.time ?? time, time + SPAN_MIN));
+  show(timeOf(first - (last - first) * MARGIN), timeOf(last + (last - first) * MARGIN));
+  const distance = message => Math.abs(message.time - time);
+  const near = around.filter(message => [message.from, message.to].includes(lane) && distance(message) <= FOCUS_TOLERANCE);
+  select(near.sort((a, b) => distance(a) - distance(b))[0] ?? null);
 }
 
 // Calls `onDrag` with the first, the previous and the current x of a drag, and `onClick` with x and y.
@@ -156,6 +172,7 @@ function connectControls() {
   byId("zoom-out").onclick = keys["-"];
   byId("whole").onclick = () => show(0, Infinity);
   byId("filter").oninput = byId("even").onchange = applyFilter;
+  byId("to-focus").onclick = showFocus;
   byId("to-failure").onclick = showFailure;
   byId("only-key").onclick = () => {
     byId("filter").value = run.failure.key;
@@ -167,13 +184,17 @@ function connectControls() {
 
 function fillHeader() {
   document.title = byId("title").textContent = run.title;
-  byId("verdict").textContent = byId("verdict").className = run.failure ? "failed" : "passed";
+  byId("verdict").textContent = byId("verdict").className = violation ? "failed" : "passed";
   byId("summary").textContent = `${seconds(run.end, 1)}, ${number(run.messages.length)} messages` +
-    (run.omitted ? `; ${number(run.omitted)} more were not kept, and are not counted below` : "");
+    (run.omitted ? `; ${number(run.omitted)} more were not kept, and are not counted below` : "") +
+    (run.bounces ? `; ${number(run.bounces)} further redirects, fails and repeated requests are left out` : "");
   if (!run.failure) return;
   byId("headline").textContent = run.failure.lines[0];
   byId("explanation").textContent = run.failure.lines.slice(1).join("\n");
-  byId("failure").hidden = byId("to-failure").hidden = false;
+  byId("failure").hidden = false;
+  byId("to-failure").hidden = !violation;
+  byId("to-focus").hidden = !opening;
+  if (opening) byId("to-focus").textContent = `Go to "${opening.label}"`;
   byId("only-key").hidden = !run.failure.key;
 }
 
@@ -221,5 +242,6 @@ fillTotals();
 connectControls();
 // In the course's network, messages take no time.
 setSpacing(byId("even").checked = run.messages.every(({ time, arrived }) => (arrived ?? time) === time));
-if (run.failure) showFailure();
+if (opening) showFocus();
+else if (run.failure) showFailure();
 else show(0, Infinity);

@@ -7,9 +7,12 @@
 //              are the values of puts and gets in it
 //   logs?      [time, lane, text]: the lines that the replicas have printed
 //   omitted    the number of messages that were not kept
+//   bounces?   the number of further ones that were left out, from requests that were redirected again and again
 //   states     {time, lane, kind, text}. The kinds are leader, cut and down; an empty text ends the state
 //   events     [time, text]
-//   failure    null, or {time, lines, lane?, key?, since?}. `since` is where its history begins
+//   failure    null, or {time, lines, lane?, key?, since?, focus?, hasPassed?}. `since` is where its history
+//              begins. The page opens at `focus`, which is {time, lane?, label}. A run that `hasPassed`
+//              has only lost credit, and has no violation
 //   grade?     a sentence about the number of messages
 //
 // All text comes from the program under test, so it is never inserted as HTML.
@@ -77,6 +80,9 @@ function linkReplies() {
   }
 }
 
+const opening = run.failure?.focus;
+const violation = run.failure && !run.failure.hasPassed && { ...run.failure, label: "violation" };
+const marks = [opening, violation?.time !== opening?.time && violation].filter(Boolean);
 const lanes = findLanes();
 const isReplica = lane => lanes.get(lane) < run.replicas.length;
 const groups = groupByKind();
@@ -93,7 +99,7 @@ let steps = [0, run.end];
 function setSpacing(isEven) {
   const times = !isEven ? [] : [
     ...view.matching.flatMap(({ time, arrived }) => [time, arrived ?? time]),
-    ...run.events.map(([time]) => time), ...spans.map(span => span.time), run.failure?.time ?? 0];
+    ...run.events.map(([time]) => time), ...spans.map(span => span.time), ...marks.map(mark => mark.time)];
   steps = Float64Array.from(new Set([0, run.end, ...times])).sort();
 }
 

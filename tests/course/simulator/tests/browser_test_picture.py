@@ -6,10 +6,18 @@ import pathlib
 import subprocess
 import tempfile
 import unittest
+from dataclasses import replace
+from functools import partial
 
+from course import small_replica
 from course.simulator import picture
+from course.simulator.campaign import Run
+from course.simulator.scenario_runs import run_of
+from course.simulator.scenarios import SCENARIOS
+from course.simulator.tests import virtual
 from course.simulator.tests.test_explanation import exchange, explained, lose_a_put, started
 from course.simulator.tests.test_routing import send_message
+from course.simulator.tests.test_runs import DOCUMENT, simulate
 from developer import build
 from monitoring import browser
 
@@ -104,6 +112,31 @@ class Page(unittest.TestCase):
         self.assertNotIn("long ago", self.text("logs"))
         self.click("#whole")
         self.assertIn("0002  long ago", self.text("logs"))
+
+    def test_it_opens_at_the_cause_and_leads_to_the_violation(self):
+        run = replace(run_of("minority-write", "udp", "", 0, True), picture=str(self.path),
+                      passed_scenarios=list(SCENARIOS))
+        virtual.simulate(run, partial(small_replica.Replica, "early-reply"))
+
+        self.open()
+        self.assertIn("acknowledged a put that at most", self.text("failure"))
+        self.assertIn('"type": "ok"', self.text("detail"))
+        self.assertNotIn("value", self.text("detail"))
+        self.assertLess(self.evaluate("view.to"), self.evaluate("run.failure.time"))
+        self.click("#to-failure")
+        self.assertTrue(self.evaluate(IS_MARKED))
+        self.click("#to-focus")
+        self.assertEqual(self.evaluate("view.selected.kind"), "ok")
+        self.assertLess(self.evaluate("view.to"), self.evaluate("run.failure.time"))
+
+    def test_a_run_that_lost_credit_has_passed_and_opens_at_the_reason(self):
+        simulate(Run("a", "a", DOCUMENT, "udp", "", 1, True, picture=str(self.path)), "duplicates")
+
+        self.open()
+        self.assertEqual(self.text("verdict"), "passed")
+        self.assertIn("No credit for duplicate replies", self.text("failure"))
+        self.assertTrue(self.evaluate("byId('to-failure').hidden"))
+        self.assertTrue(self.evaluate(IS_MARKED))
 
     def test_without_a_leader_it_opens_with_the_requests_for_votes(self):
         simulation = started()

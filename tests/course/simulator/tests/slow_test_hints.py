@@ -19,7 +19,7 @@ HABITS = ["plain", "bounce,zlib,read-index", "slow,batch,step-back,fail", "opaqu
           "fast,forward,hex,small-batch"]
 # These can hide a bug.
 OTHER_HABITS = ["pre-vote,forget-clients", "candidate-claims,keep-leader,empty-heartbeats",
-                "slow,term-resets-timer"]
+                "slow,term-resets-timer", "hold,read-index"]
 
 EARLY_OK, CONFLICTS = "has confirmed this very entry", "commits and applies only entries"
 ONE_VOTE, OUTDATED = "one vote in a term", "granted votes of a majority"
@@ -50,6 +50,8 @@ RIGHT_HINTS = {
     "ignore-heartbeats": ["each heartbeat restarts the timer"],
     "retry-same-term": ["Each election begins a new term"],
     "step-down-clears-store": [SKIPPED],
+    "timer-when-idle": ["whenever their timer expires", "in every turn of the loop"],
+    "forward,forward-once": ["keeps a request for later"],
 }
 # One pair for each of the habits.
 TWO_BUGS = [("small-quorum", "vote-by-length"), ("vote-twice", "commit-old-term"),

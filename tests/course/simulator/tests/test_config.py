@@ -5,9 +5,9 @@ import os
 import unittest
 
 from course.simulator import config, random_config
-from course.simulator.common_options import COURSE
 from course.simulator.course_runs import ALL
 from course.simulator.dialect import DIALECTS, schedule, thresholds
+from course.simulator.places import CONFIGS
 
 GOOD = {
     "lifetime": 30, "replicas": 5, "requests": 500,
@@ -117,7 +117,7 @@ class CourseFiles(unittest.TestCase):
     def test_all_are_valid_in_every_dialect(self):
         self.assertEqual(len(ALL), 17)
         for name in ALL:
-            parsed = config.load(os.path.join(COURSE, name + ".json"))
+            parsed = config.load(os.path.join(CONFIGS, name + ".json"))
             self.assertEqual(parsed.ignored, ())
             self.assertEqual((parsed.lifetime, parsed.replicas), (30, 5))
             for dialect in DIALECTS.values():
@@ -126,7 +126,7 @@ class CourseFiles(unittest.TestCase):
     def test_version_0_8_has_other_thresholds_for_duplicates(self):
         old = {}
         for name in ALL:
-            parsed = config.load(os.path.join(COURSE, name + ".json"))
+            parsed = config.load(os.path.join(CONFIGS, name + ".json"))
             before = thresholds(parsed, DIALECTS["seqpacket"])
             after = thresholds(parsed, DIALECTS["udp"])
             self.assertEqual(after, thresholds(parsed, DIALECTS["stream"]))

@@ -145,6 +145,40 @@ class Explanations(unittest.TestCase):
             self.assertEqual(lines[-6:-1], ["stderr: " + line for line in shown])
             self.assertLessEqual(len(lines), 10)
 
+    def test_a_crash_in_a_library_shows_the_last_line_of_the_program(self):
+        library = ['  File "/usr/lib/python3.9/json/%s.py", line 3, in f\n    f()\n    ^^^' % name
+                   for name in ("__init__", "decoder", "scanner")]
+        python = ["Traceback (most recent call last):", '  File "kv.py", line 9, in main',
+                  "    run()", '  File "kv.py", line 7, in run', "    json.loads(data)", *library,
+                  "json.decoder.JSONDecodeError: Extra data"]
+        java = ["java.lang.IndexOutOfBoundsException",
+                *["\tat java.base/java.util.Objects.check(Objects.java:3)"] * 4,
+                *("\tat Kv.f%d(Kv.java:7)" % depth for depth in range(5))]
+        node = ["RangeError: size", *["    at Socket.send (node:dgram:6:1)"] * 2,
+                *("    at f%d (/home/kv.js:7:1)" % depth for depth in range(5))]
+
+        for trace, parts in ((python, ['"kv.py", line 7', "json.loads(data)", "Extra data"]),
+                             (java, ["OutOfBounds", "Kv.f0"]), (node, ["RangeError", "f0"])):
+            output = ErrorOutput()
+            output.add("\n".join(trace).encode())
+            self.assertLessEqual(len(output.last_lines()), 5)
+            for part in parts:
+                self.assertIn(part, "\n".join(output.last_lines()))
+
+    def test_a_request_keeps_its_first_attempts_and_its_last_one(self):
+        simulation = started()
+        request = exchange(simulation, "0000", "put", "k", "1", outcome=None)
+        for _ in range(100):
+            send_message(simulation, request.replica, "0015", kind="redirect", MID=request.mid)
+            request = simulation.counters.operations[-1]
+        send_message(simulation, request.replica, "0015", kind="ok", MID=request.mid)
+
+        self.assertEqual(summarise(simulation)[0]["redirects"], 100)
+        kept = [journal.fields_of(message[3]) for message in simulation.journal.messages]
+        self.assertEqual((len(kept), simulation.journal.bounces), (24, 178))
+        self.assertEqual([(it["type"], it["MID"]) for it in kept[-2:]],
+                         [("put", request.mid), ("ok", request.mid)])
+
     def test_a_kill_without_a_known_leader_is_reported(self):
         simulation = started()
         simulation._kill_leader()

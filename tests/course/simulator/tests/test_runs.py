@@ -166,9 +166,11 @@ class Runs(unittest.TestCase):
             self.assertIn(part, result["explanation"][0])
             self.assertLess(result["gets"] - result["ungenerated_gets"] + result["puts"], 60)
 
-    def test_exactly_the_failed_runs_are_explained(self):
+    def test_exactly_the_runs_that_fail_or_lose_credit_are_explained(self):
         for name, result in self.results.items():
             has_passed = verdict(result) or name == "unlucky"  # which only fails with grades
+            if name not in REAL and has_passed:
+                has_passed = all(tier <= 1 for _, tier in result["tiers"])
             self.assertIn(len(result["explanation"]), [0] if has_passed else range(3, 11), name)
 
     def test_an_exited_replica_is_reported_with_its_exit_status(self):

@@ -12,19 +12,21 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 from dataclasses import replace
 from functools import partial
 from unittest import mock
 
 from course import small_replica
-from course.simulator import scenario_runs, wire
+from course.simulator import scenario_runs, scripted, wire
 from course.simulator.campaign import Campaign
 from course.simulator.dialect import names
 from course.simulator.dialect_probe import dialects_of
 from course.simulator.report import verdict
 from course.simulator.scenario_runs import in_stages, run_of
 from course.simulator.scenarios import SCENARIOS
+from course.simulator.simulation import Simulation
 from course.simulator.tests import varied_replica, virtual
 from course.simulator.tests.test_command_line import RUN
 from course.simulator.tests.test_command_line import run as run_py
@@ -109,6 +111,70 @@ class Verdicts(unittest.TestCase):
             with self.subTest(bug=bug):
                 self.assertFalse(verdict(*simulate_all(varied(bug), scenarios=[scenario])))
 
+    def test_bugs_that_cost_grades_are_found_and_explained(self):
+        for traits, scenario, part in (
+                ("timer-when-idle", "busy-failover", "also while requests arrive"),
+                ("timer-when-idle", "busy-timer", "in every turn of the loop"),
+                ("hold,forget-held", "held-requests", "keeps a request for later"),
+                ("forward,forward-once", "busy-losses", "keeps a request for later"),
+                ("forget-stranded", "stranded-requests", "those that it got as the leader"),
+                ("read-index,read-on-arrival", "reply-order", "old value after the ok of a put"),
+                ("hasty-start", "early-start", "as soon as it had connected"),
+                ("ping-pong", "idle-leader", "stopped after 20,000 messages")):
+            with self.subTest(traits=traits), mock.patch.object(scripted, "PROGRESS_TIMEOUT", 5):
+                (result,) = simulate_all(varied(traits), scenarios=[scenario])
+                self.assertFalse(verdict(result))
+                self.assertLessEqual(len(result["explanation"]), 10)
+                self.assertIn(part, "\n".join(result["explanation"]))
+
+                habit = traits.rpartition(",")[0]
+                self.assertTrue(verdict(*simulate_all(varied(habit), scenarios=[scenario])))
+
+    def test_pauses_of_a_busy_machine_neither_hide_nor_feign_a_forgotten_timer(self):
+        wait = virtual.World.wait
+
+        def wait_with_pauses(world, milliseconds):
+            if world.now % 0.5 < 0.01:
+                # The replicas go on, but the script does not.
+                end = world.now + 0.15
+                while world.now < end:
+                    wait(world, 1)
+            return wait(world, milliseconds)
+
+        def on_message(run, replica, raw):
+            run._heard.add(replica.identity)
+            Simulation._on_message(run, replica, raw)
+
+        for seed, traits in itertools.product(SEEDS, ("plain", "hold", "timer-when-idle")):
+            with self.subTest(traits=traits, seed=seed), \
+                    mock.patch.object(virtual.World, "wait", wait_with_pauses), \
+                    mock.patch.object(scripted.ScriptedRun, "_on_message", on_message):
+                (result,) = simulate_all(varied(traits), seed, ["busy-timer"])
+                self.assertEqual(verdict(result), traits != "timer-when-idle")
+
+    def test_a_follower_may_hold_requests_until_just_before_its_election(self):
+        class Holding(varied_replica.Replica):
+            def on_put(self, message):
+                if self.role == "follower" and time.monotonic() > self.deadline - 0.1:
+                    self.held.append(message)
+                else:
+                    super().on_put(message)
+
+            def campaign(self):
+                while self.held:
+                    self.give_back(self.held.pop(0))
+                super().campaign()
+
+        self.assertTrue(verdict(*simulate_all(partial(Holding, ""), scenarios=["busy-timer"])))
+
+    def test_the_starter_with_an_election_is_told_to_build_the_requests(self):
+        class Unfinished(varied_replica.Replica):
+            def on_put(self, message):
+                self.emit(message["src"], "fail", MID=message["MID"])
+
+        (result,) = simulate_all(partial(Unfinished, ""))
+        self.assertIn("Hint: Build the requests next", result["explanation"][-1])
+
     def test_a_hint_is_left_out_unless_other_causes_are_excluded(self):
         for bug, scenario, other in (
                 ("commit-old-term", "figure-8", "first-write"),
@@ -147,7 +213,7 @@ class Command(unittest.TestCase):
 
         def run_virtually(campaign, runs):
             begun.extend(runs)
-            results = [virtual.simulate(run, varied(traits)) for run in runs]
+            results = [virtual.simulate(replace(it, picture=None), varied(traits)) for it in runs]
             for run, result in zip(runs, results):
                 campaign.on_finish(run, result)
             return results
@@ -248,6 +314,24 @@ class Processes(WithPrograms):
     def test_the_dialects_of_a_program_are_found(self):
         self.assertEqual(dialects_of(self.small()), ["udp"])
         self.assertEqual(dialects_of(self.quorate()), list(names()))
+
+    def test_appends_without_a_limit_outgrow_a_datagram(self):
+        program = self.program("unlimited", sys.executable, "-SEB", varied_replica.__file__,
+                               "no-limit")
+        (result,) = Campaign(1, False).run([run_of("dead-follower", "udp", program, 0, True)])
+        self.assertIn("Send fewer entries at once", "".join(result["explanation"]))
+
+    def test_graded_tests_use_the_dialect_of_the_program_unless_one_is_given(self):
+        program = self.program("stream", sys.executable, "-SEc", (
+            "import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect(sys.argv[1]);"
+            "s.send(b'nonsense}\\n'); s.recv(1)"))
+        command = ("simple-1", "-s", "--no-floor", "--replica", program, "--html", "run.html")
+
+        found = run_py(*command, cwd=self.folder).stdout
+        self.assertRegex(found, r"^Dialect: stream \(the program connects with stream;")
+        self.assertIn("sends nonsense", found)
+        self.assertIn("The dialect was udp",
+                      run_py(*command, "--dialect", "udp", cwd=self.folder).stdout)
 
     def test_random_uses_the_dialect_of_the_program_and_draws_each_run(self):
         program = self.program("seqpacket", sys.executable, "-SEc", (

@@ -4,6 +4,7 @@ As a program, it speaks each dialect. Its first argument has its habits and bugs
 """
 
 import base64
+import itertools
 import json
 import os
 import random
@@ -36,7 +37,10 @@ class Replica:
         self.votes, self.reads, self.mids, self.bounced = [], [], set(), set()
         self.next, self.match, self.rounds, self.store, self.pending = {}, {}, {}, {}, {}
         self.heard, self.sent = 0, None
+        self.held, self.forwarded = [], {}
         self.restart_timer()
+        if self.has("hasty-start"):
+            self.deadline = 0
         if not self.has("unix"):
             self.emit(NO_ID, "hello")
 
@@ -55,6 +59,8 @@ class Replica:
     def receive(self, message):
         if "body" in message:
             message.update(json.loads(self.codec[1](message["body"])))
+        if self.has("timer-when-idle") and self.role != "leader":
+            self.deadline = max(self.deadline, time.monotonic() + 0.1)
         if message.get("term", 0) > self.term:
             if self.role == "leader" and self.has("never-step-down"):
                 return
@@ -69,16 +75,38 @@ class Replica:
             self.restart_timer()
         if self.role == "leader" and self.has("step-down-clears-store"):
             self.store.clear()
+        reads = self.reads
         self.term, self.role, self.reads = term, "follower", []
         if not self.has("keep-leader"):
             self.leader = NO_ID
+        for _, request in reads:
+            self.give_back(request)
         if self.has("new-term-cuts-log"):
             del self.log[self.commit + 1:]
         self.note("enters term %d" % term)
         if not self.has("keep-vote"):
             self.voted_for = None
         if self.has("forget-clients"):
+            for request in itertools.chain(*self.pending.values()):
+                self.give_back(request)
             self.pending.clear()
+
+    def give_back(self, request):
+        """A follower that has forwarded a request sends it again."""
+        if "via" not in request and not self.has("forget-stranded"):
+            self.emit(request["src"], "redirect", MID=request["MID"])
+
+    def resume(self):
+        """Takes up the requests that wait for a leader, or for its reply."""
+        requests, self.held = self.held, []
+        if self.has("forget-held") and self.role != "leader":
+            requests = []
+        for mid, (since, request) in list(self.forwarded.items()):
+            if self.role == "leader" or since + self.timeout < time.monotonic():
+                del self.forwarded[mid]
+                requests += [request] * (not self.has("forward-once"))
+        for request in requests:
+            self.on_put(request)
 
     def on_timeout(self):
         if self.role == "leader" and self.has("no-resend") and self.sent == self.last():
@@ -152,6 +180,7 @@ class Replica:
         if not self.has("no-noop"):
             self.log.append({"term": self.term})
         self.replicate()
+        self.resume()
 
     def replicate(self):
         self.deadline = time.monotonic() + self.timeout / 4
@@ -163,6 +192,7 @@ class Replica:
 
     def send_entries(self, peer, limit=30):
         first = min(self.next[peer], len(self.log))
+        limit *= 1000 if self.has("no-limit") else 1
         end = min(first + limit, 101) if self.has("first-100") else first + limit
         self.send(peer, "append", after=first - 1, after_term=self.log[first - 1]["term"],
                   entries=self.log[first:end][:4 if self.has("small-batch") else None],
@@ -177,6 +207,7 @@ class Replica:
                 self.restart_timer()
             if self.has("append-clears-vote"):
                 self.voted_for = None
+            self.resume()
         yes = is_current and after < len(self.log) and (
             self.log[after]["term"] == message["after_term"] or self.has("no-previous-term"))
         if yes:
@@ -205,6 +236,8 @@ class Replica:
             index = min(sorted(self.match.values())[rank], len(self.log) - 1)
             if self.log[index]["term"] == self.term or self.has("commit-old-term"):
                 self.commit_to(index)
+            if self.has("ping-pong"):
+                self.send_entries(peer)
         elif index + 1 < self.next[peer] and not self.has("never-go-back"):
             self.next[peer] = index + 1
             self.send_entries(peer)
@@ -217,14 +250,22 @@ class Replica:
 
     def on_forward(self, message):
         if self.role == "leader":
-            self.on_put(message["request"])
+            self.on_put(dict(message["request"], via=message["src"]))
+
+    def on_answer(self, message):
+        if forwarded := self.forwarded.pop(message["reply"]["MID"], None):
+            self.emit(forwarded[1]["src"], "ok", **message["reply"])
 
     def on_put(self, message):
-        request = {name: message[name] for name in ("src", "MID", "key", "value")
+        request = {name: message[name] for name in ("src", "MID", "key", "value", "via")
                    if name in message}
         content = (request["src"], request["key"], request.get("value"))
         if self.role != "leader" and self.has("forward") and self.leader not in (NO_ID, self.me):
+            self.forwarded[request["MID"]] = (time.monotonic(), request)
             self.send(self.leader, "forward", request=request)
+        elif self.role != "leader" and (self.has("forward") or self.has("hold")) and (
+                self.leader in (NO_ID, self.me)):
+            self.held.append(request)
         elif self.role == "candidate" and self.has("candidate-reads") and "value" not in request:
             self.answer(request)
         elif self.role != "leader":
@@ -245,9 +286,11 @@ class Replica:
         if "value" in request and self.has("apply-on-arrival"):
             self.store[request["key"]] = request["value"]
         if "value" in request or not (self.has("read-index") or self.has("early-read")):
-            self.pending[len(self.log)] = request
+            self.pending.setdefault(len(self.log), []).append(request)
             self.log.append(dict(request, term=self.term))
         else:
+            if self.has("read-on-arrival"):
+                request["seen"] = self.store.get(request["key"], "")
             self.reads.append((self.round, request))
             if self.log[-1]["term"] != self.term and not self.has("early-read"):
                 self.log.append({"term": self.term})
@@ -264,15 +307,23 @@ class Replica:
                 self.mids.add(entry["MID"])
                 self.store[entry["key"]] = entry["value"]
                 self.note("applies %d: %s = %s" % (self.commit, entry["key"], entry["value"]))
-            request = self.pending.pop(self.commit, None)
+            requests = self.pending.pop(self.commit, [])
             if self.has("answer-only-last") and self.commit < index:
                 continue
-            if request and (request["MID"] == entry.get("MID") or self.has("answer-by-index")):
-                self.answer(request)
+            for request in requests:
+                if request["MID"] == entry.get("MID") or self.has("answer-by-index"):
+                    self.answer(request)
+                else:
+                    self.give_back(request)
 
     def answer(self, request):
         value = {} if "value" in request else {"value": self.store.get(request["key"], "")}
-        self.emit(request["src"], "ok", MID=request["MID"], **value)
+        if "seen" in request:
+            value = {"value": request["seen"]}
+        if "via" in request:
+            self.send(request["via"], "answer", reply=dict(value, MID=request["MID"]))
+        else:
+            self.emit(request["src"], "ok", MID=request["MID"], **value)
 
 
 def main():

@@ -14,9 +14,8 @@ from unittest import mock
 
 from course.simulator import wire
 from course.simulator.campaign import Run
-from course.simulator.results import summarise
 from course.simulator.simulation import Replica, Simulation
-from course.simulator.single_run import new_simulation
+from course.simulator.single_run import conclude, new_simulation
 from course.simulator.tests.test_routing import FakeProcess
 
 # The range of the time that a message takes in each direction, in seconds.
@@ -96,10 +95,11 @@ class Endpoint:
 
 
 def simulate(run: Run, program: Program) -> Dict[str, Any]:
-    """Returns the result, like a `Campaign`."""
+    """Returns the result, like a `Campaign`, and writes the picture if the run has one."""
     world = World(run.seed)
     random.seed(run.seed)
-    simulation = new_simulation(run.parameters("", progress=False, silence=True))
+    parameters = run.parameters("", progress=False, silence=True)
+    simulation = new_simulation(parameters)
     simulation.poller.wait = world.wait
     simulation._check_processes = lambda: None
     with mock.patch.multiple("time", monotonic=world.clock, time=world.clock):
@@ -111,4 +111,4 @@ def simulate(run: Run, program: Program) -> Dict[str, Any]:
             world.programs[endpoint] = program(
                 partial(world.post, endpoint.to_simulator), identity, others)
         simulation.run()
-        return dict(summarise(simulation)[0], label=run.label, attempt=0, floor=None)
+        return dict(conclude(simulation, parameters), label=run.label, attempt=0, floor=None)

@@ -1,0 +1,1 @@
+"""The course simulator, its configs, an example replica, and the kit for teachers."""

@@ -1,24 +1,20 @@
 """The entry point of `run.py`: the first argument selects the command."""
 
 import importlib
-import os
 import sys
 from typing import List
 
-from course.simulator import course_runs, random_runs
-from course.simulator.campaign import ReplicaStartFailed, SimulationFailed
-from course.simulator.config import ConfigError
+from course.simulator import course_runs, exit_status, random_runs
 
-from . import build, interruption, test_command
-from .command_options import (
-    EXIT_FAILED, EXIT_INTERNAL, EXIT_PASSED, EXIT_USAGE, BuildFailed, Parser, UsageError,
-)
+from . import build, test_command
+from .command_options import EXIT_FAILED, EXIT_PASSED, EXIT_USAGE, Parser
 
 # Commands in other directories, which are only imported when they are used.
 ELSEWHERE = {
     "clients": "clients.clients_command",
     "cluster": "cluster.cluster_command",
     "compare": "comparison.compare_command",
+    "kit": "course.kit.kit_command",
     "monitoring": "monitoring.monitoring_command",
     "package": "packaging.build_command",
     "packages": "packaging.packages_command",
@@ -54,24 +50,4 @@ def dispatch(arguments: List[str]) -> int:
 
 def main(arguments: List[str]) -> int:
     """Converts the result of a command to an exit status."""
-    interruption.install()
-    try:
-        return dispatch(arguments)
-    except (UsageError, ConfigError) as error:
-        print("run.py: %s" % error, file=sys.stderr)
-        return EXIT_USAGE
-    except ReplicaStartFailed as error:
-        print("run.py: the replicas cannot be started: %s" % error, file=sys.stderr)
-        return EXIT_USAGE
-    except BuildFailed:
-        print("run.py: the build failed", file=sys.stderr)
-        return EXIT_FAILED
-    except interruption.Interrupted as error:
-        print("\nrun.py: interrupted (%s)" % error, file=sys.stderr)
-        return 128 + error.number
-    except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return EXIT_INTERNAL
-    except SimulationFailed as error:
-        print("run.py: internal error: %s" % error, file=sys.stderr)
-        return EXIT_INTERNAL
+    return exit_status.of(dispatch, arguments)

@@ -9,30 +9,26 @@
 //! is not in the last release also gets the flag of a cluster version, so that nodes of that release never
 //! receive it: see [`version`](quorate_store::version).
 //!
-//! A module uses those in its own row and above; only `etcd` also uses the last three rows.
-//!
 //! | module | contents |
 //! |---|---|
-//! | `spec`, `arguments`, `invocation`, `error` | the type of a row; what its function gets and returns |
-//! | `allowance` | how much memory a command may use to build its reply or its value |
-//! | `properties` | the optional parts of a row |
-//! | `context`, `subcommands` | the state of the node and of the connection; HELP |
-//! | [`parts`] | the replaced values of users and settings |
-//! | `syntax`, `tips` | parts of the replies to COMMAND |
+//! | `spec`, `properties` | the type of a row, and its optional parts |
+//! | `arguments`, `invocation`, `error` | what the function of a row gets and returns |
+//! | `context` | the state of the node and of the connection |
 //! | `keyspace` | commands that read and change keys |
-//! | [`etcd`] | requests of the etcd API |
-//! | `connection`, `clients`, `pubsub` | commands about connections, and messages between them |
-//! | `settings`, `cluster_settings` | CONFIG GET and SET; CONFIG SET for the whole cluster |
-//! | `server`, `info`, `cluster`, `sentinel` | commands about the node and its cluster |
-//! | `topology`, `shards` | the replies of Redis Cluster; commands that move slots |
-//! | `sharing` | changes of users, functions and settings that other shards get, too |
-//! | `memory_limit`, `growth` | what happens when the memory is full; how much memory commands need |
-//! | `fullness` | which writes the leader refuses then |
-//! | `cross_slot` | finds requests that shards would reject |
-//! | `scripts`, `renamed` | the stored scripts and functions; `rename-command` in scripts |
-//! | `table`, `acl`, `introspection`, `monitoring` | all rows, found by name; the commands that search them |
+//! | `connections` | commands about connections, and messages between them |
+//! | `admin` | INFO, CONFIG and other commands for operators |
+//! | `clustering` | commands about members, leaders and shards |
+//! | `acl` | users, and what they may do |
+//! | `scripts` | the stored scripts and functions |
+//! | `help` | COMMAND and HELP |
+//! | [`etcd`], `leader_state` | requests of the etcd API; state that only the leader has |
+//! | `table` | all rows, found by name |
 //! | `batch` | commands as they are forwarded and logged |
 //! | `execute` | log entries and reads, applied to a store; transactions, scripts, and clients that wait |
+//! | `limits` | how much memory commands need and may use; what happens when it is full |
+//! | `sources` | which keys a command reads for its result, and which it changes |
+//! | `encoded_replies` | replies that a read writes directly in the protocol of its client |
+//! | [`generator`] | random requests for tests, made from the rows |
 //!
 //! Commands that use the store are deterministic: their effect and their reply depend only on the store and
 //! on the words of the request. So all nodes that execute the same commands have the same data.

@@ -2,29 +2,26 @@
 //!
 //! A run uses one thread, virtual time and one seeded random number generator, so equal options give equal
 //! runs. Each simulated machine runs the same [`Node`](quorate_node::Node) as the server: client sessions,
-//! request routing, peer handshake, consensus core and store. Only its surroundings are simulated:
+//! request routing, peer handshake, consensus core and store. Only its surroundings are simulated.
 //!
-//! * `network.rs`: TCP connections (`wires.rs`), which deliver the bytes that nodes and clients send
-//! * `clients.rs`: RESP clients with pipelines, `MULTI`/`EXEC`, `WATCH` and `ONCE`
-//! * `generated.rs`: their requests in the runs that use all commands of the table
-//! * `subscriber.rs`: a subscriber of published messages
-//! * `caching_client.rs`: a client that caches values
-//! * `etcd_clients.rs`: clients of the etcd port, with locks, transactions and watches
-//! * `data_directory.rs`: log, snapshots and small files on a [`SimDisk`](quorate_storage::disk::SimDisk),
-//!   and the server's storage [`workers`](quorate_group::workers). Each of their steps takes a random time.
-//! * `world.rs`: the queue of events (`events.rs`), and the machines with their clocks
-//! * `turn.rs`: the event loop of each node
+//! | module | contents |
+//! |---|---|
+//! | `runs` | the options of a run, the settings that its seed selects, and its phases |
+//! | `environment` | the queue of events, machines with their clocks, TCP connections, disks, event loops |
+//! | `workload` | clients of the Redis port and the etcd port, and their requests |
+//! | `failures` | the faults |
+//! | `membership` | how clusters begin, and how their members change |
+//! | `oracle` | checks the project's [`INVARIANTS`] after every event |
+//! | `checks` | linearizability, the limits of queues and messages, and other checks |
+//! | `bugs` | injected bugs |
+//! | `reports`, `picture` | the trace, statistics and coverage of a run; its picture |
+//! | `shards` | connects several clusters as shards, and moves slots between them |
+//! | [`latency`] | measures latencies in virtual time |
+//! | [`command_line`] | the program `quorate-sim` |
 //!
-//! The seed first selects the parameters of the run and the kinds of faults (`settings.rs`). `faults.rs`
-//! injects the faults; `bit_flips.rs` damages disks; `members.rs` and `replaced_members.rs` change the
-//! membership. `run.rs` describes the phases of a run: at the end, the faults stop on a majority of the
-//! nodes, which must recover in limited time.
-//!
-//! After every event, the oracle (`oracle/`) checks the project's [`INVARIANTS`]. `bounds.rs` checks the
-//! limits of queues and messages, and `catch_up.rs` how much data followers receive. At the end, `history.rs`
-//! passes the requests and replies of all clients to the linearizability checker.
-//!
-//! `shards/` connects several such clusters as shards, and moves slots between them.
+//! Each machine has its files on a [`SimDisk`](quorate_storage::disk::SimDisk), and runs the server's storage
+//! [`workers`](quorate_group::workers). Each of their steps takes a random time. At the end of a run, the
+//! faults stop on a majority of the nodes, which must recover in limited time.
 //!
 //! The types of options, settings, events, faults and traces do not depend on the rest, and the oracle only
 //! on them. Most other files add functions to the `World`, and use its state.

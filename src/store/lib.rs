@@ -24,6 +24,21 @@
 //! * [`shards`] says which hash slots this cluster owns, if it is one of several shards.
 //! * [`version`] says which features the nodes of a cluster may use, and how to gate a new one.
 //! * `snapshot` saves a [`Store`] in blocks while it continues to change. A [`Restorer`] loads it.
+//!
+//! | module | contents |
+//! |---|---|
+//! | `state_machine` | the [`Store`], which owns all the rest |
+//! | `keys`, `hash_table`, `expiry` | the databases, the table of their keys, and the index of expiry times |
+//! | `object` | the values of keys |
+//! | `transactions` | earlier states, for undoing and for WATCH |
+//! | `clients` | clients that wait, subscribers, and remembered replies |
+//! | `metadata` | the id, settings, users, scripts and backups of the cluster |
+//! | `notifications` | what a log entry reports to its node, beside the replies |
+//! | `memory` | sizes, limits, eviction and defragmentation |
+//! | [`etcd`], [`shards`] | the state for the etcd API, and that of a shard |
+//! | `snapshot` | saves and loads the store |
+//! | [`version`], `rules` | cluster versions, and their differences |
+//! | `bytes`, `value`, `types` | binary data, replies, ids and times |
 
 mod bytes;
 mod clients;

@@ -2,19 +2,12 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `strings`, `hashes`, `lists`, `sets`, `sorted_sets`, `streams` | commands for one type of value |
-//! | `bitmaps`, `bitfields`, `hyperloglog` | strings as arrays of bits, integers or registers |
-//! | `field_expiry`, `field_options` | hashes with fields that expire |
-//! | `counters` | INCREX: a number with bounds and an expiry time |
-//! | `set_operations` | intersections, unions and differences of sets |
-//! | `score_ranges`, `weighted_sets` | ranges and combinations of sorted sets |
-//! | `geo`, `geohash` | sorted sets of positions |
+//! | `string`, `hash`, `lists`, `set`, `sorted_set`, `streams` | commands for one type of value |
+//! | `generic`, `transactions` | commands for all types |
 //! | `blocking` | commands that wait for an element |
-//! | `keys`, `expiry`, `objects`, `payloads`, `sort`, `transactions` | commands for all types |
-//! | `cluster_scan` | iterates over the keys of all shards |
 //! | `events` | keyspace notifications |
-//! | `work` | estimates how long a command takes |
-//! | `options`, `decimal`, `scan`, `collections` | what several commands share |
+//! | `work`, `searches`, `copies` | how long a command takes, and how much it copies |
+//! | `collections` | what the commands for collections share |
 
 pub(super) mod blocking;
 pub(super) mod collections;

@@ -1,4 +1,10 @@
 //! The injected bugs, which the checks must find.
+//!
+//! A run without a violation proves little if the checks are too weak. So each `bug` is injected on purpose,
+//! with the faults and clients that it needs (`bug_conditions`). For example, `wipe-disk` lets a node return
+//! with an erased disk under its old id.
+//!
+//! Bugs are injected from outside (`bug_effects`), so the nodes have no code for them.
 
 pub(crate) mod bug;
 mod bug_conditions;

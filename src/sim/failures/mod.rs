@@ -1,4 +1,10 @@
 //! The faults that a cluster must survive.
+//!
+//! Most bugs need several failures at just the wrong times. So `faults` injects the kinds in `fault` at
+//! random times, and `aimed_faults` adds those that chance rarely hits. For example, `bit_flips` damages the
+//! files of a node, which must notice that.
+//!
+//! The seed determines every fault, so a failing run can be repeated.
 
 mod aimed_faults;
 mod bit_flips;

@@ -1,4 +1,11 @@
 //! The simulated clients and their requests.
+//!
+//! A fault only shows a bug if clients use the cluster meanwhile. For example, one of the `clients` sends
+//! `ONCE token SET k v`, loses its connection, and repeats the request. The oracle recognizes it by the
+//! conventions in `requests`, and checks that it takes effect once.
+//!
+//! Clients repeat only what docs/build/errors.md allows them to repeat, so a second effect is a bug of the
+//! nodes.
 
 mod abandoned;
 pub(crate) mod caching_client;

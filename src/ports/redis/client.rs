@@ -109,8 +109,8 @@ impl Client {
     }
 
     /// What the client has set for its connection.
-    pub(super) fn state(&self) -> &ClientState {
-        self.session.state()
+    pub(super) fn settings(&self) -> &ClientState {
+        self.session.settings()
     }
 
     /// The request whose outcome the connection waits for.
@@ -188,8 +188,8 @@ impl Client {
     pub(super) fn may_be_idle(&self) -> bool {
         matches!(self.state, State::Reading | State::AwaitingRoom { .. })
             && !matches!(self.session.operation, Some(Operation::Sync(_) | Operation::Migrate(_)))
-            && !self.state().is_subscriber()
-            && !self.state().is_monitor
+            && !self.settings().is_subscriber()
+            && !self.settings().is_monitor
             && !self.output.is_held()
             && !self.session.awaits_exit
     }
@@ -213,7 +213,7 @@ impl Client {
 
     /// Whether its replies have to wait for the invalidations and messages of their turn.
     pub(super) fn gets_pushes_first(&self) -> bool {
-        (self.state().is_tracking || self.state().is_subscriber())
+        (self.settings().is_tracking || self.settings().is_subscriber())
             && (self.timing.began().is_some() || self.is_blocked())
             && self.session.migration().is_none()
     }

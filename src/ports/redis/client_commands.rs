@@ -184,7 +184,7 @@ impl Filter {
 
     /// Whether the filter selects a client. `id` is its id as the sender of the command sees it.
     pub(super) fn matches(&self, now: Instant, client: &Client, id: u64, is_caller: bool) -> bool {
-        let state = client.state();
+        let state = client.settings();
         let is_true = |condition: &Condition| match condition {
             Condition::Ids(ids) => ids.contains(&id),
             Condition::Kind(kind) => {

@@ -139,7 +139,8 @@ impl ClientMemory {
 
     /// The share of each connection when `busy` connections have work.
     pub(super) fn share(&self, busy: usize) -> Share {
-        let (busy, buffers) = (busy.max(1), self.buffers_max());
+        let busy = busy.max(1);
+        let buffers = self.buffers_max();
         let of_batch = |full: usize| full * FULL_PIPELINES / (self.used.pipelines + 1);
         let bounded = |bytes: usize| bytes.clamp(CLIENT_SHARE_BYTES_MIN, CLIENT_BATCH_BYTES);
         let turn_bytes = bounded((CLIENTS_BYTES_PER_TURN / busy).min(of_batch(CLIENT_BATCH_BYTES)));
@@ -157,7 +158,8 @@ impl ClientMemory {
     /// The share of a connection whose client has closed it. Its remaining commands are still executed, but
     /// all such connections together get about one batch.
     pub(super) fn share_after_close(&self, busy: usize) -> Share {
-        let (share, count) = (self.share(busy), self.used.pipelines + busy.max(1));
+        let share = self.share(busy);
+        let count = self.used.pipelines + busy.max(1);
         Share {
             turn_bytes: share.turn_bytes.min((CLIENT_BATCH_BYTES / count).max(CLIENT_SHARE_BYTES_MIN)),
             turn_operations: (CLIENT_BATCH_OPERATIONS_MAX / count).max(CLIENT_OPERATIONS_MIN),
@@ -172,7 +174,8 @@ impl ClientMemory {
 
     /// Updates the memory of all connections when one whose usage is recorded in `accounted` has changed.
     pub(super) fn account(&mut self, accounted: &mut Usage, after: Usage) {
-        let (before, used) = (std::mem::replace(accounted, after), &mut self.used);
+        let before = std::mem::replace(accounted, after);
+        let used = &mut self.used;
         used.held = used.held + after.held - before.held;
         used.allocated = used.allocated + after.allocated - before.allocated;
         used.pipelines = used.pipelines + after.pipelines - before.pipelines;
@@ -185,7 +188,8 @@ mod tests {
 
     #[test]
     fn shares_shrink_with_the_number_of_connections_and_the_memory_in_use() {
-        let (mut memory, mut accounted) = (ClientMemory::default(), Usage::default());
+        let mut memory = ClientMemory::default();
+        let mut accounted = Usage::default();
         assert_eq!(memory.share(1).memory_bytes, CLIENT_BATCH_BYTES);
         let crowded = memory.share(CLIENTS_BYTES_MAX / (2 * CLIENT_SHARE_BYTES_MIN));
         assert_eq!(crowded.memory_bytes, 2 * CLIENT_SHARE_BYTES_MIN);
@@ -208,7 +212,8 @@ mod tests {
     #[test]
     fn the_unreserved_requests_of_all_connections_fit_the_spare_memory() {
         for (total, connections) in [(40 << 20, 100), (40 << 20, 3_000), (256 << 20, 10_000)] {
-            let (mut memory, pool) = (ClientMemory::default(), Pool::new(total));
+            let mut memory = ClientMemory::default();
+            let pool = Pool::new(total);
             memory.set_pool(&pool, connections);
             assert!(REQUEST_COPIES * connections * memory.share(connections).request_bytes < pool.spare());
             assert_eq!(memory.share(1).request_bytes, CLIENT_BATCH_BYTES, "idle connections take nothing");

@@ -196,7 +196,10 @@ impl Clients {
     /// The connection may be readable.
     pub(super) fn mark_readable(&mut self, connection: ConnectionId) {
         let Some(client) = self.connections.get_mut(&connection) else {
-            return self.target(connection).into_iter().for_each(Target::mark_readable);
+            if let Some(target) = self.target(connection) {
+                target.mark_readable();
+            }
+            return;
         };
         client.mark_readable();
         enqueue(&mut self.busy, connection, client);
@@ -215,7 +218,10 @@ impl Clients {
     /// Appends received bytes to the input.
     pub(super) fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) {
         let Some(client) = self.connections.get_mut(&connection) else {
-            return self.target(connection).into_iter().for_each(|target| target.receive(bytes, received));
+            if let Some(target) = self.target(connection) {
+                target.receive(bytes, received);
+            }
+            return;
         };
         client.receive(bytes, received);
         client.totals.input_bytes += bytes.len() as u64;
@@ -225,14 +231,14 @@ impl Clients {
     /// A connection has ended. Returns its request in progress, if there is one.
     pub(super) fn remove(&mut self, connection: ConnectionId) -> Option<RequestNumber> {
         let mut client = self.connections.remove(&connection)?;
-        if client.state().is_subscriber() {
-            self.subscriptions.borrow_mut().remove_client(client.state().id);
+        if client.settings().is_subscriber() {
+            self.subscriptions.borrow_mut().remove_client(client.settings().id);
         }
-        if client.state().is_tracking {
-            self.tracking.borrow_mut().remove(client.state().id);
+        if client.settings().is_tracking {
+            self.tracking.borrow_mut().remove(client.settings().id);
         }
-        if client.state().is_monitor {
-            self.modes.monitors.borrow_mut().remove(&client.state().id);
+        if client.settings().is_monitor {
+            self.modes.monitors.borrow_mut().remove(&client.settings().id);
         }
         self.delayed.retain(|delayed| *delayed != connection);
         self.restricted.retain(|restricted| *restricted != connection);
@@ -256,7 +262,8 @@ impl Clients {
             return;
         }
 
-        let (share, mut room) = (self.memory.share(self.busy.len()), self.unread_room());
+        let share = self.memory.share(self.busy.len());
+        let mut room = self.unread_room();
         let lacking = (self.used_bytes() + room).saturating_sub(self.memory.room).min(room);
         room -= lacking;
         let reserve = self.stall_reserve().saturating_sub(lacking);
@@ -354,12 +361,14 @@ impl Clients {
         let mut deleted: Vec<_> = self
             .connections
             .iter_mut()
-            .filter(|(_, client)| client.state().user.as_ref().is_some_and(is_deleted))
+            .filter(|(_, client)| client.settings().user.as_ref().is_some_and(is_deleted))
             .collect();
         deleted.sort_unstable_by_key(|(connection, _)| **connection);
         for (connection, client) in deleted {
             client.session.close();
-            self.killed.extend(client.is_blocked().then_some(*connection));
+            if client.is_blocked() {
+                self.killed.push(*connection);
+            }
             enqueue(&mut self.busy, *connection, client);
         }
     }

@@ -123,7 +123,8 @@ impl Clients {
 
     /// Tells clients which of their cached keys are outdated. The message is encoded once for each form.
     fn invalidate(&mut self, invalidation: &Invalidation) {
-        let (mut frames, keys) = ([None, None], invalidation.keys.as_deref());
+        let mut frames = [None, None];
+        let keys = invalidation.keys.as_deref();
         for reader in invalidation.clients.iter().copied() {
             // The client may have ended tracking since the message was created.
             let Some(redirect) = self.tracking.borrow().redirect(reader) else { continue };
@@ -146,7 +147,7 @@ impl Clients {
         keys: Option<&[Key]>,
         frames: &mut [Option<Rc<Frame>>; 2],
     ) {
-        let Some(state) = self.get(target).map(Client::state) else { return };
+        let Some(state) = self.get(target).map(Client::settings) else { return };
         let form = match state.protocol {
             Protocol::Resp3 => Form::Push,
             Protocol::Resp2 if is_redirected && state.is_subscriber() => Form::Message,
@@ -163,7 +164,7 @@ impl Clients {
         let Some(Some(redirect)) = self.tracking.borrow().redirect(reader) else { return };
         self.tracking.borrow_mut().break_redirect(reader);
         let client: ConnectionId = connection(reader);
-        if self.get_mut(client).is_some_and(|client| client.state().protocol == Protocol::Resp3) {
+        if self.get_mut(client).is_some_and(|client| client.settings().protocol == Protocol::Resp3) {
             let mut bytes = Vec::new();
             let mut writer = ReplyWriter::new(&mut bytes, Protocol::Resp3);
             writer.push(2);
@@ -232,7 +233,8 @@ mod tests {
         clients.mark_readable(ConnectionId(number));
         clients.reads(Instant(0), &mut Vec::new());
         clients.receive(ConnectionId(number), format!("{line}\r\n").as_bytes(), Received::All);
-        let (subscriptions, tracking) = (Rc::clone(&clients.subscriptions), Rc::clone(&clients.tracking));
+        let subscriptions = Rc::clone(&clients.subscriptions);
+        let tracking = Rc::clone(&clients.tracking);
         let node = NodeInfo { subscriptions, tracking, ..NodeInfo::default() };
         clients.handle_requests(NOW, &node, &mut |_, _, _| quorate_group::RequestNumber(1));
     }

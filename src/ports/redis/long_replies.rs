@@ -57,7 +57,8 @@ impl RedisPort {
             && self.long_replies.encoding.len() < ENCODING_JOBS_MAX
             && let Some(session) = self.clients.get_mut(client).map(|client| &client.session)
         {
-            let (protocol, has_transaction) = (session.state().protocol, session.awaits_transaction());
+            let protocol = session.settings().protocol;
+            let has_transaction = session.awaits_transaction();
             let values = std::mem::take(values);
             cluster.start_job(client, move || encode_all(values, protocol, has_transaction));
             self.long_replies.encoding.push((client, outcome));

@@ -87,7 +87,8 @@ impl Migration {
         let address = address.map_err(|reason| CommandError::new(&format!("invalid target: {reason}")))?;
         let mut empty = Batch::default();
         empty.set_user(client.user.as_ref().map(commands::AuthenticatedUser::id));
-        let (mut keys, mut seen) = (std::mem::take(&mut request.keys), BTreeSet::new());
+        let mut keys = std::mem::take(&mut request.keys);
+        let mut seen = BTreeSet::new();
         keys.retain(|key| seen.insert(key.clone()));
         Ok(Migration {
             request,
@@ -166,9 +167,10 @@ impl Migration {
 
     /// Ends with an error of this node or its cluster.
     pub(super) fn end_early(&self, error: &str) -> Next {
-        let error = match self.has_found_key {
-            true => format!("UNCERTAIN the target may have some keys, and these may remain here: {error}"),
-            false => error.to_owned(),
+        let error = if self.has_found_key {
+            format!("UNCERTAIN the target may have some keys, and these may remain here: {error}")
+        } else {
+            error.to_owned()
         };
         Next::Reply(Value::Error(error.into()))
     }
@@ -202,7 +204,8 @@ impl Migration {
         if self.sent.is_empty() {
             return self.read();
         }
-        (self.has_found_key, self.step) = (true, Step::Sending);
+        self.has_found_key = true;
+        self.step = Step::Sending;
         if is_first {
             self.greet();
             self.held = restores;
@@ -214,7 +217,8 @@ impl Migration {
 
     /// Writes AUTH and SELECT. The keys wait for their replies, so that none gets into a wrong database.
     fn greet(&mut self) {
-        let (MigrateRequest { credentials, database, .. }, output) = (&self.request, self.buffers.output());
+        let MigrateRequest { credentials, database, .. } = &self.request;
+        let output = self.buffers.output();
         if !credentials.is_empty() {
             let words = std::iter::once(&b"AUTH"[..]).chain(credentials.iter().map(Vec::as_slice));
             write_request(&words.collect::<Vec<_>>(), output);

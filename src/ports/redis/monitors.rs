@@ -64,7 +64,7 @@ impl RedisPort {
 }
 
 fn is_for_cluster(monitor: &Client) -> bool {
-    monitor.state().role == ListenerRole::Single
+    monitor.settings().role == ListenerRole::Single
 }
 
 /// Appends the line for a command. `source` is the address of its client, or `lua`.
@@ -75,7 +75,8 @@ pub(super) fn write_line<'a>(
     words: impl Iterator<Item = &'a [u8]>,
     lines: &mut Vec<u8>,
 ) {
-    let (seconds, micros) = (microseconds / 1_000_000, microseconds % 1_000_000);
+    let seconds = microseconds / 1_000_000;
+    let micros = microseconds % 1_000_000;
     lines.extend_from_slice(format!("+{seconds}.{micros:06} [{} {source}]", database.number()).as_bytes());
     for word in words {
         lines.push(b' ');
@@ -106,7 +107,7 @@ impl Clients {
         let command = quorate_commands::find(words).expect("it is in the table");
         let mut monitors = self.monitors();
         monitors.retain(|monitor| {
-            let user = self.get_mut(*monitor).and_then(|client| client.state().user.clone());
+            let user = self.get_mut(*monitor).and_then(|client| client.settings().user.clone());
             let access = Access { users, user: user.as_ref().map(AuthenticatedUser::id) };
             quorate_commands::check_local(access, command, words).is_err()
         });

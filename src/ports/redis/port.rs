@@ -197,7 +197,7 @@ impl RedisPort {
         }
         for client in self.ready_readers.drain(..) {
             if let Some(reader) = self.clients.get_mut(client) {
-                let reads_own_node = reader.state().is_tracking;
+                let reads_own_node = reader.settings().is_tracking;
                 reader.submit_after_scripts(|reads| {
                     cluster.submit_for_session(now, client, reads, reads_own_node)
                 });
@@ -216,7 +216,8 @@ impl RedisPort {
             return;
         };
 
-        let is_single = connection.state().role == ListenerRole::Single && cluster.store().shard().is_none();
+        let is_single =
+            connection.settings().role == ListenerRole::Single && cluster.store().shard().is_none();
         if is_single && *error == NO_LEADER && cluster.is_loading() {
             *error = NO_FIRST_LEADER.into();
             connection.session.fence.stop_all_commands();
@@ -399,7 +400,7 @@ impl ClientPort for RedisPort {
         }
 
         let Some(connection) = self.clients.get(client) else { return };
-        if let Some(shard) = cluster.store().shard().filter(|_| connection.state().is_tls) {
+        if let Some(shard) = cluster.store().shard().filter(|_| connection.settings().is_tls) {
             outcome.values_mut().into_iter().flatten().for_each(|reply| redirect_to_tls(shard, reply));
         }
         // Before the first change of the users, the store denies nothing.

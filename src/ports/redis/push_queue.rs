@@ -89,7 +89,8 @@ impl PushQueue {
     /// Keeps the present messages ahead of the replies that are written next. `unsent`: the size of the older
     /// replies, in bytes. A client gets no further replies until its queue is empty.
     pub(super) fn precede_replies(&mut self, unsent: usize) {
-        (self.early_count, self.older_reply_bytes) = (self.frames.len(), unsent);
+        self.early_count = self.frames.len();
+        self.older_reply_bytes = unsent;
     }
 
     /// How many bytes of replies may be sent before the next message.
@@ -130,7 +131,8 @@ impl PushQueue {
         let sent = self.sent;
         if let Some(first) = self.frames.pop_front_if(|first| first.bytes.len() == sent) {
             self.bytes -= first.bytes.len();
-            (self.sent, self.is_begun) = (0, false);
+            self.sent = 0;
+            self.is_begun = false;
             self.early_count = self.early_count.saturating_sub(1);
         }
     }

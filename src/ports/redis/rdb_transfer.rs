@@ -53,6 +53,12 @@ enum Pass {
     Sending(usize),
 }
 
+/// Where the conversion stands after a chunk of the snapshot.
+enum Converted {
+    NeedsNextChunk,
+    Complete,
+}
+
 /// What follows a step of a transfer.
 pub(super) enum Next {
     /// The next request is submitted after this pause.
@@ -126,13 +132,14 @@ impl RdbTransfer {
                 return Next::Request(self, SNAPSHOT_PAUSE);
             }
             (Some(BackupRequest::Find(_)), _, [Value::Integer(index), Value::Integer(term), _]) => {
-                let (index, term) = (Index(index.unsigned_abs()), Term(term.unsigned_abs()));
+                let index = Index(index.unsigned_abs());
+                let term = Term(term.unsigned_abs());
                 BackupRequest::Read(Position { index, term }, 0)
             }
             (Some(BackupRequest::Read(last, offset)), Some(Value::Bytes(chunk)), _) if !chunk.is_empty() => {
                 match self.convert(chunk, output) {
-                    Some(true) => BackupRequest::Read(last, offset + chunk.len() as u64),
-                    Some(false) => return self.finish(last, output, notices),
+                    Some(Converted::NeedsNextChunk) => BackupRequest::Read(last, offset + chunk.len() as u64),
+                    Some(Converted::Complete) => return self.finish(last, output, notices),
                     None => return self.fail(DAMAGED),
                 }
             }
@@ -143,11 +150,14 @@ impl RdbTransfer {
 
     /// Ends the file, or begins to send it if it was only measured. `last` names the snapshot.
     fn finish(mut self: Box<Self>, last: Position, output: &mut Vec<u8>, notices: &mut Vec<Notice>) -> Next {
-        if let (Pass::Sending(_), Some(warning)) = (self.pass, self.writer.warning()) {
+        if let Some(warning) = self.writer.warning()
+            && matches!(self.pass, Pass::Sending(_))
+        {
             notices.push(Notice::AmbiguousRdbFile { warning: warning.into() });
         }
 
-        let (must_restart, next) = (self.writer.must_restart(), self.writer.restarted());
+        let must_restart = self.writer.must_restart();
+        let next = self.writer.restarted();
         let end = std::mem::replace(&mut self.writer, next).finish();
         self.pass = match self.pass {
             // The size depends on the format.
@@ -158,7 +168,9 @@ impl RdbTransfer {
                 return Next::Close;
             }
         };
-        (self.snapshot, self.has_skipped_members, self.reader) = (None, false, KeyReader::default());
+        self.snapshot = None;
+        self.has_skipped_members = false;
+        self.reader = KeyReader::default();
         self.request = Some(BackupRequest::Read(last, 0));
         Next::Request(self, Span(0))
     }
@@ -168,9 +180,8 @@ impl RdbTransfer {
         if has_sent_nothing { Next::Error(error.to_owned()) } else { Next::Close }
     }
 
-    /// Converts the blocks that are complete with this chunk. Returns whether more follow; `None` if the
-    /// snapshot is damaged.
-    fn convert(&mut self, chunk: &[u8], output: &mut Vec<u8>) -> Option<bool> {
+    /// Converts the blocks that are complete with this chunk. Returns `None` if the snapshot is damaged.
+    fn convert(&mut self, chunk: &[u8], output: &mut Vec<u8>) -> Option<Converted> {
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.push(chunk);
         } else {
@@ -185,10 +196,12 @@ impl RdbTransfer {
             Pass::Measuring(size) => *size += bytes.len(),
             Pass::Sending(_) => output.extend(bytes),
         };
-        let (snapshot, writer, mut block) = (self.snapshot.as_mut()?, &mut self.writer, Vec::new());
+        let snapshot = self.snapshot.as_mut()?;
+        let writer = &mut self.writer;
+        let mut block = Vec::new();
         while snapshot.has_next_block() {
             if !snapshot.next_block(&mut block).ok()? {
-                return Some(false);
+                return Some(Converted::Complete);
             }
             if !std::mem::replace(&mut self.has_skipped_members, true) {
                 continue;
@@ -197,7 +210,8 @@ impl RdbTransfer {
                 let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
                 if !self.omits_keys {
                     entry.with_value(|value| {
-                        let (database, name) = (database.number(), key.as_bytes());
+                        let database = database.number();
+                        let name = key.as_bytes();
                         writer.key(database, name, expires_at, |give| visit(keys, value, give), &mut write);
                     });
                 }
@@ -207,7 +221,7 @@ impl RdbTransfer {
                 writer.function(&library.code);
             }
         }
-        Some(true)
+        Some(Converted::NeedsNextChunk)
     }
 }
 

@@ -134,7 +134,8 @@ impl Reserved {
     }
 
     fn reply_limit(&self, size: ReplySize, supply: &Supply) -> Option<usize> {
-        let (part, longest) = (supply.spare / (2 * REPLY_COPIES * CLIENT_PERMITS_MAX), supply.reply_max);
+        let part = supply.spare / (2 * REPLY_COPIES * CLIENT_PERMITS_MAX);
+        let longest = supply.reply_max;
         let short = part.min(if part < REPLY_BYTES_MAX { READ_REPLY_BYTES - 1 } else { longest });
         let (least, most, is_allowed) = match size {
             ReplySize::Short => (short, short, supply.allows_short),
@@ -175,9 +176,13 @@ impl Reservations {
     pub(super) fn set(&mut self, ticket: Ticket, new: Reservation) {
         self.request_bytes -= self.holders.remove(&ticket).map_or(0, |old| old.request_bytes);
         self.request_bytes += new.request_bytes;
-        self.holders.extend((new.request_bytes > 0 || new.reply_bytes.is_some()).then_some((ticket, new)));
+        if new.request_bytes > 0 || new.reply_bytes.is_some() {
+            self.holders.insert(ticket, new);
+        }
         self.waiting.remove(&ticket);
-        self.waiting.extend(new.claim.map(|_| (ticket, new)));
+        if new.claim.is_some() {
+            self.waiting.insert(ticket, new);
+        }
         self.has_changed = true;
     }
 
@@ -214,7 +219,8 @@ impl Reservations {
     /// Grants the claims that fit, and returns the changed reservations.
     pub(super) fn grant(&mut self, supply: &Supply) -> Vec<(Ticket, Reservation)> {
         let Some(first) = self.first_waiting() else { return Vec::new() };
-        let (mut reserved, mut granted) = (self.sum(|_, _| true), Vec::new());
+        let mut reserved = self.sum(|_, _| true);
+        let mut granted = Vec::new();
         let is_waiting = reserved.grant(self.waiting[&first], supply).is_none();
         let stops_requests = is_waiting && self.would_fit(supply, |ticket, _| ticket <= first);
         let stops_replies =
@@ -271,7 +277,8 @@ mod tests {
 
     #[test]
     fn what_fits_passes_an_upload_that_waits_for_older_ones() {
-        let (all, upload) = (&mut Reservations::default(), Some(Claim::Request(3 * MIB)));
+        let all = &mut Reservations::default();
+        let upload = Some(Claim::Request(3 * MIB));
         assert_eq!([0, 1, 2, 3].map(|number| change(all, number, upload).len()), [1, 1, 1, 0]);
         assert_eq!(change(all, 4, Some(Claim::Request(MIB))), [4]);
         assert_eq!(change(all, 5, Some(Claim::Reply(ReplySize::Long))), [5]);
@@ -297,7 +304,8 @@ mod tests {
 
     #[test]
     fn requests_that_grow_together_all_end_within_the_supply() {
-        let (all, mut steps) = (&mut Reservations::default(), [0; 100]);
+        let all = &mut Reservations::default();
+        let mut steps = [0; 100];
         let mut ready: std::collections::VecDeque<usize> = (0..steps.len()).collect();
         while let Some(number) = ready.pop_front() {
             steps[number] += 1;

@@ -147,7 +147,7 @@ impl Session {
     }
 
     /// What the client has set for its connection.
-    pub(super) fn state(&self) -> &ClientState {
+    pub(super) fn settings(&self) -> &ClientState {
         &self.state
     }
 
@@ -173,8 +173,8 @@ impl Session {
 
     /// Sets the role of the listener to which the client has connected. `node` is this node.
     pub(super) fn set_role(&mut self, role: ListenerRole, node: NodeId) {
-        (self.state.role, self.state.node_in_ids) =
-            (role, Some(node).filter(|_| role == ListenerRole::Single));
+        self.state.role = role;
+        self.state.node_in_ids = Some(node).filter(|_| role == ListenerRole::Single);
     }
 
     /// CLIENT TRACKING was enabled or disabled.
@@ -295,9 +295,9 @@ impl Session {
             Err(_) if is_http(request.name()) => return Handled::Http,
             Err(error) => {
                 self.last_command = commands::find_named(&words);
-                self.last_command
-                    .into_iter()
-                    .for_each(|it| node.statistics.borrow_mut().record_wrong_arity(it));
+                if let Some(named) = self.last_command {
+                    node.statistics.borrow_mut().record_wrong_arity(named);
+                }
                 self.reject(&error, output);
                 return Handled::Done;
             }
@@ -337,6 +337,20 @@ impl Session {
             self.reject(&error, output);
             return Handled::Done;
         }
+
+        self.dispatch(command, (request, words), node, batch, output)
+    }
+
+    /// Handles a permitted command according to its kind ([`Run`]). Inside MULTI, most kinds are only queued.
+    #[inline]
+    fn dispatch(
+        &mut self,
+        command: &'static Command,
+        (request, words): (Request<'_>, &[&[u8]]),
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) -> Handled {
         match command.run {
             _ if self.transaction.is_some() && command.flags.has(Flags::NO_MULTI) => {
                 self.reject(&CommandError::from(ErrorKind::NotInTransaction), output);
@@ -462,8 +476,9 @@ impl Session {
         self.add(None, command, arguments, node, batch, output);
         // If `add` has rejected the command, the batch is empty. If the timeout is invalid, the store replies
         // with an error at once.
-        if let (false, Ok(timeout)) =
-            (batch.is_empty(), commands::timeout_in_version(command, arguments, node.version))
+        let timeout = commands::timeout_in_version(command, arguments, node.version);
+        if !batch.is_empty()
+            && let Ok(timeout) = timeout
         {
             batch.blocks_until = Some(timeout.map_or(Instant(u64::MAX), |timeout| node.now + timeout));
             batch.is_complete = true;
@@ -482,19 +497,20 @@ impl Session {
     ) -> Handled {
         if self.transaction.is_some() {
             self.reject(&CommandError::from(ErrorKind::NotInTransaction), output);
-        } else if !self.queue.is_empty() {
+            return Handled::Done;
+        }
+        if !self.queue.is_empty() {
             return Handled::Deferred;
-        } else {
-            let adds = matches!(command.name, "subscribe" | "psubscribe" | "ssubscribe");
-            if adds && node.subscriptions.borrow_mut().wait_if_report_is_full(self.state.id) {
-                return Handled::Deferred;
-            }
-            let before = (self.state.subscriptions, self.state.is_monitor);
-            let reply = self.call(run, words, node);
-            self.write(reply, output);
-            if before != (self.state.subscriptions, self.state.is_monitor) {
-                self.ask_other_nodes(node, || ClientsQuestion::Confirm);
-            }
+        }
+        let adds = matches!(command.name, "subscribe" | "psubscribe" | "ssubscribe");
+        if adds && node.subscriptions.borrow_mut().wait_if_report_is_full(self.state.id) {
+            return Handled::Deferred;
+        }
+        let before = (self.state.subscriptions, self.state.is_monitor);
+        let reply = self.call(run, words, node);
+        self.write(reply, output);
+        if before != (self.state.subscriptions, self.state.is_monitor) {
+            self.ask_other_nodes(node, || ClientsQuestion::Confirm);
         }
         Handled::Done
     }
@@ -654,10 +670,14 @@ impl Session {
         node.subscriptions.borrow_mut().remove_client(self.state.id);
         node.tracking.borrow_mut().remove(self.state.id);
         node.modes.monitors.borrow_mut().remove(&self.state.id);
-        let (counts, errors) = (std::mem::take(&mut self.counts), std::mem::take(&mut self.errors));
-        let (state, questions) = (self.state.reset(), std::mem::take(&mut self.questions));
+        let counts = std::mem::take(&mut self.counts);
+        let errors = std::mem::take(&mut self.errors);
+        let state = self.state.reset();
+        let questions = std::mem::take(&mut self.questions);
         let mut local_login = self.local_login.take();
-        local_login.iter_mut().for_each(|login| login.reset());
+        if let Some(login) = &mut local_login {
+            login.reset();
+        }
         let is_restricted = self.is_restricted;
         let fence = std::mem::take(&mut self.fence);
         *self =
@@ -791,7 +811,8 @@ impl Session {
         output: &mut Vec<u8>,
     ) {
         let user = self.state.user.as_ref().map(commands::AuthenticatedUser::id);
-        let (access, was_complete) = (commands::Access { users: &node.users, user }, batch.is_complete);
+        let access = commands::Access { users: &node.users, user };
+        let was_complete = batch.is_complete;
         let is_allowed = commands::allows_request(access, self.state.database, command, words);
         match commands::check_rules(&node.users, node.version, command.arguments(words)) {
             Err(error) if is_allowed => self.reject(&error, output),
@@ -925,7 +946,7 @@ impl Session {
         }
         let token = request.get(1).and_then(|token| std::str::from_utf8(token).ok());
         let token = token.filter(|token| !token.is_empty() && token.len() <= TOKEN_BYTES_MAX);
-        let (Some(token), None) = (token, &self.transaction) else {
+        let Some(token) = token.filter(|_| self.transaction.is_none()) else {
             let text = "ONCE needs a token of 1 to 64 bytes and a command, and is not allowed inside MULTI";
             self.reject(&CommandError::new(text), output);
             return Handled::Done;

@@ -31,11 +31,13 @@ impl TestClient {
             client_address: address.into(),
             sentinel_addresses: None,
         });
-        let (term, commit) = (Term(4), Index(9));
+        let term = Term(4);
+        let commit = Index(9);
         let last = Position { term, index: commit };
         let status = Status { term, leader: leader.map(NodeId), last, commit, ..Status::default() };
         let mut node = NodeInfo { id: NodeId(2), members: members.collect(), status, ..NodeInfo::default() };
-        (node.clients.connected, node.clients.connected_max) = (5, 100);
+        node.clients.connected = 5;
+        node.clients.connected_max = 100;
         node.clock.time = WallClock(1_000);
         node.version = quorate_store::SupportedVersions::default().latest;
         node.process.info = || ProcessInfo { resident: 1, ..ProcessInfo::default() };
@@ -61,7 +63,8 @@ impl TestClient {
 
     /// Sends commands that arrive together. Returns the replies.
     fn ask_together(&mut self, lines: &[&str]) -> String {
-        let (mut batch, mut output) = (ClientBatch::default(), Vec::new());
+        let mut batch = ClientBatch::default();
+        let mut output = Vec::new();
         for line in lines {
             let words: Vec<&str> = line.split(' ').collect();
             let request = OwnedRequest::new(&words).expect("a request");
@@ -102,7 +105,9 @@ fn name(id: u16) -> String {
 fn the_leader_owns_all_slots_and_the_others_are_its_replicas() {
     let mut client = TestClient::new(Some(1));
     client.set_responsive(&[1, 3]);
-    let (one, two, three) = (name(1), name(2), name(3));
+    let one = name(1);
+    let two = name(2);
+    let three = name(3);
     let nodes = client.ask("CLUSTER NODES");
     let wanted = format!(
         "{one} 127.0.0.1:7001@7001 master - 0 0 4 connected 0-16383\n\
@@ -137,7 +142,8 @@ fn without_a_leader_the_node_that_replies_owns_the_slots() {
 #[test]
 fn clients_learn_which_replicas_do_not_respond() {
     let mut client = TestClient::new(Some(2));
-    let (one, two) = (name(1), name(2));
+    let one = name(1);
+    let two = name(2);
     client.set_responsive(&[3]);
     let nodes = client.ask("CLUSTER NODES");
     let failed = format!("{one} 127.0.0.1:7001@7001 slave,fail {two} 0 0 4 disconnected\n");
@@ -475,7 +481,7 @@ fn select_in_a_transaction_lasts_if_the_transaction_is_executed() {
         ("EXEC", "*-1"),
         ("GET a", "$1 3"),
     ]);
-    assert!(client.session.state().describe().contains(" db=2 "));
+    assert!(client.session.settings().describe().contains(" db=2 "));
 }
 
 #[test]

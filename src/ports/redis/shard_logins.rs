@@ -33,7 +33,9 @@ fn has_foreign_login(client: &ClientState, users: &Users) -> bool {
 impl RedisPort {
     /// Called after entries were executed, before the other checks of changed users.
     pub(crate) fn check_shard_logins(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
-        let (store, logins, clients) = (cluster.store(), &mut self.shard_logins, &mut self.clients);
+        let store = cluster.store();
+        let logins = &mut self.shard_logins;
+        let clients = &mut self.clients;
         if store.shard().is_none() {
             logins.has_joined = false;
             return;
@@ -62,8 +64,10 @@ impl RedisPort {
         logins.unchecked.retain(|id| {
             let Some(client) = clients.get(*id) else { return false };
             let is_foreign =
-                !client.session.has_certificate_user() && has_foreign_login(client.state(), users);
-            foreign.extend(is_foreign.then_some(*id));
+                !client.session.has_certificate_user() && has_foreign_login(client.settings(), users);
+            if is_foreign {
+                foreign.push(*id);
+            }
             !client.is_blocked() && client.request().is_some() && client.timing.began() <= logins.replaced_at
         });
         foreign.into_iter().for_each(|id| self.close(id, &[], cluster));

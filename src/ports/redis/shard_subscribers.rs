@@ -94,7 +94,7 @@ impl RedisPort {
         let mut subscribers = self.clients.subscribers();
         // The messages of shard channels come from this shard.
         subscribers
-            .retain(|id| self.clients.get(*id).is_some_and(|it| it.state().has_global_subscriptions()));
+            .retain(|id| self.clients.get(*id).is_some_and(|it| it.settings().has_global_subscriptions()));
         self.disconnect_subscribers(&subscribers, cause, cluster);
     }
 
@@ -102,8 +102,8 @@ impl RedisPort {
     pub(super) fn end_moved_subscriptions(&mut self, now: Instant, changes: &Changes) {
         let is_due = |it: &mut MovedSlots| it.moves <= changes.announced_moves || it.deadline <= now;
         while let Some(moved) = self.known_shard.moved.pop_front_if(is_due) {
-            let (kept, subscriptions) =
-                (SlotSet::all().without(&moved.slots), Rc::clone(&self.clients.subscriptions));
+            let kept = SlotSet::all().without(&moved.slots);
+            let subscriptions = Rc::clone(&self.clients.subscriptions);
             for id in self.clients.subscribers() {
                 let Some(client) = self.clients.get_mut(id) else { continue };
                 let messages = client.session.keep_shard_channels(&kept, &mut subscriptions.borrow_mut());

@@ -124,7 +124,8 @@ enum Part {
 
 impl ReplyQueue {
     pub(super) fn new(table: &SharedReplies) -> ReplyQueue {
-        let (table, parts) = (table.clone(), VecDeque::with_capacity(1));
+        let table = table.clone();
+        let parts = VecDeque::with_capacity(1);
         ReplyQueue { table, parts, sent: 0, own_bytes: 0, shared_bytes: 0, is_parked: false }
     }
 

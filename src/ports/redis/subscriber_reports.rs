@@ -167,12 +167,14 @@ impl RedisPort {
         let counts = take_counts(&mut reports.rest, SUBSCRIBER_REPORT_BYTES);
         let report = reporting(&Report { node, series: reports.series, number: reports.next_number, counts });
         cluster.submit(now, Requester::SubscriberReport, ClientBatch::new(report.clone()));
-        (reports.state, reports.next_number) = (ReportState::Sent(report), reports.next_number + 1);
+        reports.state = ReportState::Sent(report);
+        reports.next_number += 1;
     }
 
     /// Begins another series if the store has lost the present one, or can list all names again.
     fn check_series(&mut self, cluster: &mut ClusterView<'_>) {
-        let (store, SubscriberReports { series, logged_at, .. }) = (cluster.store(), &self.reports);
+        let store = cluster.store();
+        let SubscriberReports { series, logged_at, .. } = &self.reports;
         // A series replaces the previous one at once, so its first report must have all names.
         let fits_one_report = self.clients.subscriptions.borrow().size() <= SUBSCRIBER_REPORT_BYTES;
         match store.subscribers().of_node(cluster.id().0).filter(|it| it.series() == *series) {
@@ -191,7 +193,9 @@ impl RedisPort {
 
     fn begin_series(&mut self) {
         let reports = &mut self.reports;
-        (reports.series, reports.next_number, reports.logged_at) = (reports.series.wrapping_add(1), 0, None);
+        reports.series = reports.series.wrapping_add(1);
+        reports.next_number = 0;
+        reports.logged_at = None;
         reports.rest.clear();
         self.clients.subscriptions.borrow_mut().mark_all_unreported();
     }
@@ -201,8 +205,9 @@ impl RedisPort {
         let NewSubscribers { held, uncounted } = std::mem::take(&mut self.reports.current);
         held.into_iter().for_each(|id| self.clients.release(id));
         let missed = uncounted.into_iter().filter(|(_, since)| Some(*since) < counted_at).map(|(id, _)| id);
-        let missed: Vec<ConnectionId> =
-            missed.filter(|id| self.clients.get(*id).is_some_and(|it| it.state().is_subscriber())).collect();
+        let missed: Vec<ConnectionId> = missed
+            .filter(|id| self.clients.get(*id).is_some_and(|it| it.settings().is_subscriber()))
+            .collect();
         self.disconnect_subscribers(&missed, SubscriberLoss::Gap, cluster);
     }
 

@@ -103,13 +103,14 @@ impl Clients {
     fn forbidden_subscribers(&mut self, users: &Users) -> Vec<ConnectionId> {
         self.checked_users = users.revision();
         let mut subscribers = self.subscribers();
-        let tracking = self.iter().filter(|(_, client)| client.state().is_tracking);
+        let tracking = self.iter().filter(|(_, client)| client.settings().is_tracking);
         subscribers.extend(tracking.map(|(connection, _)| connection));
         subscribers.sort_unstable();
         subscribers.dedup();
         subscribers.retain(|connection| {
             let Some(client) = self.get_mut(*connection) else { return false };
-            let (user, client) = (client.state().user.clone(), client.state().id);
+            let user = client.settings().user.clone();
+            let client = client.settings().id;
             let access = Access { users, user: user.as_ref().map(AuthenticatedUser::id) };
             !quorate_commands::allows_subscriptions(access, client, &self.subscriptions.borrow())
         });
@@ -155,7 +156,7 @@ impl Clients {
         for (pattern, clients) in subscriptions.borrow().receivers_of(message) {
             let mut frames = [None, None];
             for client in clients {
-                let state = self.get_mut(connection(*client)).map(|client| client.state());
+                let state = self.get_mut(connection(*client)).map(|client| client.settings());
                 let Some(protocol) = state.filter(|state| wanted(state)).map(|state| state.protocol) else {
                     continue;
                 };
@@ -232,7 +233,8 @@ mod tests {
     }
 
     fn publish(clients: &mut Clients, channel: &str, payload: &str) {
-        let (channel, payload) = (channel.as_bytes().into(), payload.as_bytes().into());
+        let channel = channel.as_bytes().into();
+        let payload = payload.as_bytes().into();
         clients.deliver(&Message { is_sharded: false, channel, payload }, |_| true);
         clients.end_turn(&mut Vec::new());
     }
@@ -267,7 +269,8 @@ mod tests {
     #[test]
     fn only_subscribers_that_do_not_read_are_disconnected() {
         let mut clients = clients(&["SUBSCRIBE a", "SUBSCRIBE a", "SUBSCRIBE b"]);
-        let (long, none) = ("x".repeat(60_000), Vec::new());
+        let long = "x".repeat(60_000);
+        let none = Vec::new();
         for _ in 0..10 {
             publish(&mut clients, "a", &long);
         }

@@ -53,7 +53,8 @@ impl UpToDateCheck {
         if self.asked.is_some() || now < self.next {
             return Step::Wait;
         }
-        (self.asked, self.next) = (Some(now), now + INTERVAL);
+        self.asked = Some(now);
+        self.next = now + INTERVAL;
         Step::Ask
     }
 

@@ -65,7 +65,9 @@ impl WriteFence {
     pub(crate) fn note_replies(&mut self, replies: &[Value]) {
         for reply in replies {
             let Some(sources) = self.sources.take_reply(reply).map(Vec::from_iter) else { continue };
-            sources.into_iter().for_each(|source| self.stop_writes_to(source));
+            for source in sources {
+                self.stop_writes_to(source);
+            }
         }
     }
 

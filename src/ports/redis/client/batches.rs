@@ -86,7 +86,7 @@ impl Client {
 
         let share = lower_limits::for_large(self.room.share.memory_bytes);
         batch.request.reply_bytes_max = self.room.reply_bytes.unwrap_or(share);
-        quorate_commands::accept_encoded_replies(&mut batch.request.batch, self.session.state().protocol);
+        quorate_commands::accept_encoded_replies(&mut batch.request.batch, self.session.settings().protocol);
         let attempt = self.attempt(&batch, room);
         self.state = State::Submitted(submit(batch, &mut self.pipeline), attempt);
     }

@@ -20,12 +20,12 @@ impl Client {
     pub(crate) fn describe(&self, now: Instant, id: u64, redirect: Option<Option<u64>>) -> String {
         let seconds = |since: Instant| (now - since).0 / 1_000_000;
         let ClientState { id: number, address, local_address, library: (library, version), .. } =
-            self.state();
-        let [channels, patterns, shards] = self.state().subscriptions;
-        let name = String::from_utf8_lossy(&self.state().name);
-        let user = self.state().user_name();
-        let database = self.state().database.number();
-        let protocol = self.state().protocol.version();
+            self.settings();
+        let [channels, patterns, shards] = self.settings().subscriptions;
+        let name = String::from_utf8_lossy(&self.settings().name);
+        let user = self.settings().user_name();
+        let database = self.settings().database.number();
+        let protocol = self.settings().protocol.version();
 
         let (queued, watched) = self.session.transaction_size();
         let queued = queued.map_or("-1".into(), |count| count.to_string());
@@ -52,11 +52,11 @@ impl Client {
     /// The field `flags`.
     fn flags(&self) -> String {
         let flags = [
-            ('O', self.state().is_monitor),
-            ('P', self.state().is_subscriber()),
+            ('O', self.settings().is_monitor),
+            ('P', self.settings().is_subscriber()),
             ('x', self.session.is_in_transaction()),
             ('b', self.is_blocked()),
-            ('t', self.state().is_tracking),
+            ('t', self.settings().is_tracking),
         ];
 
         let set: String = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();

@@ -130,7 +130,7 @@ impl Client {
     pub(crate) fn held_bytes(&self) -> usize {
         // Besides replies, the output buffer can contain messages; see `PushQueue::move_short`.
         let has_messages =
-            self.state().is_subscriber() || self.state().is_tracking || self.state().is_monitor;
+            self.settings().is_subscriber() || self.settings().is_tracking || self.settings().is_monitor;
         let message_bytes_max = if has_messages { COMBINED_BYTES_MAX } else { 0 };
         let reply_bytes = self.output.buffer.unsent().len().saturating_sub(message_bytes_max);
 

@@ -23,7 +23,8 @@ impl Client {
 
     /// Lets a WAIT that pauses end with the next answer of the leader. Returns whether there is one.
     pub(crate) fn end_wait(&mut self) -> bool {
-        let (Some(Operation::Wait(wait)), None) = (&mut self.session.operation, self.state.request()) else {
+        let is_paused = self.state.request().is_none();
+        let Some(Operation::Wait(wait)) = self.session.operation.as_mut().filter(|_| is_paused) else {
             return false;
         };
 

@@ -95,7 +95,7 @@ impl Client {
             words.push(format!("... ({other_commands} more commands)").into_bytes());
         }
 
-        let client = self.state();
+        let client = self.settings();
         let address = client.address.to_string();
         SlowCommand { at: now.wall, duration, words, address, name: client.name.clone() }
     }

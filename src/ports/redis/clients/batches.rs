@@ -65,7 +65,7 @@ impl Clients {
     ) -> bool {
         let Some(client) = self.connections.get_mut(&connection) else { return false };
         let node =
-            if client.state().is_tls { node_for_tls.get_or_insert_with(|| node.for_tls()) } else { node };
+            if client.settings().is_tls { node_for_tls.get_or_insert_with(|| node.for_tls()) } else { node };
         if client.has_left() {
             self.killed.push(connection);
             return false;
@@ -124,7 +124,7 @@ impl Clients {
 
         if self.next_http_notice <= now {
             self.next_http_notice = now + HTTP_NOTICE_INTERVAL;
-            let address = self.connections[&connection].state().address.clone();
+            let address = self.connections[&connection].settings().address.clone();
             self.notices.push(Notice::HttpClient { address });
         }
     }
@@ -200,10 +200,10 @@ impl Clients {
                 statistics.reject(Rejection::of(error));
             }
         }
-        if client.state().is_tracking {
+        if client.settings().is_tracking {
             // A key may have changed before this reply with its old value is sent. The client then gets
             // another invalidation message after the reply.
-            self.tracking.borrow_mut().reply_written(client.state().id, is_complete);
+            self.tracking.borrow_mut().reply_written(client.settings().id, is_complete);
         }
 
         client.output.put_pushes_first();

@@ -45,7 +45,8 @@ impl Clients {
         pool.hold(Account::RedisBuffers, self.used_bytes());
         self.modes.buffer_bytes[0].set(self.used_bytes());
         self.account_connections(pool);
-        let (mut subscriptions, mut tracking) = (self.subscriptions.borrow_mut(), self.tracking.borrow_mut());
+        let mut subscriptions = self.subscriptions.borrow_mut();
+        let mut tracking = self.tracking.borrow_mut();
         quorate_commands::share_pool(pool, &mut subscriptions, &mut tracking);
         self.memory.set_pool(pool, self.connections.len());
         let request_max = self.memory.request_max();
@@ -76,9 +77,11 @@ impl Clients {
 
     /// What the reservations can have after the node has freed all that it can.
     pub(super) fn supply(&self) -> Supply {
-        let (spare, unread_max) = (self.memory.spare, self.memory.unread_max());
+        let spare = self.memory.spare;
+        let unread_max = self.memory.unread_max();
         let (shared, largest) = self.shared_replies.parked_bytes();
-        let (mut parked, mut stalled) = (shared, shared);
+        let mut parked = shared;
+        let mut stalled = shared;
         for client in self.stalled() {
             parked += if client.stall.is_parked { client.held_bytes() } else { 0 };
             stalled += client.stall.accounted;
@@ -170,7 +173,7 @@ impl Clients {
     }
 
     fn close_slow(&mut self, connection: ConnectionId) {
-        let address = self.connections[&connection].state().address.clone();
+        let address = self.connections[&connection].settings().address.clone();
         self.notices.push(Notice::SlowClient { address });
         self.killed.push(connection);
     }

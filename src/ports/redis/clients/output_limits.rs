@@ -46,11 +46,11 @@ impl Clients {
             if let Some(Operation::Sync(_)) = client.session.operation {
                 continue;
             }
-            let limit = if client.state().is_subscriber() { for_subscribers } else { limits.normal };
+            let limit = if client.settings().is_subscriber() { for_subscribers } else { limits.normal };
             let deadline = deadline.unwrap_or(now + Span::milliseconds((limit.soft_seconds + 1) * 1_000));
             let reaches = |limit| reaches(client.output.bytes(), limit);
             if reaches(limit.hard) || reaches(limit.soft) && deadline <= now {
-                self.notices.push(Notice::OutputLimit { address: client.state().address.clone() });
+                self.notices.push(Notice::OutputLimit { address: client.settings().address.clone() });
                 exceeding.push(id);
             } else if reaches(limit.soft) {
                 self.soft_deadlines.insert(id, deadline);
@@ -65,7 +65,8 @@ impl Clients {
             && let Some(client) = self.connections.get(&id)
         {
             let limits = self.modes.output_limits.get();
-            let limit = if client.state().is_subscriber() { limits.subscribers } else { Some(limits.normal) };
+            let limit =
+                if client.settings().is_subscriber() { limits.subscribers } else { Some(limits.normal) };
             if !reaches(client.output.bytes(), limit.unwrap_or_default().soft) {
                 self.soft_deadlines.remove(&id);
             }

@@ -30,8 +30,9 @@ impl Clients {
         let request = client.session.clients_request.take();
         let mut questions = std::mem::take(&mut client.session.questions);
 
-        let state = client.state();
-        let (ids_of, covers_cluster) = (state.node_in_ids, state.role.on(node) == ListenerRole::Single);
+        let state = client.settings();
+        let ids_of = state.node_in_ids;
+        let covers_cluster = state.role.on(node) == ListenerRole::Single;
         let mut purpose = Purpose::Confirmation;
         if let Some(request) = request {
             let mut result = match *request {
@@ -47,13 +48,15 @@ impl Clients {
                     }
                     target => {
                         let is_open = target.is_some_and(|(at, it)| at.is_none() && self.find(it).is_some());
-                        (result.count, is_asked) = (is_open.into(), false);
+                        result.count = is_open.into();
+                        is_asked = false;
                     }
                 }
             }
-            match is_asked {
-                true => purpose = Purpose::Reply(*request, result),
-                false => self.write_result(caller, &request, &result),
+            if is_asked {
+                purpose = Purpose::Reply(*request, result);
+            } else {
+                self.write_result(caller, &request, &result);
             }
         }
         let ending = std::mem::take(&mut self.ending);
@@ -117,7 +120,9 @@ impl Clients {
             }
             ClientsRequest::Unblock(id, end) => {
                 let own = locate(*id, ids_of).filter(|(node, _)| node.is_none());
-                own.and_then(|(_, it)| self.find(it)).is_some_and(|it| self.unblock(now, it, *end)).into()
+                let connection = own.and_then(|(_, number)| self.find(number));
+                let was_blocked = connection.is_some_and(|it| self.unblock(now, it, *end));
+                u64::from(was_blocked)
             }
             ClientsRequest::Track(_) => 0,
         };
@@ -144,7 +149,9 @@ impl Clients {
         request: &ClientsRequest,
         result: &ClientsAnswer,
     ) {
-        if let (ClientsRequest::Track(words), false) = (request, result.is_incomplete) {
+        if let ClientsRequest::Track(words) = request
+            && !result.is_incomplete
+        {
             return self.track(caller, words, result.count > 0);
         }
         let Some(client) = self.connections.get_mut(&caller) else { return };
@@ -175,7 +182,7 @@ impl Clients {
 
     /// The connection to which a client has redirected its invalidations; see [`locate`].
     pub(crate) fn target_of(&self, reader: u64) -> Option<(Option<NodeId>, u64)> {
-        let ids_of = self.get(self.find(reader)?)?.state().node_in_ids;
+        let ids_of = self.get(self.find(reader)?)?.settings().node_in_ids;
         locate(self.tracking.borrow().redirect(reader)??, ids_of)
     }
 

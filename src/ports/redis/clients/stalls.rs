@@ -52,7 +52,8 @@ impl Stalls {
             queue.set_parked(client.stall.is_parked);
         }
         if is_listed != std::mem::replace(&mut client.stall.is_listed, is_listed) {
-            (client.stall.since, client.stall.listed_at) = (None, None);
+            client.stall.since = None;
+            client.stall.listed_at = None;
             if is_listed {
                 self.connections.insert(connection);
             } else {
@@ -118,7 +119,8 @@ impl Clients {
             return;
         }
         self.stalls.checked_at = Some(now);
-        let (has_room, supply) = (self.unread_room() > 0, self.supply());
+        let has_room = self.unread_room() > 0;
+        let supply = self.supply();
         let is_starving = supply.awaits_readers && self.reservations.is_starved(&supply);
         let mut is_room_needed = is_starving || self.unread_bytes() > self.unread_budget();
         let mut largest = None;
@@ -134,8 +136,9 @@ impl Clients {
                 }
             }
             let loses_result = client.output.has_unsent_result() && !client.input.has_more_requests();
-            if stalled_for >= STALL_TIMEOUT && !loses_result || is_starving && listed_for >= TRANSFER_TIMEOUT
-            {
+            let may_be_ended = stalled_for >= STALL_TIMEOUT && !loses_result;
+            let is_overdue = is_starving && listed_for >= TRANSFER_TIMEOUT;
+            if may_be_ended || is_overdue {
                 largest = largest.max(Some((!loses_result, client.own_bytes(), *connection)));
             }
         }
@@ -148,7 +151,7 @@ impl Clients {
     fn end_stalled(&mut self, now: Instant, connection: ConnectionId) {
         let (bytes, setting) = self.unread_limit();
         let Some(client) = self.connections.get_mut(&connection) else { return };
-        self.notices.push(Notice::SlowClient { address: client.state().address.clone() });
+        self.notices.push(Notice::SlowClient { address: client.settings().address.clone() });
         if !client.input.has_more_requests() {
             return self.killed.push(connection);
         }

@@ -53,15 +53,24 @@ impl Clients {
             let Some(migration) = self.migration_of(client).filter(|_| !has_target) else { continue };
             let id = cluster.new_call_id(ConnectionKind::Client);
             cluster.sockets().0.push(Action::Connect(id, migration.address.clone()));
-            let (is_open, is_readable, has_progressed, input) = (false, false, false, Vec::new());
-            self.targets
-                .insert(id, Target { client, is_open, is_readable, has_progressed, input, failure: None });
+            let target = Target {
+                client,
+                is_open: false,
+                is_readable: false,
+                has_progressed: false,
+                input: Vec::new(),
+                failure: None,
+            };
+            self.targets.insert(id, target);
         }
         for (id, mut target) in std::mem::take(&mut self.targets) {
             let migration = self.migration_of(target.client).filter(|migration| migration.is_exchanging());
-            let advance = |migration: &mut Migration| match cluster.is_shutting_down() {
-                true => migration.end_early("this node shuts down"),
-                false => target.advance(now.monotonic, migration),
+            let advance = |migration: &mut Migration| {
+                if cluster.is_shutting_down() {
+                    migration.end_early("this node shuts down")
+                } else {
+                    target.advance(now.monotonic, migration)
+                }
             };
             match migration.map(advance) {
                 Some(Next::Exchange) if target.is_open => cluster.sockets().1.push(id),
@@ -116,13 +125,16 @@ impl Clients {
         let Some(target) = self.targets.get_mut(&id) else { return };
         target.has_progressed |= count > 0;
         let client = target.client;
-        self.migration_of(client).into_iter().for_each(|migration| migration.buffers.mark_sent(count));
+        if let Some(migration) = self.migration_of(client) {
+            migration.buffers.mark_sent(count);
+        }
     }
 }
 
 impl Target {
     pub(crate) fn mark_open(&mut self) {
-        (self.is_open, self.has_progressed) = (true, true);
+        self.is_open = true;
+        self.has_progressed = true;
     }
 
     pub(super) fn mark_readable(&mut self) {
@@ -139,7 +151,8 @@ impl Target {
     }
 
     pub(crate) fn fail(&mut self, cause: &str) {
-        (self.is_open, self.is_readable) = (false, false);
+        self.is_open = false;
+        self.is_readable = false;
         self.failure.get_or_insert_with(|| cause.to_owned());
     }
 

@@ -163,7 +163,7 @@ fn open_connections_keep_their_permissions_when_the_first_password_is_set() {
     users.put(DEFAULT_USER, User::default()).expect("it is small");
     clients.keep_default_user(&users);
     let mut has_user =
-        |id| clients.get_mut(ConnectionId(id)).is_some_and(|client| client.state().user.is_some());
+        |id| clients.get_mut(ConnectionId(id)).is_some_and(|client| client.settings().user.is_some());
     assert_eq!([has_user(1), has_user(2)], [true, true]);
     assert!(!has_user(3), "no reply shows that there was no password when it was opened");
 }
@@ -180,7 +180,7 @@ fn connections_to_a_node_that_does_not_know_the_password_get_no_permissions() {
         let mut users = Users::default();
         users.put(DEFAULT_USER, User::default()).expect("it is small");
         clients.keep_default_user(&users);
-        assert!(clients.get_mut(CLIENT).expect("it is open").state().user.is_none(), "{request}");
+        assert!(clients.get_mut(CLIENT).expect("it is open").settings().user.is_none(), "{request}");
     }
 }
 
@@ -312,7 +312,8 @@ fn the_slow_log_shows_the_start_of_a_large_command_whose_input_was_freed() {
     clients.accept(Instant(0), CLIENT, "");
     clients.mark_readable(CLIENT);
     clients.reads(Instant(0), &mut Vec::new());
-    let (value, others) = ("x".repeat(5 << 20), "$1\r\ny\r\n".repeat(40));
+    let value = "x".repeat(5 << 20);
+    let others = "$1\r\ny\r\n".repeat(40);
     let input = format!("*43\r\n$5\r\nRPUSH\r\n$1\r\nl\r\n${}\r\n{value}\r\n{others}", value.len());
     clients.receive(CLIENT, input.as_bytes(), Received::All);
     assert_eq!(batches(&mut clients).len(), 1);
@@ -321,7 +322,9 @@ fn the_slow_log_shows_the_start_of_a_large_command_whose_input_was_freed() {
     clients.reply(later, CLIENT, Outcome::Done(vec![Value::Integer(41)]));
     let statistics = clients.statistics.borrow();
     let slow: Vec<_> = statistics.slow_log.entries().map(|entry| entry.words.join(&b' ')).collect();
-    let (start, more, others) = (&value[..128], value.len() - 128, "y ".repeat(28));
+    let start = &value[..128];
+    let more = value.len() - 128;
+    let others = "y ".repeat(28);
     assert_eq!(
         slow,
         [format!("RPUSH l {start}... ({more} more bytes) {others}... (12 more arguments)").as_bytes()]
@@ -437,7 +440,8 @@ fn turn(
     value_bytes: usize,
     reader: Option<usize>,
 ) {
-    let (mut reads, mut batches) = (Vec::new(), Vec::new());
+    let mut reads = Vec::new();
+    let mut batches = Vec::new();
     clients.reads(now, &mut reads);
     for Read { connection, budget } in reads {
         let unsent = &mut senders[connection.0].unsent;
@@ -610,7 +614,8 @@ fn an_upload_is_dropped_when_the_keys_have_taken_its_memory() {
 
 #[test]
 fn an_upload_waits_for_the_entries_that_may_use_its_memory() {
-    let (mut all, pool) = (on_small_node(&[0], 9), pool(9));
+    let mut all = on_small_node(&[0], 9);
+    let pool = pool(9);
     begin_upload(&mut all, 0);
     all.0.memory.unpromised = 0;
     let mut is_received = |promised| {
@@ -630,7 +635,8 @@ fn a_read_is_refused_only_with_the_highest_limit() {
     let mut all = on_small_node(&[0; 8], 15);
     (2..8).for_each(|number| begin_upload(&mut all, number));
     run_for(&mut all, Instant(0), Span(0), None);
-    let (clients, mut limits) = (&mut all.0, Vec::new());
+    let clients = &mut all.0;
+    let mut limits = Vec::new();
     clients.mark_readable(CLIENT);
     clients.receive(CLIENT, b"LRANGE list 0 -1\r\n", Received::All);
     let output = loop {
@@ -685,7 +691,8 @@ fn blocked_readers_share_one_copy_of_an_entry() {
 #[test]
 fn many_pipelines_have_no_more_commands_in_progress_than_fifty() {
     let in_progress = |count: usize, are_closed: bool| {
-        let (mut clients, mut sizes) = (Clients::new(count, 1 << 20, 1 << 20, 0), vec![0; count]);
+        let mut clients = Clients::new(count, 1 << 20, 1 << 20, 0);
+        let mut sizes = vec![0; count];
         (0..count).for_each(|number| assert!(clients.accept(Instant(0), ConnectionId(number), "")));
         for number in (0..count).chain(0..count) {
             let id = ConnectionId(number);
@@ -707,7 +714,8 @@ fn many_pipelines_have_no_more_commands_in_progress_than_fifty() {
 
 #[test]
 fn a_node_without_memory_for_connections_serves_an_administrator() {
-    let (mut clients, pool) = (Clients::new(1_000, 1 << 20, 1 << 20, 0), pool(0));
+    let mut clients = Clients::new(1_000, 1 << 20, 1 << 20, 0);
+    let pool = pool(0);
     let connect = |clients: &mut Clients, id| {
         clients.accept(Instant(0), id, "");
         clients.restrict_if_full(id, &pool).map(|replaced| clients.remove(replaced));
@@ -757,7 +765,8 @@ fn a_blocked_client_gives_up_its_reservation() {
 
 #[test]
 fn connections_take_turns_if_the_memory_is_too_small_for_all_their_replies() {
-    let (mut clients, mut served) = (Clients::new(2_000, 1 << 20, 1 << 20, 0), Vec::new());
+    let mut clients = Clients::new(2_000, 1 << 20, 1 << 20, 0);
+    let mut served = Vec::new();
     for connection in (1..=2_000).map(ConnectionId) {
         clients.accept(Instant(0), connection, "");
         clients.mark_readable(connection);
@@ -775,7 +784,8 @@ fn connections_take_turns_if_the_memory_is_too_small_for_all_their_replies() {
 
 #[test]
 fn after_their_first_batch_closed_connections_take_turns() {
-    let (mut clients, open) = (Clients::new(101, 1 << 20, 1 << 20, 0), ConnectionId(100));
+    let mut clients = Clients::new(101, 1 << 20, 1 << 20, 0);
+    let open = ConnectionId(100);
     let ids = || (0..=open.0).map(ConnectionId);
     let send = |clients: &mut Clients, id| {
         clients.mark_readable(id);

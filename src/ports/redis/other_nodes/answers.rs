@@ -76,7 +76,8 @@ impl RedisPort {
         let node = cluster.info(now);
         match command.run {
             Run::Local(run) => {
-                let (client, mut output) = (&mut ClientState::new(0, ""), Vec::new());
+                let client = &mut ClientState::new(0, "");
+                let mut output = Vec::new();
                 let reply = &mut ReplyWriter::new(&mut output, Protocol::default());
                 run(&mut Call { words: &words, client, node: &node, reply });
                 Some(ClientsAnswer::default())

@@ -67,8 +67,10 @@ impl RedisPort {
     }
 
     fn begin_round(&mut self, now: Instant, mut need: Need, cluster: &mut ClusterView<'_>) {
-        let (others, mut awaited) = (&mut self.others, Vec::new());
-        let (is_list, count) = (need.is_list(), need.questions.len());
+        let others = &mut self.others;
+        let mut awaited = Vec::new();
+        let is_list = need.is_list();
+        let count = need.questions.len();
         for (place, question) in std::mem::take(&mut need.questions).into_iter().enumerate() {
             others.last_round += 1;
             awaited.clear();
@@ -79,12 +81,15 @@ impl RedisPort {
                     ClientsQuestion::Redirect(only, _) => responds && (count > 1 || only == node),
                     // A frozen node executes it when it continues: it may have got CLIENT PAUSE before.
                     ClientsQuestion::Execute(_) => {
-                        responds || !(is_list && place + 1 == count || cluster.is_congested(node))
+                        let is_last_list = is_list && place + 1 == count;
+                        responds || !(is_last_list || cluster.is_congested(node))
                     }
                 };
                 let message = || ClientsMessage::Question(others.last_round, question.clone());
                 let is_sent = is_asked && cluster.send_about_clients(node, message());
-                awaited.extend((is_sent && responds).then_some(node));
+                if is_sent && responds {
+                    awaited.push(node);
+                }
                 if let Purpose::Reply(_, result) = &mut need.purpose {
                     result.is_incomplete |= is_asked && responds && !is_sent;
                 }
@@ -108,7 +113,8 @@ impl RedisPort {
 
     /// Marks the nodes that have let a question time out, and asks them again regularly.
     pub(super) fn find_late_nodes(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
-        let (others, time) = (&mut self.others, cluster.timeout_clock(now));
+        let others = &mut self.others;
+        let time = cluster.timeout_clock(now);
         for round in others.rounds.values().take_while(|round| round.deadline <= time) {
             others.late.extend(round.awaited.iter().map(|node| (*node, now + others.patience)));
         }
@@ -122,7 +128,8 @@ impl RedisPort {
     }
 
     fn end_rounds(&mut self, now: Now, cluster: &ClusterView<'_>) {
-        let (others, time) = (&mut self.others, cluster.timeout_clock(now.monotonic));
+        let others = &mut self.others;
+        let time = cluster.timeout_clock(now.monotonic);
         let is_over = |_: &u64, round: &mut Round| {
             round.awaited.retain(|node| others.sources.contains_key(node));
             round.need.ending.retain(|number| cluster.is_pending(*number) && round.deadline > time);

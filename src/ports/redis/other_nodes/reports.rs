@@ -112,7 +112,8 @@ fn next_part(
     own: &Subscriptions,
     names: &mut impl Iterator<Item = Name>,
 ) -> Vec<(SubscriptionKind, Bytes, u32)> {
-    let (mut counts, mut bytes) = (Vec::new(), 0);
+    let mut counts = Vec::new();
+    let mut bytes = 0;
     while bytes < MESSAGE_BYTES
         && let Some((kind, name)) = names.next()
     {
@@ -128,9 +129,11 @@ impl RedisPort {
         let mut own = self.clients.subscriptions.borrow_mut();
         let changed = own.take_changes();
         own.record_changes(!self.others.readers.is_empty());
-        let (counts, tracking) = (self.counts(), self.clients.tracking.borrow().counts().0);
+        let counts = self.counts();
+        let tracking = self.clients.tracking.borrow().counts().0;
         let totals = ClientTotals::new(counts, cluster.blocked_count(), tracking);
-        let (mut next, is_due) = (None, self.others.next_totals <= now);
+        let mut next = None;
+        let is_due = self.others.next_totals <= now;
         // A new member can ask before this node knows that it is one.
         self.others.readers.retain(|node, _| cluster.is_member(*node) || cluster.is_connected_from(*node));
         let reachable = cluster.nodes_with_clients();
@@ -143,7 +146,8 @@ impl RedisPort {
                 continue;
             }
             if reader.totals != Some(totals) && is_due && send(ClientsMessage::Totals(totals)) {
-                (reader.totals, self.others.next_totals) = (Some(totals), now + TOTALS_INTERVAL);
+                reader.totals = Some(totals);
+                self.others.next_totals = now + TOTALS_INTERVAL;
             }
             if !matches!(reader.copy, Progress::All) {
                 next = Some(now);
@@ -151,7 +155,9 @@ impl RedisPort {
                 next = next.or(Some(self.others.next_totals));
             }
         }
-        next.into_iter().for_each(|time| self.others.wake_at(time));
+        if let Some(time) = next {
+            self.others.wake_at(time);
+        }
     }
 
     /// The members that get the lines for MONITOR.
@@ -184,13 +190,16 @@ mod tests {
         const NAMES: u64 = 600;
         let name = |number: u64| format!("{number:03}").repeat(1_000).into_bytes();
         let kind = |number: u64| SubscriptionKind::ALL[usize::from(number.to_le_bytes()[0]) % 3];
-        let (mut own, mut copy, mut reader) =
-            (Subscriptions::default(), Subscriptions::default(), Reader::default());
-        let (mut prng, mut parts) = (Prng::new(1), 0);
+        let mut own = Subscriptions::default();
+        let mut copy = Subscriptions::default();
+        let mut reader = Reader::default();
+        let mut prng = Prng::new(1);
+        let mut parts = 0;
         own.record_changes(true);
         for turn in 0..200 {
             for _ in 0..if turn < 180 { 40 } else { 0 } {
-                let (number, client) = (prng.next_u64() % NAMES, prng.next_u64() % 3);
+                let number = prng.next_u64() % NAMES;
+                let client = prng.next_u64() % 3;
                 match prng.next_u64() % 3 {
                     0 => own.remove(client, kind(number), &name(number)),
                     _ => own.add(client, kind(number), &name(number)),

@@ -29,7 +29,8 @@ pub(super) struct LocalLogin {
 impl LocalLogin {
     /// The state after RESET.
     pub(super) fn reset(&mut self) {
-        (self.is_certificate_used, self.attempt) = (false, None);
+        self.is_certificate_used = false;
+        self.attempt = None;
     }
 
     /// The user that the node's copy of the users accepts for this client.
@@ -40,9 +41,12 @@ impl LocalLogin {
         };
         let user = node.users.get(name)?;
         // Until the first password is replicated, the user `default` would accept any password.
-        let is_accepted = password.is_none_or(|password| match node.awaits_password {
-            true => self.first_password.as_ref() == Some(password),
-            false => user.accepts(password),
+        let is_accepted = password.is_none_or(|password| {
+            if node.awaits_password {
+                self.first_password.as_ref() == Some(password)
+            } else {
+                user.accepts(password)
+            }
         });
         is_accepted.then_some(UserId { name, created: user.created })
     }
@@ -63,7 +67,8 @@ impl Session {
     /// if the cluster then has a password.
     pub(crate) fn await_password(&mut self, first_password: Option<PasswordHash>, is_provisional: bool) {
         let login = self.local_login.get_or_insert_default();
-        (login.first_password, login.is_provisional) = (first_password, is_provisional);
+        login.first_password = first_password;
+        login.is_provisional = is_provisional;
     }
 
     pub(super) fn is_provisional(&self) -> bool {
@@ -107,7 +112,9 @@ impl Session {
 
     /// The leader has accepted or rejected the credentials.
     pub(super) fn end_attempt(&mut self) {
-        self.local_login.iter_mut().for_each(|login| login.attempt = None);
+        if let Some(login) = &mut self.local_login {
+            login.attempt = None;
+        }
         self.local_login.take_if(|login| login.certificate_name.is_none() && !login.is_provisional);
     }
 

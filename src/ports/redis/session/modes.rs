@@ -27,7 +27,8 @@ impl Session {
         batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
-        let (mode, start) = (self.state.reply_mode, output.len());
+        let mode = self.state.reply_mode;
+        let start = output.len();
         let words = Words::new(request.iter());
         let command = commands::find(&words).ok();
         // Libraries must still find the leader.

@@ -53,7 +53,9 @@ pub(super) const MISSING_REPLY: &str =
 impl Session {
     /// Queues a reply for which the store has to return a value.
     pub(super) fn await_value(&mut self) {
-        self.last_command.into_iter().for_each(|command| self.errors.await_reply(command));
+        if let Some(command) = self.last_command {
+            self.errors.await_reply(command);
+        }
         match self.queue.last_mut() {
             Some(QueuedReply::Values(count)) => *count += 1,
             _ => self.queue.push(QueuedReply::Values(1)),
@@ -137,7 +139,8 @@ impl Session {
         output: &mut Vec<u8>,
         write: impl FnOnce(&mut Session, &mut Vec<u8>),
     ) {
-        let (mode, start) = (self.state.reply_mode, output.len());
+        let mode = self.state.reply_mode;
+        let start = output.len();
         write(self, output);
         if mode != ReplyMode::On {
             output.truncate(start);
@@ -159,7 +162,8 @@ impl Session {
     /// Writes queued replies in order. Stops at the first reply that needs more values from the store than
     /// `values` contains.
     pub(crate) fn write_some(&mut self, values: Vec<Value>, output: &mut Vec<u8>) {
-        let (mut values, mut queue) = (values.into_iter(), std::mem::take(&mut self.queue));
+        let mut values = values.into_iter();
+        let mut queue = std::mem::take(&mut self.queue);
         let mut replies = queue.drain(..);
         while let Some(reply) = replies.next() {
             if let Some(unfinished) = self.write_queued(reply, &mut values, output) {
@@ -202,7 +206,9 @@ impl Session {
             }
             QueuedReply::Exec(replies, new_database) => {
                 self.queued_bytes -= bytes_of(&replies);
-                if let (Value::Array(_), Some(database)) = (&value, new_database) {
+                if let Value::Array(_) = &value
+                    && let Some(database) = new_database
+                {
                     self.state.database = database;
                 }
                 self.write_transaction(value, replies, output);
@@ -234,7 +240,8 @@ impl Session {
     /// Writes a value from the store. A large one goes to `large_replies` instead of the output.
     #[inline]
     fn write_reply(&mut self, value: Value, output: &mut Vec<u8>) {
-        let (protocol, size) = (self.state.protocol, value.size());
+        let protocol = self.state.protocol;
+        let size = value.size();
         let mut writer = ReplyWriter::new(output, protocol);
         let shared_min = lower_limits::for_large(if self.expects_equal_replies {
             EQUAL_BYTES_MIN

@@ -27,7 +27,9 @@ impl Session {
                 Handled::Done
             }
         };
-        self.operation.take_if(|it| matches!(it, Operation::Save(_)) && handled != Handled::Deferred);
+        if handled != Handled::Deferred && matches!(self.operation, Some(Operation::Save(_))) {
+            self.operation = None;
+        }
         handled
     }
 

@@ -181,8 +181,8 @@ impl Session {
         if self.transaction.is_some() {
             return self.reply(output, |writer| writer.error("ERR MULTI calls can not be nested"));
         }
-        let (database, bytes_max) =
-            (self.state.database, bounds(node.clients.value_bytes_max).request_bytes_max);
+        let database = self.state.database;
+        let bytes_max = bounds(node.clients.value_bytes_max).request_bytes_max;
         let memory_max = node.modes.request_bytes_max.get().unwrap_or(usize::MAX);
         self.transaction =
             Some(Box::new(Transaction { database, bytes_max, memory_max, ..Transaction::default() }));
@@ -341,8 +341,11 @@ impl Session {
         let key = commands::to_key(request.get(1).unwrap_or_default());
         let revision = request.get(2).and_then(parse_i64).and_then(|number| u64::try_from(number).ok());
         let revision = revision.map(Revision).filter(|revision| *revision < Revision::LIMIT);
-        let (Ok(key), Some(revision), Some(transaction)) = (key, revision, &self.transaction) else {
-            let text = "EXPECT needs a key and its revision, and is only allowed inside MULTI";
+        let text = "EXPECT needs a key and its revision, and is only allowed inside MULTI";
+        let Some(transaction) = &self.transaction else {
+            return self.reject(&CommandError::new(text), output);
+        };
+        let Some((key, revision)) = key.ok().zip(revision) else {
             return self.reject(&CommandError::new(text), output);
         };
         let bytes = watched_bytes(&key);

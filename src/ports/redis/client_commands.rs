@@ -79,8 +79,10 @@ impl ClientsRequest {
         request: Request<'_>,
         users: &Users,
     ) -> Result<ClientsRequest, Cow<'static, str>> {
+        // The arguments after `CLIENT subcommand`.
         let words: Vec<String> =
             request.iter().skip(2).map(|word| String::from_utf8_lossy(word).into_owned()).collect();
+
         match (special, &words[..]) {
             (Special::ClientInfo, _) => Ok(ClientsRequest::Info),
             (Special::ClientTracking, _) => Ok(ClientsRequest::Track(request.to_owned())),
@@ -124,10 +126,12 @@ impl Filter {
         while let [option, value, rest @ ..] = words {
             words = rest;
             let option = option.to_ascii_lowercase();
+            // `NOT-ID` and the like negate a condition.
             let name = option.strip_prefix("not-").unwrap_or(&option);
             let to_number = |word: &String| parse_i64(word.as_bytes()).and_then(|it| u64::try_from(it).ok());
             let number =
                 || to_number(value).ok_or_else(|| format!("ERR {name} is not an integer or out of range"));
+
             let condition = match name {
                 "id" => {
                     let invalid = if is_kill {
@@ -136,6 +140,7 @@ impl Filter {
                         "ERR Invalid client ID"
                     };
                     let mut ids = vec![to_number(value).filter(|id| *id > 0 || !is_kill).ok_or(invalid)?];
+                    // Unlike other options, ID takes all numbers that follow it.
                     ids.extend(words.iter().map_while(to_number));
                     words = &words[ids.len() - 1..];
                     Condition::Ids(ids)
@@ -172,6 +177,7 @@ impl Filter {
                 }
                 _ => return Err(SYNTAX.into()),
             };
+
             // As in Redis, a repeated option replaces the earlier one.
             let is_wanted = name == option;
             filter.conditions.retain(|(old, was_wanted)| {
@@ -179,12 +185,14 @@ impl Filter {
             });
             filter.conditions.push((condition, is_wanted));
         }
+
         if words.is_empty() { Ok(filter) } else { Err(SYNTAX.into()) }
     }
 
     /// Whether the filter selects a client. `id` is its id as the sender of the command sees it.
     pub(super) fn matches(&self, now: Instant, client: &Client, id: u64, is_caller: bool) -> bool {
         let state = client.settings();
+
         let is_true = |condition: &Condition| match condition {
             Condition::Ids(ids) => ids.contains(&id),
             Condition::Kind(kind) => {
@@ -204,6 +212,7 @@ impl Filter {
             Condition::Age(age) => client.timing.connected_at + *age <= now,
             Condition::Idle(time) => client.timing.last_active + *time <= now,
         };
+
         self.conditions.iter().all(|(condition, is_wanted)| is_true(condition) == *is_wanted)
             && !(self.skips_caller && is_caller)
     }

@@ -106,6 +106,8 @@ pub(super) struct Clients {
 }
 
 impl Clients {
+    /// No connections yet. `limit` is their largest number, `value_bytes_max` the longest value that they may
+    /// send, and `subscriber_bytes_max` the limit for the unread messages of one subscriber.
     pub(super) fn new(
         limit: usize,
         value_bytes_max: usize,
@@ -228,9 +230,11 @@ impl Clients {
         record_input(&mut self.statistics.borrow_mut(), bytes.len(), client.input.buffer.unparsed().len());
     }
 
-    /// A connection has ended. Returns its request in progress, if there is one.
+    /// Removes a connection that has ended from all lists, and frees its memory. Returns its request in
+    /// progress, if there is one.
     pub(super) fn remove(&mut self, connection: ConnectionId) -> Option<RequestNumber> {
         let mut client = self.connections.remove(&connection)?;
+
         if client.settings().is_subscriber() {
             self.subscriptions.borrow_mut().remove_client(client.settings().id);
         }
@@ -240,20 +244,25 @@ impl Clients {
         if client.settings().is_monitor {
             self.modes.monitors.borrow_mut().remove(&client.settings().id);
         }
+
         self.delayed.retain(|delayed| *delayed != connection);
         self.restricted.retain(|restricted| *restricted != connection);
+
         self.memory.account(&mut client.accounted, Usage::default());
         self.reservations.set((client.room.reserved_at, connection), Reservation::default());
         self.stalls.forget(connection, &client);
+
         if client.is_queued {
             self.busy.retain(|busy| *busy != connection);
         }
+
         client.request()
     }
 
     /// Grants reservations, and decides how much to read from each connection.
     pub(super) fn reads(&mut self, now: Instant, reads: &mut Vec<Read>) {
         self.turn_began = now;
+        // First, because these steps add connections to `busy`, and decide which ones to close.
         self.handle_stalls(now);
         self.enforce_ceiling();
         self.target_reads(reads);
@@ -264,9 +273,12 @@ impl Clients {
 
         let share = self.memory.share(self.busy.len());
         let mut room = self.unread_room();
+        // `room` is for backlogs. `lacking` is the part of it that the pool does not have at present. That
+        // part is taken from the reserve for stalled connections first.
         let lacking = (self.used_bytes() + room).saturating_sub(self.memory.room).min(room);
         room -= lacking;
         let reserve = self.stall_reserve().saturating_sub(lacking);
+
         for connection in self.busy.iter().take(self.memory.connections_per_turn()) {
             let Some(client) = self.connections.get_mut(connection) else { continue };
             client.room.share = if client.input.has_closed() {
@@ -315,6 +327,7 @@ impl Clients {
         if self.modes.pause.get().is_some_and(|pause| pause.until <= now) {
             self.modes.pause.set(None);
         }
+
         if self.modes.pause.get().is_none() {
             for connection in std::mem::take(&mut self.delayed) {
                 if let Some(client) = self.connections.get_mut(&connection) {
@@ -323,12 +336,15 @@ impl Clients {
                 }
             }
         }
+
+        // `paused` is ordered by time.
         while let Some((until, connection)) = self.paused.first().copied()
             && until <= now
         {
             self.paused.pop_first();
             if let Some(client) = self.connections.get_mut(&connection) {
                 if client.has_ended_output() {
+                    // The error was sent, and the client has had time to read it.
                     client.input.stop_discarding();
                 } else if client.input.is_discarded() {
                     // The client is still reading earlier replies.
@@ -358,14 +374,18 @@ impl Clients {
             user.created <= users.revision()
                 && users.get(&user.name).is_none_or(|it| it.created != user.created)
         };
+
+        // Sorted, so that the order does not depend on the hash map.
         let mut deleted: Vec<_> = self
             .connections
             .iter_mut()
             .filter(|(_, client)| client.settings().user.as_ref().is_some_and(is_deleted))
             .collect();
         deleted.sort_unstable_by_key(|(connection, _)| **connection);
+
         for (connection, client) in deleted {
             client.session.close();
+            // A blocked client would wait for its reply, perhaps forever, so it is closed at once.
             if client.is_blocked() {
                 self.killed.push(*connection);
             }
@@ -418,10 +438,12 @@ impl Clients {
         client.update_reservation(self.turn_began, connection, &mut self.reservations);
         // A claim may wait for the memory of the output that was sent.
         self.reservations.has_changed |= client.stall.is_parked && !client.is_stalled();
+
         client.free_unused(self.memory.is_scarce());
         self.stalls.update(connection, client);
         let usage = client.usage();
         self.memory.account(&mut client.accounted, usage);
+
         if client.has_work() {
             enqueue(&mut self.busy, connection, client);
         }

@@ -45,6 +45,7 @@ pub fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
                 write_all(writer, pair);
             }
         }
+        // RESP3 has a map, and RESP2 a list for each pair.
         Value::PairedMap(values) if writer.protocol() == Protocol::Resp3 => {
             writer.map(values.len() / 2);
             write_all(writer, values);

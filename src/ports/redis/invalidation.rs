@@ -56,10 +56,12 @@ impl RedisPort {
         changes: &Changes,
         cluster: &mut ClusterView<'_>,
     ) {
+        // Scripts report the keys that they have read only when they are executed.
         let tracking = Rc::clone(&self.clients.tracking);
         for (index, keys) in cluster.store().interpreter().reads.take() {
             tracking.borrow_mut().record_script_reads(Index(index), keys);
         }
+
         if changes.has_gap || changes.has_stale_caches {
             tracking.borrow_mut().invalidate_all();
         }
@@ -71,12 +73,17 @@ impl RedisPort {
         // Clients that have not read the messages of earlier turns must not use more and more memory.
         let slow = if tracking.borrow().is_empty() { Vec::new() } else { self.clients.slow_subscribers() };
         let waiting_bytes = self.clients.waiting.get();
+
+        // The replies to writes, by the origin that their changes have in the log.
         let is_writer =
             |(id, _): &mut (ConnectionId, _)| self.clients.get(*id).is_some_and(|it| it.timing.is_writing());
         let writers = self.postponed.extract_if(.., is_writer);
         let mut writers: BTreeMap<_, _> = writers
             .map(|(id, outcome)| (tracking.borrow().origin_of(id.0 as u64).0, (id, outcome)))
             .collect();
+
+        // Each writer gets its reply just before the invalidations of its first own change, and after those
+        // of all earlier changes. `reported` counts the changes that were passed on.
         let mut reported = 0;
         for (place, (_, keys)) in changes.outdated.iter().enumerate() {
             if let Some((client, outcome)) = keys.iter().find_map(|key| writers.remove(&key.origin?.0)) {
@@ -88,9 +95,13 @@ impl RedisPort {
         }
         tracking.borrow_mut().report_changes(&changes.outdated[reported..]);
         self.clients.push_invalidations();
+
+        // A slow client is disconnected only if this turn has added messages.
         if self.clients.waiting.get() > waiting_bytes {
             self.disconnect_subscribers(&slow, SubscriberLoss::Slow, cluster);
         }
+
+        // These writers have no change in this turn.
         for (client, outcome) in writers.into_values() {
             self.reply_to_client(now, client, outcome, cluster);
         }
@@ -180,6 +191,7 @@ fn encode(form: Form, keys: Option<&[Key]>) -> Vec<u8> {
     let mut bytes = Vec::new();
     let protocol = if form == Form::Push { Protocol::Resp3 } else { Protocol::Resp2 };
     let mut writer = ReplyWriter::new(&mut bytes, protocol);
+
     match form {
         Form::Push => {
             writer.push(2);
@@ -191,6 +203,7 @@ fn encode(form: Form, keys: Option<&[Key]>) -> Vec<u8> {
             writer.bulk(CHANNEL);
         }
     }
+
     match keys {
         None => writer.null(),
         Some(keys) => {
@@ -198,6 +211,7 @@ fn encode(form: Form, keys: Option<&[Key]>) -> Vec<u8> {
             keys.iter().for_each(|key| writer.bulk(key.as_bytes()));
         }
     }
+
     bytes
 }
 

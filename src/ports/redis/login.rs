@@ -47,9 +47,12 @@ impl Login {
         if node.awaits_password {
             return Err(awaits_password());
         }
+
         let hello = hello.map(|hello| hello.at(client.role, node));
         let is_leader = node.is_leader() || client.role.on(node) == ListenerRole::Single;
         let login = Login { user: None, password: None, hello, is_leader };
+
+        // HELLO without credentials keeps the user.
         let Some(Credentials { user, password }) = credentials else {
             return if client.user.is_some() || node.needs_no_password() {
                 Ok((login, None))
@@ -57,12 +60,15 @@ impl Login {
                 Err(no_user())
             };
         };
+
         // The user `default` needs no password, so any password is accepted. The client remains
         // unauthenticated, which gives it the same permissions.
         let is_open = node.needs_no_password() && !node.lacks_users;
         if client.user.is_none() && user == Some(DEFAULT_USER.as_bytes()) && is_open {
             return Ok((login, None));
         }
+
+        // Otherwise the leader decides, because this node's copy of the users may be outdated.
         let wrong = |_| CommandError::wrong_password();
         let user = user.map(std::str::from_utf8).transpose().map_err(wrong)?;
         let password_check = quorate_commands::authentication(user, password);
@@ -137,16 +143,20 @@ pub(super) fn check(
     node: &NodeInfo,
     is_in_transaction: bool,
 ) -> Result<(), CommandError> {
+    // While this node lacks its users, it would permit everything.
     if node.awaits_password && !command.flags.has(Flags::NO_AUTH) {
         return Err(awaits_password());
     }
     if node.lacks_users && needs_users(command) {
         return Err(CommandError(LACKS_USERS.into()));
     }
+
     let user = client.user.as_ref().map(AuthenticatedUser::id);
     let access = Access { users: &node.users, user };
     quorate_commands::check_local(access, command, words)?;
-    // EXEC must end the transaction in any case.
+
+    // Redis denies a command already when it is queued. Only the leader's copy of the users is current
+    // enough for that. EXEC is not checked here, because it must end the transaction in any case.
     let is_queued = is_in_transaction && command.uses_store();
     if is_queued && node.is_leader() && node.version.has(Rule::PermissionChecksInMulti) {
         quorate_commands::check_queued(access, command, words)?;

@@ -52,6 +52,8 @@ impl RedisPort {
         mut outcome: Outcome,
         cluster: &mut ClusterView<'_>,
     ) {
+        // Encoding very many elements would delay all other clients. If too many jobs run, it happens here
+        // anyway.
         if let Some(values) = outcome.values_mut()
             && count_nested(values, lower_limits::for_work(LONG_REPLY_VALUES)).is_none()
             && self.long_replies.encoding.len() < ENCODING_JOBS_MAX
@@ -61,6 +63,7 @@ impl RedisPort {
             let has_transaction = session.awaits_transaction();
             let values = std::mem::take(values);
             cluster.start_job(client, move || encode_all(values, protocol, has_transaction));
+            // The outcome waits without its values until the job returns them.
             self.long_replies.encoding.push((client, outcome));
         } else {
             self.clients.reply(now, client, outcome);

@@ -48,16 +48,19 @@ fn add(request: Request<'_>) -> Result<AdminRequest, String> {
     if id == NodeId(u16::MAX) {
         return Err(invalid_id(&text_at(request, 1)));
     }
+
     // Each node looks up the host when it connects. A lookup here would block this node.
     let text = text_at(request, 2);
     let address = Address::parse_only(&text, Url::Peer).and_then(check_characters).map_err(|reason| {
         format!("ERR invalid address {} ({reason}): {ADDRESS_FORMS}", quote_address(&text))
     })?;
+
     // The consensus core stores the address as a note, which it does not interpret.
     let note: Arc<str> = address.to_string().into();
     if note.len() > CLIENT_ADDRESS_BYTES_MAX {
         return Err(format!("ERR an address has at most {CLIENT_ADDRESS_BYTES_MAX} bytes"));
     }
+
     Ok(AdminRequest::Change(match (request.get(3), request.get(4), request.get(5)) {
         (None, ..) => Change::AddVoter { id, note, replaces: None },
         (Some(word), None, _) if word.eq_ignore_ascii_case(b"learner") => Change::Add { id, note },
@@ -114,7 +117,12 @@ fn invalid_id(text: &str) -> String {
     format!("ERR {text:?} is not a node id: node ids are numbers up to 65534")
 }
 
-/// Parses the arguments of `RAFT.BACKUP`. `None` if there are no arguments.
+/// Parses the arguments of `RAFT.BACKUP`. `None` if there are no arguments. The other forms ask for:
+///
+/// * `index`: a snapshot that includes this log entry,
+/// * `index term offset`: the bytes of that snapshot from the offset on,
+/// * `ENTRIES index`: the log entries from this one on,
+/// * `ID`: the id of the cluster.
 ///
 /// # Errors
 ///
@@ -122,9 +130,11 @@ fn invalid_id(text: &str) -> String {
 pub(super) fn parse_backup(request: Request<'_>) -> Result<Option<BackupRequest>, String> {
     let number = |word: &[u8]| parse_i64(word).and_then(|number| u64::try_from(number).ok());
     let wants_entries = request.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"entries"));
+    // `None` if an argument is not a number.
     let numbers: Option<Vec<u64>> = request.iter().skip(1 + usize::from(wants_entries)).map(number).collect();
     let syntax_error =
         || Err("ERR syntax error: RAFT.BACKUP [index [term offset] | ENTRIES index | ID]".to_owned());
+
     match numbers.as_deref() {
         Some([index]) if wants_entries => Ok(Some(BackupRequest::Entries(Index(*index)))),
         _ if wants_entries => syntax_error(),

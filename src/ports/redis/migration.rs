@@ -85,11 +85,15 @@ impl Migration {
         let mut request = MigrateRequest::parse(words)?;
         let address = Address::parse_only(&format!("tcp:{}", request.target), Url::Redis);
         let address = address.map_err(|reason| CommandError::new(&format!("invalid target: {reason}")))?;
+
         let mut empty = Batch::default();
         empty.set_user(client.user.as_ref().map(commands::AuthenticatedUser::id));
+
+        // A key that is named twice is moved once.
         let mut keys = std::mem::take(&mut request.keys);
         let mut seen = BTreeSet::new();
         keys.retain(|key| seen.insert(key.clone()));
+
         Ok(Migration {
             request,
             address,
@@ -141,7 +145,7 @@ impl Migration {
         self.deadline = now + self.request.timeout;
     }
 
-    /// Handles the outcome of a batch.
+    /// Handles the outcome of a batch, which has either read the keys of a round, or deleted them.
     pub(super) fn handle_outcome(&mut self, outcome: Outcome) -> Next {
         let (values, rest) = match outcome {
             Outcome::Done(values) => (values, None),
@@ -149,10 +153,14 @@ impl Migration {
             Outcome::Failed(error) => return self.end_early(&error),
             Outcome::Blocked => unreachable!("these commands do not wait"),
         };
+
         let Step::Reading(read) = &mut self.step else {
             self.check_deletions(&values);
             return rest.map_or_else(|| self.read(), Next::Submit);
         };
+
+        // The round goes on as soon as one key is read completely; unread keys wait for the next round. No
+        // reply at all means that the next one is too large for the share of the connection.
         let needs_room = values.is_empty();
         read.extend(values);
         match rest.filter(|_| read.len() < READS) {
@@ -175,13 +183,15 @@ impl Migration {
         Next::Reply(Value::Error(error.into()))
     }
 
-    /// Writes RESTORE for the keys that were read completely.
+    /// Writes RESTORE for the keys that were read completely. `read` has three replies for each of the first
+    /// waiting keys: its revision, PTTL and DUMP.
     fn send(&mut self, read: &[Value]) -> Next {
         let (keys, _) = read.as_chunks::<READS>();
         let is_first = !self.has_found_key;
         if keys.is_empty() {
             return self.end_early("ERR the leader has sent an invalid reply");
         }
+
         let mut restores = Vec::new();
         for (values, key) in keys.iter().zip(self.waiting.drain(..keys.len().min(self.waiting.len()))) {
             match values {
@@ -194,6 +204,8 @@ impl Migration {
                     self.sent.push_back(WatchedKey { database: self.database, key, revision });
                 }
                 _ => {
+                    // A key that does not exist is skipped. An error is kept, and ends MIGRATE after this
+                    // round.
                     let error = |value: &Value| {
                         if let Value::Error(it) = value { Some(it.to_string()) } else { None }
                     };
@@ -201,9 +213,11 @@ impl Migration {
                 }
             }
         }
+
         if self.sent.is_empty() {
             return self.read();
         }
+
         self.has_found_key = true;
         self.step = Step::Sending;
         if is_first {
@@ -227,9 +241,11 @@ impl Migration {
         self.step = Step::Greeting(1 + usize::from(!credentials.is_empty()));
     }
 
-    /// Handles bytes from the other server.
+    /// Handles replies from the other server: first those to AUTH and SELECT, then one for each RESTORE. When
+    /// all have arrived, the accepted keys are deleted here.
     pub(super) fn receive(&mut self, bytes: &[u8]) -> Next {
         self.buffers.receive(bytes);
+
         while !self.sent.is_empty() {
             let (error, length) = match ReplyView::parse(self.buffers.input()) {
                 Ok(None) if self.buffers.input().len() <= RESP_LINE_BYTES_MAX => return Next::Exchange,
@@ -241,7 +257,9 @@ impl Migration {
                 _ => return self.abort("the target has sent an invalid reply"),
             };
             self.buffers.consume(length);
+
             match &mut self.step {
+                // After a failed AUTH or SELECT, the held keys are never sent.
                 Step::Greeting(_) if error.is_some() => self.sent.clear(),
                 Step::Greeting(missing @ 2..) => *missing -= 1,
                 Step::Greeting(_) => {
@@ -252,6 +270,7 @@ impl Migration {
             }
             self.error = self.error.take().or(error);
         }
+
         self.buffers.free_parsed();
         self.delete()
     }

@@ -205,8 +205,9 @@ impl RedisPort {
         }
     }
 
-    /// Looks at an outcome before this node has served. Applications wait for a Redis that is loading, but
-    /// exit after `CLUSTERDOWN`, which a single server never sends.
+    /// Replaces the error for a missing leader by `LOADING`, until this node has served for the first time.
+    /// Applications wait for a Redis that is loading, but exit after `CLUSTERDOWN`, which a single server
+    /// never sends.
     #[cold]
     fn report_loading(&mut self, client: ConnectionId, outcome: &mut Outcome, cluster: &ClusterView<'_>) {
         let Some(connection) = self.clients.get_mut(client).filter(|it| !it.is_catching_up()) else { return };
@@ -220,6 +221,7 @@ impl RedisPort {
             connection.settings().role == ListenerRole::Single && cluster.store().shard().is_none();
         if is_single && *error == NO_LEADER && cluster.is_loading() {
             *error = NO_FIRST_LEADER.into();
+            // Libraries repeat the whole pipeline after `LOADING`, so its later commands must not run.
             connection.session.fence.stop_all_commands();
         }
     }
@@ -230,18 +232,23 @@ impl RedisPort {
         cluster.count_clients(self.counts());
         self.clients.cut_off_since = cluster.cut_off_since();
         let info = cluster.info(now);
+
         self.clients.handle_requests(now, &info, &mut |client, batch, pipeline| {
+            // A read such as EVAL_RO does not reach the log. Its script must, so that EVALSHA finds it on
+            // every node. The batch waits for that write.
             if let Some(write) = quorate_commands::keeping_scripts(cluster.store(), &batch.request.batch)
                 && cluster.reaches_leader()
             {
                 pipeline.put_after_scripts(batch);
                 return cluster.submit_for_session(now, client, ClientBatch::new(write), true);
             }
+
             // MONITOR shows the commands of a script when this node executes it, and later ones must follow.
             let reads_own_node = info.tracking.borrow().contains(client.0 as u64)
                 || batch.is_write() && !info.modes.monitors.borrow().is_empty();
             cluster.submit_for_session(now, client, batch, reads_own_node)
         });
+
         self.deliver_monitored(now, cluster);
         if self.clients.modes.wants_snapshot.take() {
             cluster.request_snapshot(now);
@@ -270,9 +277,12 @@ fn redirect_to_tls(shard: &Shard, reply: &mut Value) {
 }
 
 impl Port for RedisPort {
+    /// Admits a new client, or closes its connection with an error: because of `protected-mode`, or because
+    /// there are too many clients.
     fn accept(&mut self, now: Instant, id: ConnectionId, caller: Caller<'_>, cluster: &mut ClusterView<'_>) {
         let awaits_password = cluster.awaits_password();
         let needs_protection = !caller.is_local && cluster.is_protected();
+
         if needs_protection && !awaits_password && cluster.store().users().needs_no_password() {
             // Without a leader, this node possibly has not applied the log entry yet that sets the password.
             let is_early = cluster.status().leader.is_none();
@@ -286,6 +296,7 @@ impl Port for RedisPort {
         } else if !self.clients.accept(now, id, caller.address) {
             cluster.close(id, TOO_MANY_CLIENTS.to_vec());
         } else {
+            // Whether this connection may stay is decided when the first password is replicated.
             if awaits_password && let Some(client) = self.clients.get_mut(id) {
                 client.session.await_password(self.first_password, needs_protection);
             }
@@ -382,6 +393,7 @@ impl ClientPort for RedisPort {
         self.report_subscribers(now, cluster);
     }
 
+    /// Passes the outcome of a request to its client, at once or after the pushes of this turn.
     fn answer(
         &mut self,
         now: Now,
@@ -390,7 +402,8 @@ impl ClientPort for RedisPort {
         cluster: &mut ClusterView<'_>,
     ) {
         if self.clients.get(client).is_some_and(|connection| connection.pipeline.awaits_scripts()) {
-            // The outcome is ignored, so that EVAL_RO also works while writes are refused.
+            // This write has stored the scripts of a read. Its outcome is ignored, so that EVAL_RO also works
+            // while writes are refused.
             self.ready_readers.push(client);
             return self.submit_reads_after_scripts(now, cluster);
         }
@@ -403,6 +416,7 @@ impl ClientPort for RedisPort {
         if let Some(shard) = cluster.store().shard().filter(|_| connection.settings().is_tls) {
             outcome.values_mut().into_iter().flatten().for_each(|reply| redirect_to_tls(shard, reply));
         }
+
         // Before the first change of the users, the store denies nothing.
         if cluster.store().users().revision() > 0
             && let Outcome::Done(replies) | Outcome::Partial(replies, _) = &outcome
@@ -410,6 +424,7 @@ impl ClientPort for RedisPort {
             connection.session.note_denials(replies, &self.denials, cluster.wall_clocks(now).time());
         }
 
+        // A reply must not overtake the invalidations and messages of earlier log entries.
         if connection.gets_pushes_first() && !matches!(outcome, Outcome::Blocked) {
             self.postponed.push((client, outcome));
         } else {

@@ -82,8 +82,12 @@ impl RdbTransfer {
                 "replicas are not supported; SYNC needs REPLCONF rdb-only 1, as redis-cli --rdb sends it";
             return Err(CommandError::new(text));
         }
+
+        // The bytes for the end mark.
         let mut random = [0; 20];
         (node.process.random)(&mut random);
+
+        // The file can be sent at once only if neither its size nor its format has to be found first.
         let stand_in = node.modes.stand_in.get();
         let has_expiring_fields = node.keyspace.expiring_hashes.iter().any(|count| *count > 0);
         let (writer, pass) = if options.accepts_end_mark && !has_expiring_fields {
@@ -91,6 +95,7 @@ impl RdbTransfer {
         } else {
             (LosslessWriter::new(stand_in.is_some_and(|it| it.is_valkey), None), Pass::Measuring(0))
         };
+
         Ok(RdbTransfer {
             request: None,
             snapshot: None,
@@ -112,7 +117,9 @@ impl RdbTransfer {
         ClientBatch { is_complete: true, ..batch }
     }
 
-    /// Handles the outcome of the request, and appends the next part of the file to `output`.
+    /// Handles the outcome of the request, and appends the next part of the file to `output`. The requests
+    /// follow each other: ask the leader for the last log entry, find a snapshot that includes it, and read
+    /// that snapshot in chunks.
     pub(super) fn handle(
         mut self: Box<Self>,
         outcome: &Outcome,
@@ -125,10 +132,13 @@ impl RdbTransfer {
             Outcome::Partial(..) | Outcome::Blocked => None,
         };
         let numbers = value.and_then(Value::elements).unwrap_or_default();
+
+        // The next request follows from the last one and its reply.
         self.request = Some(match (self.request, value, numbers) {
             (_, Some(Value::Error(error)), _) => return self.fail(error),
             (None, _, [Value::Integer(index), _]) => BackupRequest::Find(Index(index.unsigned_abs())),
             (Some(BackupRequest::Find(_)), Some(Value::Nil), _) => {
+                // The snapshot is not complete yet.
                 return Next::Request(self, SNAPSHOT_PAUSE);
             }
             (Some(BackupRequest::Find(_)), _, [Value::Integer(index), Value::Integer(term), _]) => {
@@ -145,6 +155,7 @@ impl RdbTransfer {
             }
             _ => return self.fail(DAMAGED),
         });
+
         Next::Request(self, Span(0))
     }
 
@@ -168,6 +179,8 @@ impl RdbTransfer {
                 return Next::Close;
             }
         };
+
+        // The next pass reads the same snapshot from its beginning.
         self.snapshot = None;
         self.has_skipped_members = false;
         self.reader = KeyReader::default();
@@ -185,6 +198,7 @@ impl RdbTransfer {
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.push(chunk);
         } else {
+            // The first chunk. The file is announced with its end mark or its size.
             self.snapshot = Some(SnapshotStream::open(chunk.to_vec().into()).ok()?);
             match (self.pass, &self.end_mark) {
                 (Pass::Sending(_), Some(mark)) => output.extend(format!("$EOF:{mark}\r\n").as_bytes()),
@@ -192,6 +206,8 @@ impl RdbTransfer {
                 (Pass::Measuring(_), _) => {}
             }
         }
+
+        // The first pass only counts the bytes.
         let mut write = |bytes: &[u8]| match &mut self.pass {
             Pass::Measuring(size) => *size += bytes.len(),
             Pass::Sending(_) => output.extend(bytes),
@@ -199,13 +215,16 @@ impl RdbTransfer {
         let snapshot = self.snapshot.as_mut()?;
         let writer = &mut self.writer;
         let mut block = Vec::new();
+
         while snapshot.has_next_block() {
             if !snapshot.next_block(&mut block).ok()? {
                 return Some(Converted::Complete);
             }
+            // The first block has the members of the cluster, which are no part of an RDB file.
             if !std::mem::replace(&mut self.has_skipped_members, true) {
                 continue;
             }
+
             let read = self.reader.read(&block, |database, keys, key, entry| {
                 let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
                 if !self.omits_keys {
@@ -217,10 +236,12 @@ impl RdbTransfer {
                 }
             });
             read.ok()?;
+
             for library in self.reader.take_scripts().iter().flat_map(|it| it.libraries().values()) {
                 writer.function(&library.code);
             }
         }
+
         Some(Converted::NeedsNextChunk)
     }
 }

@@ -52,17 +52,21 @@ impl ReplicaWait {
                 let [Value::Integer(index), Value::Integer(count)] = numbers else { return Ok(outcome) };
                 self.last_answer = Some((*index, *count));
             }
+            // This node will never reach a leader again, so repeating is pointless.
             Outcome::Failed(error) if [REMOVED, SUPERSEDED].contains(&&**error) => return Ok(outcome),
             // The leader has changed, or there is none. The next attempt may succeed.
             Outcome::Failed(_) => {}
             Outcome::Partial(..) | Outcome::Blocked => return Ok(outcome),
         }
+
         // `None`, if the leader has never answered, is less than every number.
         let count = self.last_answer.map(|(_, count)| count);
         if count < Some(self.request.replicas) && now < self.until {
             self.pause = self.pause.times(2).min(PAUSE_MAX);
             return Err(self);
         }
+
+        // After the timeout, the reply is the last known count, or the error if there is none.
         Ok(count.map_or(outcome, |count| Outcome::Done(vec![self.request.reply(true, count)])))
     }
 }

@@ -133,7 +133,9 @@ impl Reserved {
         beside_copies.max(supply.spare / 16).min(most)
     }
 
+    /// The limit with which a command is tried next, in bytes. `None` if it has to wait for memory.
     fn reply_limit(&self, size: ReplySize, supply: &Supply) -> Option<usize> {
+        // With short replies, all permitted commands together use at most half of the spare memory.
         let part = supply.spare / (2 * REPLY_COPIES * CLIENT_PERMITS_MAX);
         let longest = supply.reply_max;
         let short = part.min(if part < REPLY_BYTES_MAX { READ_REPLY_BYTES - 1 } else { longest });
@@ -145,10 +147,14 @@ impl Reserved {
             }
             _ => (longest, longest, supply.allows_long),
         };
+
+        // Waiting only makes sense if memory will be given back: by other replies, by clients that read, or
+        // by large requests that are still being received.
         let left = supply.bytes.saturating_sub(self.request_bytes).saturating_sub(self.reply_bytes);
         let can_get_more = self.replies > 0
             || supply.awaits_readers
             || self.request_bytes - self.waiting_bytes > supply.spare / 8;
+
         let fits = least <= left / REPLY_COPIES || !can_get_more;
         (fits && is_allowed && self.replies < CLIENT_PERMITS_MAX)
             .then(|| (left / REPLY_COPIES).min(supply.unpromised).clamp(least, most))
@@ -216,15 +222,19 @@ impl Reservations {
         !self.would_fit(supply, |_, it| it.reply_bytes.is_none())
     }
 
-    /// Grants the claims that fit, and returns the changed reservations.
+    /// Grants the claims that fit, oldest first, and returns the changed reservations.
     pub(super) fn grant(&mut self, supply: &Supply) -> Vec<(Ticket, Reservation)> {
         let Some(first) = self.first_waiting() else { return Vec::new() };
         let mut reserved = self.sum(|_, _| true);
         let mut granted = Vec::new();
+
+        // If the oldest claim does not fit, later ones may pass it, unless they cause its wait: that is,
+        // unless it would fit without the later reservations, or without the later ones for replies.
         let is_waiting = reserved.grant(self.waiting[&first], supply).is_none();
         let stops_requests = is_waiting && self.would_fit(supply, |ticket, _| ticket <= first);
         let stops_replies =
             is_waiting && self.would_fit(supply, |ticket, it| ticket <= first || it.reply_bytes.is_none());
+
         let mut unpromised = supply.unpromised;
         for (ticket, old) in &self.waiting {
             // A request that has begun frees its memory only if it can continue.
@@ -233,18 +243,22 @@ impl Reservations {
                 _ => stops_replies,
             };
             if !is_stopped && let Some(new) = reserved.grant(*old, supply) {
+                // Memory that entries in the log may need is not granted.
                 match unpromised.saturating_sub(old.claimed_bytes(supply.reply_max)) {
                     // It may take long until this claim is the oldest, and counts in the pool.
                     0 if is_waiting => continue,
                     0 => break,
                     left => unpromised = left,
                 }
+
+                // The new reservation replaces the old one in the sum.
                 reserved.request_bytes -= old.request_bytes;
                 reserved.waiting_bytes -= old.request_bytes;
                 reserved = reserved.add(new);
                 granted.push((*ticket, new));
             }
         }
+
         granted.iter().for_each(|(ticket, new)| self.set(*ticket, *new));
         self.has_changed = false;
         granted

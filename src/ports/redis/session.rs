@@ -282,6 +282,7 @@ impl Session {
     }
 
     /// Handles one command. Writes or queues its reply, or adds the command to `batch` if it needs the store.
+    /// After [`Handled::Deferred`], the caller passes the same request again later.
     pub(super) fn handle(
         &mut self,
         request: Request<'_>,
@@ -302,11 +303,15 @@ impl Session {
                 return Handled::Done;
             }
         };
+
+        // This node decides on such a command from its own copy of the data, which may be outdated.
         if (!command.uses_store() || !self.is_authenticated(node))
             && self.must_catch_up(command, &words, node, batch)
         {
             return Handled::Deferred;
         }
+
+        // A deferred command comes again, so it must neither count twice nor precede itself.
         let previous = self.last_command.replace(command);
         let handled = self.handle_command(command, previous, (request, &words), node, batch, output);
         match handled {
@@ -327,12 +332,14 @@ impl Session {
         batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
+        // The store checks the permissions, so the batch names the user. A login ends a batch.
         if batch.request.batch.is_empty() {
             batch.request.batch.set_user(self.state.user.as_ref().map(AuthenticatedUser::id));
         }
         if self.state.is_tracking {
             self.prepare_tracking(previous, node, batch);
         }
+
         if let Err(error) = self.check(command, words, node) {
             self.reject(&error, output);
             return Handled::Done;
@@ -383,6 +390,7 @@ impl Session {
             Run::WriteUsers(_) if command.flags.has(Flags::SETS_USER) && self.transaction.is_none() => {
                 self.set_user(command, words, node, batch, output);
             }
+            // The store does not know the receivers, so this node counts them.
             Run::Publish { is_sharded } if self.transaction.is_none() => {
                 match self.add_to_batch(None, command, command.arguments(words), node, batch) {
                     Ok(()) => {
@@ -469,10 +477,12 @@ impl Session {
         if !batch.is_empty() {
             return Handled::Deferred;
         }
+
         if arguments.iter().map(|argument| argument.len()).sum::<usize>() > BLOCKING_COMMAND_BYTES_MAX {
             self.reject(&CommandError::new("command exceeds maximum allowed size"), output);
             return Handled::Done;
         }
+
         self.add(None, command, arguments, node, batch, output);
         // If `add` has rejected the command, the batch is empty. If the timeout is invalid, the store replies
         // with an error at once.
@@ -502,10 +512,14 @@ impl Session {
         if !self.queue.is_empty() {
             return Handled::Deferred;
         }
+
+        // If very many clients subscribe at once, they take turns; see `subscriber_reports`.
         let adds = matches!(command.name, "subscribe" | "psubscribe" | "ssubscribe");
         if adds && node.subscriptions.borrow_mut().wait_if_report_is_full(self.state.id) {
             return Handled::Deferred;
         }
+
+        // The reply waits until the other nodes know of the change, so that PUBLISH counts it everywhere.
         let before = (self.state.subscriptions, self.state.is_monitor);
         let reply = self.call(run, words, node);
         self.write(reply, output);
@@ -538,6 +552,7 @@ impl Session {
     /// Whether the client may send this command. For commands that the store executes, the store checks the
     /// permissions of the user.
     fn check(&self, command: &'static Command, words: &[&[u8]], node: &NodeInfo) -> Result<(), CommandError> {
+        // First the refusals that do not depend on the user.
         if self.is_restricted && !restriction::is_for_administrators(command) {
             return Err(CommandError(restriction::NO_MEMORY.into()));
         }
@@ -546,15 +561,20 @@ impl Session {
         }
         self.state.role.check(command, node)?;
         self.state.check_subscriptions(command)?;
+
         // The usual case, in which no permission is needed.
         if self.state.user.is_none() && node.is_open() {
             return Ok(());
         }
+
         let is_in_transaction = self.transaction.is_some();
         let checked = login::check(&self.state, command, words, node, is_in_transaction);
+        // Without a leader, AUTH fails, but operators must still see the state of the node.
         if checked.is_err() && self.may_read_state(command, words, node) {
             return Ok(());
         }
+
+        // A denial counts in the statistics, and is listed in ACL LOG.
         checked.inspect_err(|CommandError(error)| {
             node.statistics.borrow_mut().reject(Rejection::of(error));
             let source = DenialSource { client: &self.state, command: Some(command), is_in_transaction };
@@ -578,16 +598,19 @@ impl Session {
         if !self.queue.is_empty() {
             return Handled::Deferred;
         }
+
         let words = Words::new(request.iter());
         self.begin_attempt(&words, node);
         match Login::begin(&self.state, &words, node) {
             Err(error) => self.reject(&error, output),
+            // The leader has no password to check.
             Ok((login, None)) => {
                 self.end_attempt();
                 login.finish(&mut self.state, &Value::Nil, output);
             }
             Ok((login, Some(password_check))) => {
                 batch.request.batch.add(&password_check);
+                // The batch ends here, because the user of the next command depends on the reply.
                 batch.is_complete = true;
                 self.queue.push(QueuedReply::Login(Box::new(login)));
             }
@@ -636,6 +659,7 @@ impl Session {
                 self.close();
                 self.reply_ok(output);
             }
+            // These begin after the earlier commands have ended: MIGRATE and SYNC need batches of their own.
             Special::Migrate | Special::Shutdown | Special::Sync if !batch.is_empty() => {
                 return Handled::Deferred;
             }
@@ -664,12 +688,15 @@ impl Session {
         Handled::Done
     }
 
-    /// `RESET`
+    /// `RESET`: gives the connection the state of a new one, without subscriptions, tracking or transaction.
     fn reset(&mut self, node: &NodeInfo, output: &mut Vec<u8>) {
         let was_subscriber = self.state.is_subscriber();
         node.subscriptions.borrow_mut().remove_client(self.state.id);
         node.tracking.borrow_mut().remove(self.state.id);
         node.modes.monitors.borrow_mut().remove(&self.state.id);
+
+        // These outlive RESET: statistics and questions that were not collected yet, the certificate, and
+        // what this node has imposed on the connection.
         let counts = std::mem::take(&mut self.counts);
         let errors = std::mem::take(&mut self.errors);
         let state = self.state.reset();
@@ -683,6 +710,8 @@ impl Session {
         *self =
             Session { state, local_login, is_restricted, counts, errors, questions, ..Session::new(0, "") };
         self.fence = fence;
+
+        // A client with a certificate becomes its user again.
         self.admit(node);
         if was_subscriber {
             self.ask_other_nodes(node, || ClientsQuestion::Confirm);
@@ -705,7 +734,8 @@ impl Session {
         Handled::Done
     }
 
-    /// `RAFT.BACKUP ARCHIVE`
+    /// `RAFT.BACKUP ARCHIVE`: a tool reports how far the archive of the log is complete. The report becomes
+    /// the internal command `_archive`, so that all nodes store it.
     fn report_archive(
         &mut self,
         request: Request<'_>,
@@ -715,12 +745,14 @@ impl Session {
     ) {
         let mut arguments: Vec<&[u8]> = request.iter().skip(2).collect();
         if matches!(arguments[..], [word] if word.eq_ignore_ascii_case(b"failed")) {
+            // After an earlier report, a failure adds nothing: that report just grows older.
             if node.statistics.borrow().archive().is_some() {
                 return self.reply(output, |writer| writer.simple("OK"));
             }
             // An archive that has never worked ends in 1970.
             arguments = vec![b"complete", b"9223372036854775807"];
         }
+
         if !node.version.has(Rule::ArchiveReports) {
             self.reject(&CommandError::new("reports about the archive need cluster version 7"), output);
         } else if !(1..=2).contains(&arguments.len()) {
@@ -814,10 +846,13 @@ impl Session {
         let access = commands::Access { users: &node.users, user };
         let was_complete = batch.is_complete;
         let is_allowed = commands::allows_request(access, self.state.database, command, words);
+
+        // An error about the rules must not replace the error for a missing permission.
         match commands::check_rules(&node.users, node.version, command.arguments(words)) {
             Err(error) if is_allowed => self.reject(&error, output),
             _ => self.add(None, command, command.arguments(words), node, batch, output),
         }
+
         // A change of another user does not affect the next commands of this client, so one log entry can
         // create many users. With shards, each change is a request of its own.
         let is_other = |name: &str| name.as_bytes() != words[2];
@@ -858,15 +893,19 @@ impl Session {
                 return Handled::Done;
             }
         };
+
         if !batch.is_empty() {
             return Handled::Deferred;
         }
+
         let certain = certain_replicas(node);
         // Before cluster version 4, the leader cannot say how many more nodes have the writes.
         if wait.replicas <= certain || !node.version.has(Rule::ReplicaCounts) {
             self.reply(output, |writer| write_value(writer, &wait.reply(true, certain)));
             return Handled::Done;
         }
+
+        // `ReplicaWait` repeats its question until enough nodes have the writes, or the deadline has passed.
         let deadline = wait.timeout.map_or(Instant(u64::MAX), |timeout| node.now + timeout);
         let wait = ReplicaWait::new(wait, deadline);
         *batch = ClientBatch { is_complete: true, ..wait.batch() };
@@ -876,7 +915,8 @@ impl Session {
     }
 
     /// Stores a command about client connections, such as CLIENT LIST. A session only knows its own
-    /// connection, so `Clients` answers the command after this turn's requests.
+    /// connection, so `Clients` answers the command after this turn's requests. The command is deferred until
+    /// all earlier ones have their replies.
     fn request_clients(
         &mut self,
         special: Special,
@@ -892,6 +932,7 @@ impl Session {
             match ClientsRequest::parse(special, request, &node.users) {
                 Ok(parsed) => {
                     self.clients_request = Some(Box::new(parsed));
+                    // For a client of a single server, the reply covers the connections of all nodes.
                     if self.last_command.is_some_and(|command| command.flags.has(Flags::FOR_ALL_NODES)) {
                         self.ask_other_nodes(node, || execution(request.iter()));
                     }
@@ -939,11 +980,12 @@ impl Session {
         batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
-        // In earlier versions, the token belongs to a whole request.
+        // In earlier versions, the token belongs to a whole request, so the command must begin a batch.
         let is_marked = node.version.has(Rule::TimedTokens);
         if !is_marked && !batch.is_empty() {
             return Handled::Deferred;
         }
+
         let token = request.get(1).and_then(|token| std::str::from_utf8(token).ok());
         let token = token.filter(|token| !token.is_empty() && token.len() <= TOKEN_BYTES_MAX);
         let Some(token) = token.filter(|_| self.transaction.is_none()) else {
@@ -951,10 +993,12 @@ impl Session {
             self.reject(&CommandError::new(text), output);
             return Handled::Done;
         };
+
         let words = Words::new(request.iter().skip(2));
         match commands::find(&words) {
             Ok(command) if command.uses_store() && is_marked => {
                 let arguments = command.arguments(&words);
+                // The fingerprint lets the store notice a token that is used again for another command.
                 let fingerprint = commands::fingerprint(self.state.database, command, arguments);
                 let mark = Mark::Token(token.as_bytes(), fingerprint);
                 self.add(Some(mark), command, arguments, node, batch, output);

@@ -31,6 +31,7 @@ fn has_foreign_login(client: &ClientState, users: &Users) -> bool {
 }
 
 impl RedisPort {
+    /// Closes the connections whose login is not valid with the users that have arrived from other shards.
     /// Called after entries were executed, before the other checks of changed users.
     pub(crate) fn check_shard_logins(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
         let store = cluster.store();
@@ -40,6 +41,9 @@ impl RedisPort {
             logins.has_joined = false;
             return;
         }
+
+        // While the cluster joins the shards, a change of the users replaces them. All logins are checked
+        // then.
         let users = store.users();
         let had_joined = std::mem::replace(&mut logins.has_joined, !store.versions().is_joining);
         if !had_joined && users.revision() != clients.checked_users {
@@ -47,6 +51,7 @@ impl RedisPort {
             logins.unchecked = clients.iter().map(|(id, _)| id).collect();
             logins.unchecked.sort_unstable();
         }
+
         // Tools send the first password to all masters, over connections that they have opened before. Only a
         // leader knows that these are older than the password.
         let term = cluster.term_as_current_leader().filter(|_| logins.has_joined);
@@ -57,9 +62,13 @@ impl RedisPort {
         {
             clients.no_password_at = clients.no_password_at.max(Some(time));
         }
+
+        // That the replaced users needed no password says nothing about the new ones.
         clients.no_password_at.take_if(|time| Some(*time) <= logins.replaced_at);
         // The reply to a change of the users can come long after its execution.
         clients.keep_default_user(users);
+
+        // A connection stays unchecked while it has a request from before the replacement, which may be AUTH.
         let mut foreign = Vec::new();
         logins.unchecked.retain(|id| {
             let Some(client) = clients.get(*id) else { return false };
@@ -70,6 +79,7 @@ impl RedisPort {
             }
             !client.is_blocked() && client.request().is_some() && client.timing.began() <= logins.replaced_at
         });
+
         foreign.into_iter().for_each(|id| self.close(id, &[], cluster));
     }
 }

@@ -47,12 +47,16 @@ impl KnownShard {
 
     /// Records the slots that have moved away. Returns whether messages of another shard may be missing.
     fn update(&mut self, now: Instant, store: &Store) -> bool {
+        // The store counts the gaps in the messages of other shards. Its digest changes with the shards.
         let has_gap = std::mem::replace(&mut self.relay_gaps, store.relay_gaps()) != store.relay_gaps();
         if std::mem::replace(&mut self.digest, store.shard_digest()) == store.shard_digest() {
             return has_gap;
         }
+
         let before = std::mem::replace(&mut self.shard, store.shard().cloned());
         let Some(shard) = store.shard() else { return has_gap };
+
+        // A cluster that has just become a shard had all slots before.
         let slots =
             before.as_ref().map_or_else(|| SlotSet::all().without(&shard.slots()), |it| lost(it, shard));
         if !slots.is_empty() {
@@ -60,6 +64,7 @@ impl KnownShard {
             let deadline = if before.is_some() { now + NOTICE_DELAY_MAX } else { now };
             self.moved.push_back(MovedSlots { slots, moves: shard.directory.moves(), deadline });
         }
+
         // A lost shard may have confirmed messages that it has not sent.
         let is_lost = |it: Arc<Shard>| {
             let is_gone =

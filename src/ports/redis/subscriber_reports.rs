@@ -75,7 +75,8 @@ impl SubscriberReports {
 }
 
 impl RedisPort {
-    /// Holds the replies to new subscriptions, and sends the next report.
+    /// Holds the replies to new subscriptions, and sends the next report about the numbers of subscribers
+    /// through the log. Scripts count them there.
     pub(crate) fn report_subscribers(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let added = self.clients.subscriptions.borrow_mut().take_new_subscribers();
         self.reports.is_in_use |=
@@ -88,6 +89,8 @@ impl RedisPort {
             self.clients.hold(id);
             self.reports.later.held.push(id);
         }
+
+        // A report for which a client waits is sent even if no leader is reachable at present.
         let is_awaited = !self.reports.later.held.is_empty() || !self.reports.current.held.is_empty();
         self.reports.is_possible = cluster.store().version().has(Rule::SubscriberCounts)
             && cluster.may(Duty::Serve)
@@ -103,10 +106,13 @@ impl RedisPort {
                 state => self.reports.state = state,
             }
         }
+
+        // Clients do not wait for a log that takes no reports.
         let has_failed = matches!(self.reports.state, ReportState::Failed { .. } | ReportState::Repeated(_));
         if is_awaited && (has_failed || !self.reports.is_possible) {
             self.confirm_uncounted(cluster.time(now.monotonic));
         }
+
         let SubscriberReports { current, later, .. } = &self.reports;
         if later.held.is_empty() {
             self.clients.subscriptions.borrow_mut().begin_report();
@@ -145,17 +151,22 @@ impl RedisPort {
         }
     }
 
+    /// Submits the next report, if there is anything to report. Changes that do not fit into one report wait
+    /// in `rest`, and are sent before any newer ones.
     fn send_next_report(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let node = cluster.id().0;
         if self.reports.rest.is_empty() {
             self.check_series(cluster);
             let reports = &mut self.reports;
+            // The first report of a series also removes the numbers of an earlier process or series.
             let has_old_series = reports.next_number == 0
                 && cluster.store().subscribers().of_node(node).is_some_and(|it| !it.is_empty());
             let has_news = has_old_series || self.clients.subscriptions.borrow().has_unreported();
             if !has_news && reports.later.held.is_empty() && reports.later.uncounted.is_empty() {
                 return;
             }
+
+            // The clients that have subscribed so far wait for this report.
             reports.rest = self.clients.subscriptions.borrow_mut().take_unreported();
             reports.current = std::mem::take(&mut reports.later);
             if !has_news {
@@ -163,6 +174,7 @@ impl RedisPort {
                 return self.confirm_counted(None, cluster);
             }
         }
+
         let reports = &mut self.reports;
         let counts = take_counts(&mut reports.rest, SUBSCRIBER_REPORT_BYTES);
         let report = reporting(&Report { node, series: reports.series, number: reports.next_number, counts });

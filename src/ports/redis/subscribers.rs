@@ -23,6 +23,8 @@ impl RedisPort {
     /// (`is_cut_off`).
     pub(super) fn deliver_messages(&mut self, changes: &Changes, cluster: &mut ClusterView<'_>) {
         let Changes { ref messages, has_gap, is_cut_off, .. } = *changes;
+
+        // A client that has lost its permission must not get the messages of this turn.
         let users = cluster.store().users();
         if users.revision() != self.clients.checked_users {
             self.clients.keep_default_user(users);
@@ -34,9 +36,12 @@ impl RedisPort {
             forbidden.dedup();
             self.disconnect_subscribers(&forbidden, SubscriberLoss::Permission, cluster);
         }
+
         if self.clients.subscriptions.borrow().is_empty() {
             return;
         }
+
+        // The first cause that applies is reported.
         let obstacle = cluster.obstacle(Duty::Serve);
         let causes = [
             (has_gap, SubscriberLoss::Gap),
@@ -48,6 +53,7 @@ impl RedisPort {
             let all = self.clients.subscribers();
             return self.disconnect_subscribers(&all, cause, cluster);
         }
+
         if !messages.is_empty() {
             // Only messages of earlier turns count: a subscriber that reads must not be disconnected because
             // there are many messages in this turn.
@@ -127,6 +133,7 @@ impl Clients {
         if self.waiting.get() <= limit {
             return Vec::new();
         }
+
         let mut excess = self.waiting.get().saturating_sub(total_limit);
         let mut waiting: Vec<(usize, ConnectionId)> = Vec::new();
         for (connection, client) in self.iter() {
@@ -135,8 +142,10 @@ impl Clients {
                 waiting.push((bytes, connection));
             }
         }
+
         // The subscribers with the most unread messages come first.
         waiting.sort_unstable_by(|one, other| other.cmp(one));
+
         let mut slow = Vec::new();
         for (bytes, connection) in waiting {
             if bytes > limit || excess > 0 {
@@ -154,13 +163,16 @@ impl Clients {
     fn deliver(&mut self, message: &Message, wanted: impl Fn(&ClientState) -> bool) {
         let subscriptions = Rc::clone(&self.subscriptions);
         for (pattern, clients) in subscriptions.borrow().receivers_of(message) {
+            // Indexed by the protocol. Each pattern has its own frames, because the message names it.
             let mut frames = [None, None];
             for client in clients {
                 let state = self.get_mut(connection(*client)).map(|client| client.settings());
                 let Some(protocol) = state.filter(|state| wanted(state)).map(|state| state.protocol) else {
                     continue;
                 };
+
                 let frame = frames[protocol as usize].get_or_insert_with(|| {
+                    // The 64 bytes are an estimate for the framing.
                     let mut bytes = Vec::with_capacity(message.payload.len() + message.channel.len() + 64);
                     quorate_commands::write_message(
                         message,

@@ -49,6 +49,7 @@ impl Room {
 /// Reservations.
 impl Client {
     /// Gives back what the connection no longer needs, and claims what it needs next.
+    /// A reservation is memory beyond the share of the connection; see [`crate::reservations`].
     #[inline]
     pub(crate) fn update_reservation(&mut self, now: Instant, id: ConnectionId, all: &mut Reservations) {
         if !self.state.is_reading() && !self.state.is_blocked() {
@@ -71,6 +72,7 @@ impl Client {
             self.room.waited = Span(0);
         }
 
+        // If a reply remains unsent after its reservation has ended, it counts in `clients::stalls`.
         self.stall.is_parked |= has_ended;
         self.room.request_bytes = new.request_bytes;
         self.room.reply_bytes = None;
@@ -80,6 +82,8 @@ impl Client {
         all.set((self.room.reserved_at, id), new);
     }
 
+    /// The reservation that this connection needs now: the bytes that it keeps for its request, and a claim
+    /// if it has to wait for more memory.
     #[inline]
     fn needed_reservation(&self) -> Reservation {
         let announced = self.input.announced_bytes() + self.session.held_bytes();
@@ -88,6 +92,8 @@ impl Client {
         // With smaller reservations, many requests would begin, and few would have the memory to end.
         let rounded = |bytes: usize| bytes.max(CLIENT_SHARE_BYTES_MIN);
 
+        // What is reserved only shrinks here. It is kept while a large batch waits, and ends when the share
+        // is enough.
         let mut request_bytes = self.room.request_bytes;
         if request_bytes > 0 {
             let needed = announced + self.pipeline.deferred_bytes();
@@ -98,6 +104,8 @@ impl Client {
             };
         }
 
+        // A waiting batch needs room for its reply. Otherwise, the request that arrives may have outgrown its
+        // room.
         let claim = match next {
             Some((_, room)) => room.map(Claim::Reply),
             None => (announced > share.max(request_bytes)).then_some(Claim::Request(rounded(announced))),

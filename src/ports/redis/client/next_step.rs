@@ -78,6 +78,7 @@ pub(super) fn next_step(
         fence.note_replies(values);
     }
 
+    // `batch` has the commands that are submitted next.
     let (mut values, batch, later) = match (outcome, later) {
         (Outcome::Done(values), None) => return NextStep::Reply(values),
         (Outcome::Done(values), Some(later)) => (values, later, None),
@@ -88,6 +89,7 @@ pub(super) fn next_step(
     };
 
     let mut repetition = Repetition { batch, room: None, later };
+    // A result has not fit, so writes to the keys of its command are refused; see `write_fence`.
     if fence.is_up() {
         values.extend(refuse_stopped_writes(&mut repetition, fence));
         if repetition.batch.is_empty() {

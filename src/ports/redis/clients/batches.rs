@@ -53,7 +53,8 @@ impl Clients {
         }
     }
 
-    /// Handles the requests of one connection. Returns whether they need other connections or other nodes.
+    /// Handles the requests of one connection, and submits its batch. Returns whether they need other
+    /// connections or other nodes. `node_for_tls` is `node` with the addresses for TLS, created on first use.
     #[inline]
     fn serve(
         &mut self,
@@ -70,6 +71,8 @@ impl Clients {
             self.killed.push(connection);
             return false;
         }
+
+        // A closed connection with remaining commands gets only a limited part of a turn.
         if client.input.is_draining() && client.takes_requests() {
             if self.draining_served == DRAINING_PER_TURN {
                 return false;
@@ -84,6 +87,7 @@ impl Clients {
             return false;
         };
         if client.input.is_discarded() && !had_protocol_error {
+            // After a protocol error, the input is discarded for a limited time; see `resume`.
             self.paused.insert((now.monotonic + DISCARD_TIMEOUT, connection));
         }
 
@@ -157,6 +161,7 @@ impl Clients {
         }
 
         match client.session.operation.take() {
+            // SYNC makes its next request after a pause.
             Some(Operation::Sync(transfer)) => {
                 let pause = client.continue_transfer(transfer, &outcome, &mut self.notices);
                 self.paused.extend(pause.map(|pause| (now.monotonic + pause, connection)));
@@ -170,6 +175,7 @@ impl Clients {
                 }
             },
             save => {
+                // SAVE is still deferred, and this is the outcome of the commands before it.
                 client.session.operation = save;
                 self.write_outcome(now, connection, outcome);
             }
@@ -182,6 +188,7 @@ impl Clients {
         let began = client.timing.began();
         let step = client.end_attempt(outcome);
 
+        // A success without a login proves that no password was needed when the batch began.
         if let NextStep::Reply(values) = &step
             && client.session.needed_no_password(values)
         {
@@ -206,10 +213,12 @@ impl Clients {
             self.tracking.borrow_mut().reply_written(client.settings().id, is_complete);
         }
 
+        // Messages that are already queued must be sent before these replies.
         client.output.put_pushes_first();
         let output_before = client.output.unsent_bytes();
         client.take_step(step, &self.shared_replies);
 
+        // For HOTKEYS, which needs the size of the replies.
         if is_complete && client.session.has_samples() {
             let latency = began.map_or(Span(0), |began| now.monotonic - began);
             let reply_bytes = client.output.unsent_bytes().saturating_sub(output_before);

@@ -75,10 +75,14 @@ impl Clients {
         self.memory.spare / 4
     }
 
-    /// What the reservations can have after the node has freed all that it can.
+    /// What the reservations can have after the node has freed all that it can. Replies that clients have not
+    /// read yet decide whether further large replies are allowed.
     pub(super) fn supply(&self) -> Supply {
         let spare = self.memory.spare;
         let unread_max = self.memory.unread_max();
+
+        // `parked` is the memory of connections with a large unsent reply. `stalled` is that of all
+        // connections that do not read.
         let (shared, largest) = self.shared_replies.parked_bytes();
         let mut parked = shared;
         let mut stalled = shared;
@@ -86,8 +90,11 @@ impl Clients {
             parked += if client.stall.is_parked { client.held_bytes() } else { 0 };
             stalled += client.stall.accounted;
         }
+
+        // The largest shared reply is left out, so that it alone cannot stop all short replies.
         let by_settings = self.modes.unread_limit().0.saturating_add(CLIENTS_BYTES_MAX);
         let allows_short = parked - largest < unread_max.min(by_settings);
+
         let bytes = spare.saturating_sub(self.unreserved_bytes());
         Supply {
             bytes,
@@ -101,23 +108,29 @@ impl Clients {
         }
     }
 
-    /// Lets the connections continue for which there is memory now.
+    /// Lets the connections continue for which there is memory now. A young claim gets only memory that is
+    /// really available. The longer the oldest claim has waited, the more of these cautions are dropped.
     pub(super) fn grant_claims(&mut self, now: Instant) {
         let Some((since, _)) = self.reservations.first_waiting() else { return };
         let mut supply = self.supply();
         self.close_overdue_request(now, &supply);
+
+        // Requests get only free memory, unless a slow upload holds it.
         if self.request_slower_than(UPLOAD_TIME, now).is_none() {
             supply.free = self.memory.room.saturating_sub(self.unreserved_bytes());
         }
+        // Entries in the log keep the memory that they may need.
         if now - since < EXECUTION_TIME {
             supply.unpromised = self.memory.unpromised;
         }
+        // The node gets time to free memory before it is handed out.
         if now - since < FREEING_TIME {
             // The elements of a reply can use the memory that the pool keeps free for the execution.
             let free = (self.memory.room + supply.spare / 4).saturating_sub(self.unreserved_bytes());
             supply.bytes = supply.bytes.min(free);
             supply.unpromised = if self.memory.is_exhausted { 0 } else { supply.unpromised };
         }
+
         for ((_, connection), reservation) in self.reservations.grant(&supply) {
             let client = self.connections.get_mut(&connection).expect("a closed connection has no claim");
             client.grant(now, reservation);

@@ -27,25 +27,33 @@ impl Clients {
         }
     }
 
-    /// Returns the connections to close, before the output of this turn is sent.
+    /// Returns the connections to close, before the output of this turn is sent: those at their hard limit,
+    /// and those that have been at their soft limit for too long.
     pub(crate) fn exceed_output_limits(&mut self, now: Instant) -> Vec<ConnectionId> {
         let limits = self.modes.output_limits.get();
+        // The hard limit for subscribers is applied where their messages are queued.
         let for_subscribers = OutputLimit { hard: 0, ..limits.subscribers.unwrap_or_default() };
         if limits.normal.hard == 0 && limits.normal.soft == 0 && for_subscribers.soft == 0 {
             self.soft_deadlines.clear();
             return Vec::new();
         }
+
+        // Only the output of busy connections can have grown.
         let mut exceeding = Vec::new();
         let due = self.soft_deadlines.iter().filter(|(_, deadline)| **deadline <= now).map(|(id, _)| id);
         let mut checked: Vec<ConnectionId> = self.busy.iter().chain(due).copied().collect();
         checked.sort_unstable();
         checked.dedup();
+
         for id in checked {
             let deadline = self.soft_deadlines.remove(&id);
             let Some(client) = self.connections.get(&id) else { continue };
+            // SYNC writes its next part only when the client has read most of the output.
             if let Some(Operation::Sync(_)) = client.session.operation {
                 continue;
             }
+
+            // As in Redis, the soft limit must be exceeded for more than its whole seconds.
             let limit = if client.settings().is_subscriber() { for_subscribers } else { limits.normal };
             let deadline = deadline.unwrap_or(now + Span::milliseconds((limit.soft_seconds + 1) * 1_000));
             let reaches = |limit| reaches(client.output.bytes(), limit);
@@ -56,6 +64,7 @@ impl Clients {
                 self.soft_deadlines.insert(id, deadline);
             }
         }
+
         exceeding
     }
 

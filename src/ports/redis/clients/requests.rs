@@ -30,16 +30,22 @@ impl Clients {
         let request = client.session.clients_request.take();
         let mut questions = std::mem::take(&mut client.session.questions);
 
+        // `ids_of` is this node if the client uses the ids of a single server.
         let state = client.settings();
         let ids_of = state.node_in_ids;
         let covers_cluster = state.role.on(node) == ListenerRole::Single;
         let mut purpose = Purpose::Confirmation;
+
         if let Some(request) = request {
             let mut result = match *request {
+                // This node adds its own lines when the others have answered.
                 ClientsRequest::List(_) if covers_cluster => ClientsAnswer::default(),
                 _ => self.execute_request(now, &request, Some(caller), ids_of),
             };
             let mut is_asked = covers_cluster && *request != ClientsRequest::Info;
+
+            // CLIENT TRACKING concerns another node only if its REDIRECT names a connection there.
+            // `result.count` says whether the target exists.
             if let ClientsRequest::Track(words) = &*request {
                 let words: Vec<&[u8]> = words.view().iter().collect();
                 match redirect_of(&words).and_then(|id| locate(id, ids_of)) {
@@ -53,12 +59,15 @@ impl Clients {
                     }
                 }
             }
+
             if is_asked {
                 purpose = Purpose::Reply(*request, result);
             } else {
                 self.write_result(caller, &request, &result);
             }
         }
+
+        // The output of the client is held until the other nodes have answered.
         let ending = std::mem::take(&mut self.ending);
         if !questions.is_empty() {
             self.hold(caller);
@@ -91,6 +100,7 @@ impl Clients {
         ids_of: Option<NodeId>,
     ) -> ClientsAnswer {
         let id_of = |connection: u64| ids_of.map_or(connection, |node| id_in_cluster(node, connection));
+
         let select = |filter: &Filter| {
             let all = self.connections.iter().filter(|(connection, client)| {
                 filter.matches(
@@ -101,15 +111,18 @@ impl Clients {
                 )
             });
             let mut found: Vec<ConnectionId> = all.map(|(connection, _)| *connection).collect();
+            // Connection ids give the list a stable order.
             found.sort_unstable();
             found
         };
+
         let describe = |connection: &ConnectionId| {
             let number = connection.0 as u64;
             let redirect = self.tracking.borrow().redirect(number);
             self.connections[connection].describe(now.monotonic, id_of(number), redirect)
         };
         let listing = |lines: String| ClientsAnswer { lines: lines.into(), ..ClientsAnswer::default() };
+
         let count = match request {
             ClientsRequest::Info => return listing(caller.iter().map(describe).collect()),
             ClientsRequest::List(filter) => return listing(select(filter).iter().map(describe).collect()),
@@ -149,11 +162,13 @@ impl Clients {
         request: &ClientsRequest,
         result: &ClientsAnswer,
     ) {
+        // CLIENT TRACKING takes effect only now, when it is known whether the target of its REDIRECT exists.
         if let ClientsRequest::Track(words) = request
             && !result.is_incomplete
         {
             return self.track(caller, words, result.count > 0);
         }
+
         let Some(client) = self.connections.get_mut(&caller) else { return };
         client.write(|reply| match request {
             _ if result.is_incomplete => reply.error(INCOMPLETE),

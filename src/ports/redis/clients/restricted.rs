@@ -31,11 +31,15 @@ impl Clients {
         if self.account.fits(pool) {
             return None;
         }
+
         self.get_mut(connection)?.session.is_restricted = true;
         self.restricted.push(connection);
         if self.restricted.len() <= RESTRICTED_MAX {
             return None;
         }
+
+        // There is one too many. It replaces an idle one, preferably not an administrator's, and among those
+        // the least recently active. If none is idle, the new connection is closed.
         self.statistics.borrow_mut().reject(Rejection::ClientLimit);
         let others = self.restricted[..RESTRICTED_MAX].iter().map(|id| (*id, &self.connections[id]));
         let idle = others.filter(|(_, client)| client.may_be_idle() && !client.output.is_ready());

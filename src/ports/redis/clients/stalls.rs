@@ -38,7 +38,8 @@ pub(super) struct Stalls {
 }
 
 impl Stalls {
-    /// Called after a change of a connection.
+    /// Called after a change of a connection. Lists it for the regular checks while it is stalled, and
+    /// updates the memory of its backlog and its parked reply.
     pub(super) fn update(&mut self, connection: ConnectionId, client: &mut Client) {
         let needs_checks = client.needs_stall_checks();
         if !needs_checks && !client.stall.is_listed && client.stall.accounted == 0 {
@@ -46,11 +47,14 @@ impl Stalls {
         }
 
         let is_listed = needs_checks && client.is_stalled();
+        // A connection stays parked until its stall ends.
         client.stall.is_parked |= client.output.large_replies.is_some();
         client.stall.is_parked &= is_listed;
         if let Some(queue) = &mut client.output.large_replies {
             queue.set_parked(client.stall.is_parked);
         }
+
+        // The timers start again whenever the connection enters or leaves the list.
         if is_listed != std::mem::replace(&mut client.stall.is_listed, is_listed) {
             client.stall.since = None;
             client.stall.listed_at = None;
@@ -60,6 +64,7 @@ impl Stalls {
                 self.connections.remove(&connection);
             }
         }
+
         let bytes = client.unread_bytes();
         self.bytes = self.bytes + bytes - std::mem::replace(&mut client.stall.accounted, bytes);
     }
@@ -113,21 +118,26 @@ impl Clients {
         self.stalls.next_check(now)
     }
 
-    /// Begins backlogs, and ends a connection if there is no room for that, or for a reservation.
+    /// Checks the stalled connections, once in [`CHECK_INTERVAL`]. Begins a backlog for each client that
+    /// still sends. If memory is lacking for that, or for a reservation, ends one connection.
     pub(super) fn handle_stalls(&mut self, now: Instant) {
         if self.stalls.next_check(now).is_none_or(|at| now < at) {
             return;
         }
         self.stalls.checked_at = Some(now);
+
         let has_room = self.unread_room() > 0;
         let supply = self.supply();
         let is_starving = supply.awaits_readers && self.reservations.is_starved(&supply);
         let mut is_room_needed = is_starving || self.unread_bytes() > self.unread_budget();
         let mut largest = None;
+
         for connection in &self.stalls.connections {
             let Some(client) = self.connections.get_mut(connection) else { continue };
             let stalled_for = now - *client.stall.since.get_or_insert(now);
             let listed_for = now - *client.stall.listed_at.get_or_insert(now);
+
+            // This client may send its whole pipeline before it reads, so its requests must be received.
             if stalled_for >= CHECK_INTERVAL && client.input.has_more_requests() {
                 is_room_needed |= !has_room;
                 if has_room {
@@ -135,6 +145,9 @@ impl Clients {
                     enqueue(&mut self.busy, *connection, client);
                 }
             }
+
+            // The reply to a write cannot be requested again. So such a connection is ended later than
+            // others, and only if there is no other candidate. Among equals, the largest is ended.
             let loses_result = client.output.has_unsent_result() && !client.input.has_more_requests();
             let may_be_ended = stalled_for >= STALL_TIMEOUT && !loses_result;
             let is_overdue = is_starving && listed_for >= TRANSFER_TIMEOUT;
@@ -142,6 +155,7 @@ impl Clients {
                 largest = largest.max(Some((!loses_result, client.own_bytes(), *connection)));
             }
         }
+
         if let Some((.., connection)) = largest.filter(|_| is_room_needed) {
             self.end_stalled(now, connection);
         }

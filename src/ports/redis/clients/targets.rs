@@ -49,6 +49,7 @@ impl Clients {
         }
 
         for client in std::mem::take(&mut self.exchanging) {
+            // All rounds of a MIGRATE use the same connection.
             let has_target = self.targets.values().any(|target| target.client == client);
             let Some(migration) = self.migration_of(client).filter(|_| !has_target) else { continue };
             let id = cluster.new_call_id(ConnectionKind::Client);
@@ -63,6 +64,8 @@ impl Clients {
             };
             self.targets.insert(id, target);
         }
+
+        // The map is taken, because the loop needs all of `self`. Targets that are still needed are put back.
         for (id, mut target) in std::mem::take(&mut self.targets) {
             let migration = self.migration_of(target.client).filter(|migration| migration.is_exchanging());
             let advance = |migration: &mut Migration| {
@@ -73,10 +76,12 @@ impl Clients {
                 }
             };
             match migration.map(advance) {
+                // The connection may have output to send.
                 Some(Next::Exchange) if target.is_open => cluster.sockets().1.push(id),
                 Some(Next::Exchange) | None => {}
                 Some(next) => self.continue_migration(now, target.client, next),
             }
+
             if self.migration_of(target.client).is_some() {
                 self.targets.insert(id, target);
             } else {

@@ -24,7 +24,8 @@ pub(super) struct Answer {
 }
 
 impl RedisPort {
-    /// Handles the question of a node.
+    /// Answers a question of the node `from`, which has given it this `number`. The answer is sent at the end
+    /// of the turn, after the reports about subscriptions.
     pub(super) fn answer_node(
         &mut self,
         now: Now,
@@ -34,6 +35,7 @@ impl RedisPort {
     ) {
         let incomplete = || ClientsAnswer { is_incomplete: true, ..ClientsAnswer::default() };
         let answer = match question {
+            // The empty answer only proves that the earlier reports of this node have arrived.
             ClientsQuestion::Confirm => ClientsAnswer::default(),
             // A removed node does not learn which permissions were revoked since.
             _ if !cluster.is_member(from) => incomplete(),
@@ -46,6 +48,8 @@ impl RedisPort {
                 answer => answer.unwrap_or_default(),
             },
         };
+
+        // Half of the patience, so that the answer arrives while the other node still waits.
         self.others.answers.push(Answer {
             to: from,
             message: ClientsMessage::Answer(number, answer),
@@ -74,8 +78,10 @@ impl RedisPort {
         let words: Vec<&[u8]> = request.view().iter().collect();
         let command = commands::find(&words).ok().filter(|it| it.flags.has(Flags::FOR_ALL_NODES))?;
         let node = cluster.info(now);
+
         match command.run {
             Run::Local(run) => {
+                // The command gets a dummy client, and its reply is dropped: the asking node writes its own.
                 let client = &mut ClientState::new(0, "");
                 let mut output = Vec::new();
                 let reply = &mut ReplyWriter::new(&mut output, Protocol::default());

@@ -1,5 +1,9 @@
 //! Lets the clients of a listener with the role `single` see the clients of all nodes.
 //!
+//! An application that was written for one Redis server expects that server to know all clients. For example,
+//! a client subscribes at node 1, and `PUBLISH` at node 2 must count it as a receiver. Invariant: a node
+//! counts the clients of another node only while that node responds.
+//!
 //! * `reports`: each node keeps the nodes with such a listener informed of its subscriptions and its numbers
 //!   of clients. So PUBLISH and PUBSUB need no further message.
 //! * `questions`: for CLIENT LIST and similar commands, a node asks the others. The reply to SUBSCRIBE waits
@@ -90,7 +94,8 @@ impl RedisPort {
         self.clients.close_redirecting_to(node);
     }
 
-    /// Handles a message of another node.
+    /// Handles a message of another node about clients. A *reader* is a node that counts the clients of this
+    /// one, and a *source* is a node whose clients this one counts.
     pub fn receive_from_node(
         &mut self,
         now: Now,
@@ -99,6 +104,7 @@ impl RedisPort {
         cluster: &mut ClusterView<'_>,
     ) {
         let source = self.others.sources.get_mut(&from);
+
         match message {
             ClientsMessage::Interest(true) => drop(self.others.readers.insert(from, Reader::default())),
             ClientsMessage::Interest(false) => drop(self.others.readers.remove(&from)),
@@ -113,9 +119,11 @@ impl RedisPort {
             {
                 cluster.send_about_clients(from, ClientsMessage::Interest(false));
             }
+            // That node counts as not responding, and is asked for a new copy when it responds again.
             ClientsMessage::Subscriptions { .. } if source.is_none() => {}
             ClientsMessage::Subscriptions { is_first, counts } => {
                 let mut subscriptions = self.clients.subscriptions.borrow_mut();
+                // A new copy of all subscriptions begins.
                 if is_first {
                     subscriptions.forget_node(from);
                 }
@@ -168,9 +176,11 @@ impl RedisPort {
     /// Begins to count the clients of the nodes that respond, and forgets those of all others.
     fn update_sources(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
         let mut responding = cluster.nodes_with_clients();
+        // Only a single server without shards counts the clients of others.
         let is_wanted = self.others.is_single && cluster.store().shard().is_none();
         responding
             .retain(|node| is_wanted && !self.others.late.contains_key(node) && cluster.responds(now, *node));
+
         let lost = self.others.sources.extract_if(.., |node, _| !responding.contains(node));
         for (node, _) in lost.collect::<Vec<_>>() {
             self.clients.subscriptions.borrow_mut().forget_node(node);
@@ -178,10 +188,13 @@ impl RedisPort {
             self.close_killed(cluster);
             self.sum_totals();
         }
+
+        // A request that could not be sent is repeated in the next call.
         let has_monitors = self.clients.has_monitors_of_cluster();
         let needs_copies = self.clients.subscriptions.borrow_mut().take_need_of_copies();
         for node in responding {
             let source = self.others.sources.entry(node).or_default();
+            // This makes the node begin again, so it also forgets the request for MONITOR.
             if !source.is_asked || needs_copies {
                 source.is_asked = cluster.send_about_clients(node, ClientsMessage::Interest(true));
                 source.is_monitored = false;

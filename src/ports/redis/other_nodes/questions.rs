@@ -66,11 +66,15 @@ impl RedisPort {
         }
     }
 
+    /// Sends the questions of a client to the other nodes, and records whose answers it waits for.
     fn begin_round(&mut self, now: Instant, mut need: Need, cluster: &mut ClusterView<'_>) {
         let others = &mut self.others;
         let mut awaited = Vec::new();
         let is_list = need.is_list();
         let count = need.questions.len();
+
+        // A node answers in order, so only the answers to the last question are awaited. If there are several
+        // questions, the last one therefore goes to all responding nodes.
         for (place, question) in std::mem::take(&mut need.questions).into_iter().enumerate() {
             others.last_round += 1;
             awaited.clear();
@@ -85,6 +89,7 @@ impl RedisPort {
                         responds || !(is_last_list || cluster.is_congested(node))
                     }
                 };
+
                 let message = || ClientsMessage::Question(others.last_round, question.clone());
                 let is_sent = is_asked && cluster.send_about_clients(node, message());
                 if is_sent && responds {
@@ -95,6 +100,7 @@ impl RedisPort {
                 }
             }
         }
+
         let deadline = cluster.timeout_clock(now) + others.patience;
         others.rounds.insert(others.last_round, Round { need, awaited, deadline });
     }
@@ -127,17 +133,23 @@ impl RedisPort {
         });
     }
 
+    /// Ends the rounds that wait for nothing any more: writes their replies, and releases their clients.
     fn end_rounds(&mut self, now: Now, cluster: &ClusterView<'_>) {
         let others = &mut self.others;
         let time = cluster.timeout_clock(now.monotonic);
+
+        // A round does not wait for a node that has stopped responding, and only until its deadline for the
+        // blocked requests that its command has ended.
         let is_over = |_: &u64, round: &mut Round| {
             round.awaited.retain(|node| others.sources.contains_key(node));
             round.need.ending.retain(|number| cluster.is_pending(*number) && round.deadline > time);
             round.awaited.is_empty() && round.need.ending.is_empty()
         };
+
         for (_, Round { need, .. }) in others.rounds.extract_if(.., is_over) {
             if let Purpose::Reply(request, mut result) = need.purpose {
                 if let ClientsRequest::List(_) = request {
+                    // The other nodes have sent their lines; this node adds its own now.
                     result.add(&self.clients.execute_request(
                         now,
                         &request,

@@ -71,7 +71,9 @@ impl Reader {
         }
     }
 
-    /// Sends the changes, and the next part of the copy. Returns `false` if something has to wait for room.
+    /// Brings this reader's copy of the subscriptions up to date: sends the changed names, and then the next
+    /// part of the full copy. `has_room`: the connection is not congested. Returns `false` if something has
+    /// to wait for room.
     fn update(
         &mut self,
         own: &Subscriptions,
@@ -82,16 +84,20 @@ impl Reader {
             let counts = next_part(own, &mut std::iter::from_fn(|| self.changed.pop_first()));
             self.changed_bytes -= counts.iter().map(|(_, name, _)| name.len() + COUNT_BYTES).sum::<usize>();
             if !send(ClientsMessage::Subscriptions { is_first: false, counts }) {
+                // The names were taken from `changed`, so only a new copy can repair this.
                 self.begin_again();
                 return false;
             }
         }
+
+        // The copy continues after the last name that was sent, with one message in each call.
         let last = match &self.copy {
             Progress::All => return true,
             _ if !has_room => return false,
             Progress::Nothing => None,
             Progress::Through(name) => Some(name),
         };
+
         let mut rest = own.names_after(last).peekable();
         let counts = next_part(own, &mut rest);
         let progress = match counts.last().filter(|_| rest.peek().is_some()) {
@@ -99,6 +105,7 @@ impl Reader {
             None => Progress::All,
         };
         drop(rest);
+
         let is_sent = send(ClientsMessage::Subscriptions { is_first: last.is_none(), counts });
         if is_sent {
             self.copy = progress;
@@ -124,19 +131,23 @@ fn next_part(
 }
 
 impl RedisPort {
-    /// Sends each reader what has changed.
+    /// Sends what has changed to each node that counts the clients of this one: subscriptions at once, and
+    /// the totals at most once in [`TOTALS_INTERVAL`].
     pub(super) fn report(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
         let mut own = self.clients.subscriptions.borrow_mut();
         let changed = own.take_changes();
         own.record_changes(!self.others.readers.is_empty());
+
         let counts = self.counts();
         let tracking = self.clients.tracking.borrow().counts().0;
         let totals = ClientTotals::new(counts, cluster.blocked_count(), tracking);
         let mut next = None;
         let is_due = self.others.next_totals <= now;
+
         // A new member can ask before this node knows that it is one.
         self.others.readers.retain(|node, _| cluster.is_member(*node) || cluster.is_connected_from(*node));
         let reachable = cluster.nodes_with_clients();
+
         for (node, reader) in &mut self.others.readers {
             reader.add_changes(&own, &changed);
             let has_room = !cluster.is_congested(*node);
@@ -145,16 +156,20 @@ impl RedisPort {
             if !reachable.contains(node) || !reader.update(&own, has_room, &mut send) {
                 continue;
             }
+
             if reader.totals != Some(totals) && is_due && send(ClientsMessage::Totals(totals)) {
                 reader.totals = Some(totals);
                 self.others.next_totals = now + TOTALS_INTERVAL;
             }
+
+            // An unfinished copy continues at once. Changed totals wait for their interval.
             if !matches!(reader.copy, Progress::All) {
                 next = Some(now);
             } else if reader.totals != Some(totals) && !is_due {
                 next = next.or(Some(self.others.next_totals));
             }
         }
+
         if let Some(time) = next {
             self.others.wake_at(time);
         }

@@ -32,6 +32,7 @@ impl Session {
             // Its effect would depend on the result of EXEC.
             Some(_) if self.lacks_database => self.reject(&CommandError::new(NO_DATABASE), output),
             Some(transaction) => {
+                // An invalid database does not abort the transaction: EXEC returns the error as a reply.
                 transaction.database = selected.unwrap_or(transaction.database);
                 self.queue_request(request, 0, output);
             }

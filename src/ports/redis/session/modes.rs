@@ -31,6 +31,7 @@ impl Session {
         let start = output.len();
         let words = Words::new(request.iter());
         let command = commands::find(&words).ok();
+
         // Libraries must still find the leader.
         let pause = node.modes.pause.get().filter(|_| self.state.role != ListenerRole::Sentinel);
         if command.zip(pause).is_some_and(|(command, pause)| {
@@ -39,21 +40,28 @@ impl Session {
         }) {
             return Handled::Deferred;
         }
+
+        // SKIP ends before the command is handled, and is restored below if the command has to come again.
         if mode == ReplyMode::SkipNext {
             // The command can be CLIENT REPLY SKIP again.
             self.state.reply_mode = ReplyMode::On;
         }
+
         let handled = self.handle(request, node, batch, output);
         if handled != Handled::Done {
             self.state.reply_mode = mode;
             return handled;
         }
+
+        // Only now, so that a deferred command is shown and counted once.
         if node.modes.is_monitored() && self.is_authenticated(node) {
             show(&words, &self.state, node);
         }
         if let Some(command) = command.filter(|command| command.uses_store() && self.is_authenticated(node)) {
             self.sample(command, &words, node);
         }
+
+        // `mode` is from before the command. A queued reply is dropped later, in `write_wanted`.
         if mode != ReplyMode::On && !command.is_some_and(|command| always_replies(command, &words)) {
             output.truncate(start);
             if mode == ReplyMode::SkipNext && self.awaits_reply() {
@@ -146,9 +154,12 @@ fn delays(pause: Pause, now: Instant, command: &Command, words: &[&[u8]], writes
 fn show(words: &[&[u8]], client: &ClientState, node: &NodeInfo) {
     let mut lines = node.modes.lines.borrow_mut();
     let Ok(command) = commands::find(words) else { return };
+    // With `ONCE token command`, the inner command decides what is hidden.
     let inner = if command.is(Special::Once) { commands::find(&words[2..]).ok() } else { Some(command) };
     let is_shown = |it: &&Command| !it.flags.has(Flags::ADMIN) && lines.len() <= node.modes.bytes_max;
     let Some(inner) = inner.filter(is_shown) else { return };
+
+    // All words from this position on are hidden.
     let first_secret = match inner.run {
         Run::Special(Special::Auth) => Some(1),
         Run::Special(Special::Migrate) => commands::first_migrate_secret(words),
@@ -157,10 +168,13 @@ fn show(words: &[&[u8]], client: &ClientState, node: &NodeInfo) {
         }
         _ => None,
     };
+
+    // The address of a Unix socket is stored as `path:0`.
     let address = match client.address.strip_suffix(":0") {
         Some(path) => format!("unix:{path}"),
         None => client.address.to_string(),
     };
+
     let shown = words.iter().enumerate().map(|(index, word)| {
         if first_secret.is_some_and(|first| index >= first) { &b"(redacted)"[..] } else { word }
     });

@@ -81,9 +81,10 @@ impl Session {
         self.close();
     }
 
-    /// Replies to a request that was too large and has been dropped.
+    /// Replies to a request that was too large and has been dropped. The error names the setting to raise.
     pub(crate) fn reject_oversized(&mut self, oversized: Oversized, bounds: &Bounds, output: &mut Vec<u8>) {
         let error = match oversized {
+            // The request is within the fixed limit, so the lower limit for the memory has refused it.
             Oversized::Request(bytes) if bytes <= client::bounds(bounds.bulk_bytes_max).request_bytes_max => {
                 let error = format!(
                     "OOM nothing was done: this node has no memory for a request of at least {bytes} bytes \
@@ -102,6 +103,7 @@ impl Session {
                 bounds.request_bytes_max
             ),
         };
+
         self.reject(&CommandError::new(&error), output);
     }
 
@@ -176,7 +178,8 @@ impl Session {
         self.queue = queue;
     }
 
-    /// Writes a queued reply. Returns what remains of it if more values are needed.
+    /// Writes a queued reply, for which it takes the next `values` from the store. If they run out, because
+    /// the batch was executed only in part, it returns what remains of the reply.
     fn write_queued(
         &mut self,
         reply: QueuedReply,
@@ -188,6 +191,7 @@ impl Session {
             output.extend_from_slice(encoded);
             return None;
         }
+
         if let QueuedReply::Values(count) = reply {
             for missing in (1..=count).rev() {
                 let Some(value) = values.next() else { return Some(QueuedReply::Values(missing)) };
@@ -196,6 +200,8 @@ impl Session {
             }
             return None;
         }
+
+        // All other kinds begin with one value.
         let Some(value) = values.next() else { return Some(reply) };
         self.errors.note(reply.command(), &value);
         match reply {
@@ -214,6 +220,7 @@ impl Session {
                 self.write_transaction(value, replies, output);
             }
             QueuedReply::Login(login) => {
+                // After other errors, such as a missing leader, the attempt remains; see `local_login`.
                 let is_decided = match &value {
                     Value::Error(error) => ErrorKind::WrongPassword.matches(error.as_bytes()),
                     _ => true,
@@ -224,6 +231,7 @@ impl Session {
                 login.finish(&mut self.state, &value, output);
             }
             QueuedReply::Watch(mut watch) => {
+                // WATCH has one value for each key, and one reply.
                 for revision in std::iter::once(value).chain(values) {
                     watch.add(revision);
                     if watch.keys.is_empty() {
@@ -237,12 +245,14 @@ impl Session {
         None
     }
 
-    /// Writes a value from the store. A large one goes to `large_replies` instead of the output.
+    /// Writes a value from the store. A large one goes to `large_replies`, with its position in the output,
+    /// so that it is not copied there, and clients with equal replies can share it.
     #[inline]
     fn write_reply(&mut self, value: Value, output: &mut Vec<u8>) {
         let protocol = self.state.protocol;
         let size = value.size();
         let mut writer = ReplyWriter::new(output, protocol);
+
         let shared_min = lower_limits::for_large(if self.expects_equal_replies {
             EQUAL_BYTES_MIN
         } else {
@@ -251,6 +261,7 @@ impl Session {
         if size < shared_min {
             return write_value(&mut writer, &value);
         }
+
         self.large_replies.push(match value {
             Value::Bytes(bytes) => (writer.bulk_without_content(bytes.len()), bytes),
             Value::Encoded(bytes) => (output.len(), bytes.into()),
@@ -268,7 +279,8 @@ impl Session {
     /// itself.
     fn write_transaction(&mut self, value: Value, replies: Vec<ExecReply>, output: &mut Vec<u8>) {
         let mut writer = ReplyWriter::new(output, self.state.protocol);
-        // The store does not count the commands that this node answers by itself.
+        // The error for an undone transaction names the position of a command. The store does not count
+        // the commands that this node answers by itself, but the client does.
         let mut stored = (0..replies.len()).filter(|at| !matches!(replies[*at], ExecReply::Encoded(_)));
         if let Value::Error(text) = &value
             && let Some(undone) = UndoneTransaction::parse(text)
@@ -276,9 +288,12 @@ impl Session {
         {
             return write_value(&mut writer, &Value::Error(UndoneTransaction { position, ..undone }.text()));
         }
+
+        // Without an array, nothing was executed. Nil means that a watched key has changed.
         let Value::Array(values) = value else {
             return if value == Value::Nil { writer.null_array() } else { write_value(&mut writer, &value) };
         };
+
         let mut values = values.into_iter();
         writer.array(replies.len());
         for reply in replies {
@@ -286,6 +301,7 @@ impl Session {
                 ExecReply::Encoded(encoded) => output.extend_from_slice(&encoded),
                 ExecReply::Value | ExecReply::Published(_) => {
                     let value = match (values.next(), reply) {
+                        // The store does not know the receivers of PUBLISH; this node has counted them.
                         (Some(Value::Integer(_)), ExecReply::Published(count)) => Value::count(count),
                         (value, _) => value.unwrap_or_else(|| Value::Error(MISSING_REPLY.into())),
                     };
@@ -299,11 +315,14 @@ impl Session {
     pub(crate) fn write_errors(&mut self, error: &str, output: &mut Vec<u8>) {
         let value = Value::Error(error.into());
         for reply in std::mem::take(&mut self.queue) {
+            // For the statistics. An encoded reply was counted when it was queued.
             match reply {
                 QueuedReply::Values(count) => (0..count).for_each(|_| self.errors.note_value(&value)),
                 QueuedReply::Encoded(_) => {}
                 _ => self.errors.note(reply.command(), &value),
             }
+
+            // Each reply also gives back the memory that was counted for it.
             match reply {
                 QueuedReply::Encoded(encoded) => {
                     self.queued_bytes -= encoded.len();

@@ -7,7 +7,8 @@ use quorate_wire::resp::{OwnedRequest, Request};
 use super::{Handled, Operation, Session};
 
 impl Session {
-    /// Handles a request, in which a command has the name that `rename-command` has given it.
+    /// Handles a request on a node that runs as `redis-server`, where `rename-command` may have given its
+    /// command another name.
     pub(super) fn receive_renamed(
         &mut self,
         stand_in: &StandIn,
@@ -27,6 +28,8 @@ impl Session {
                 Handled::Done
             }
         };
+
+        // SAVE is deferred again and again until its file is written. Any other result ends that wait.
         if handled != Handled::Deferred && matches!(self.operation, Some(Operation::Save(_))) {
             self.operation = None;
         }
@@ -49,12 +52,15 @@ impl Session {
     }
 }
 
-/// The request with the names in the table of commands; `None` if it has these already.
+/// Undoes `rename-command`. `renamed` has pairs of the original name and the new one. Returns the request
+/// with the original names, or `None` if it needs no change. The original name of a renamed command is an
+/// unknown command.
 fn with_original_names(
     request: Request<'_>,
     renamed: &[[Vec<u8>; 2]],
 ) -> Result<Option<OwnedRequest>, CommandError> {
     let mut words: Option<Vec<&[u8]>> = None;
+
     // `ONCE token command` has a second name.
     for at in [0, 2] {
         let Some(mut name) = request.get(at) else { break };
@@ -65,9 +71,11 @@ fn with_original_names(
             let name = name.escape_ascii();
             return Err(CommandError::new(&format!("unknown command '{name}', with args beginning with: ")));
         }
+
         if !name.eq_ignore_ascii_case(b"once") {
             break;
         }
     }
+
     Ok(words.and_then(|words| OwnedRequest::new(&words)))
 }

@@ -19,6 +19,8 @@ impl Session {
         batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) {
+        // The commands that a script calls are renamed, too. Every node executes the script, so the names
+        // travel with it, in a mark.
         let renamed;
         let mut mark = mark;
         if let Run::Script { .. } = command.run
@@ -65,6 +67,7 @@ impl Session {
         batch.request.batch.select(database);
         batch.request.batch.push_marked(mark, command, arguments)?;
 
+        // If the result of this command does not fit, the fence stops later writes to the keys that it reads.
         self.fence.sources.add(position, database, command, arguments);
         if command.is_write() {
             self.fence.sources.note_write(position, batch.bytes() - size_before);

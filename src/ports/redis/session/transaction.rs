@@ -134,6 +134,7 @@ impl Session {
         let Some(transaction) = &mut self.transaction else { return };
         transaction.bytes += bytes + QUEUED_COMMAND_BYTES;
         transaction.words += words;
+
         // Nothing else runs while the transaction is executed, so its length is limited, not only its size.
         let too_large = |limit: String| format!("{TRANSACTION_TOO_LARGE}. The limit is {limit}");
         let error = if transaction.commands.len() > TRANSACTION_COMMANDS_MAX {
@@ -147,6 +148,7 @@ impl Session {
         } else {
             return self.reply(output, |writer| writer.simple("QUEUED"));
         };
+
         let error = transaction.refusal.take().unwrap_or(error);
         // Frees the memory of the commands: EXEC will not execute them. The new limit is 0 bytes, so all
         // further commands are rejected, too.
@@ -195,8 +197,10 @@ impl Session {
         let Some(transaction) = self.transaction.take() else {
             return self.reply(output, |writer| writer.error("ERR EXEC without MULTI"));
         };
+        // EXEC ends the transaction and all watches, also if it fails.
         let watched = std::mem::take(&mut self.watched);
         self.watched_bytes = 0;
+
         if transaction.has_error {
             let error = "EXECABORT Transaction discarded because of previous errors.";
             return self.reply(output, |writer| writer.error(error));
@@ -215,10 +219,13 @@ impl Session {
         if node.modes.files.get().is_some() && transaction.saves_own_changes() {
             return self.reply(output, |writer| writer.error(SAVES_OWN_CHANGES));
         }
+
         let command = commands::transaction(&watched, &transaction.batch);
         let Some(command) = command.ok().filter(|command| command.size() <= COMMAND_BYTES_MAX) else {
             return self.reply(output, |writer| writer.error(TRANSACTION_TOO_LARGE));
         };
+
+        // Plan the reply to each command. `None` means that the local replies are too long.
         let mut local_bytes = 0;
         let mut stored = transaction.batch.commands();
         let reply = |command| match command {
@@ -238,11 +245,14 @@ impl Session {
         let Some(replies) = transaction.commands.into_iter().map(reply).collect() else {
             return self.reply(output, |writer| writer.error(LOCAL_REPLIES_TOO_LONG));
         };
+
+        // Nothing can refuse the transaction here any more.
         if self.state.is_tracking {
             node.tracking.borrow_mut().record_all_reads(self.state.id, transaction.batch.commands());
         }
         self.note_sources(batch.request.batch.len(), &transaction.batch);
         batch.request.batch.append(&command);
+
         // After a SELECT in the transaction, the database of later commands depends on the result of EXEC.
         let changes_database = transaction.database != self.state.database;
         batch.is_complete |= changes_database;
@@ -263,6 +273,7 @@ impl Session {
     fn call_queued(&mut self, request: Request<'_>, node: &NodeInfo) -> Vec<u8> {
         let words = Words::new(request.iter());
         let command = commands::find(&words);
+        // Permissions are checked again, because they may have changed since the command was queued.
         let checked = command.and_then(|command| {
             self.check(command, &words, node)?;
             // If the request was valid, it would be in the batch of the transaction.
@@ -271,6 +282,7 @@ impl Session {
             }
             Ok((command, command.run))
         });
+
         match checked {
             Ok((command, Run::Local(run))) => self.call_for_all_nodes((command, run), &words, node),
             Err(CommandError(error)) => self.encode(|writer| writer.error(&error)),
@@ -311,21 +323,26 @@ impl Session {
         if self.transaction.is_some() {
             return self.reply(output, |writer| writer.error("ERR WATCH inside MULTI is not allowed"));
         }
+
         if node.shard.is_some()
             && let Err(error) = commands::common_slot(request.iter().skip(1))
         {
             return self.reject(&error, output);
         }
+
         let keys = match request.iter().skip(1).map(commands::to_key).collect::<Result<VecDeque<Key>, _>>() {
             Ok(keys) => keys,
             Err(error) => return self.reject(&error, output),
         };
+
         let bytes: usize = keys.iter().map(watched_bytes).sum();
         // All keys have to fit one request for their revisions, and the log entry of the transaction.
         if self.watched_bytes + bytes > WATCHED_BYTES_MAX || keys.len() > KEYS_PER_COMMAND_MAX {
             let error = "ERR too many watched keys: the limits are 1 MiB in total and 16384 keys in a WATCH";
             return self.reply(output, |writer| writer.error(error));
         }
+
+        // One read for each key. `PendingWatch` collects the revisions in the same order.
         self.watched_bytes += bytes;
         let database = self.state.database;
         batch.request.batch.select(database);
@@ -348,11 +365,13 @@ impl Session {
         let Some((key, revision)) = key.ok().zip(revision) else {
             return self.reject(&CommandError::new(text), output);
         };
+
         let bytes = watched_bytes(&key);
         if self.watched_bytes + bytes > WATCHED_BYTES_MAX {
             let text = "too many watched keys: the limit is 1 MiB in total";
             return self.reject(&CommandError::new(text), output);
         }
+
         let watched = WatchedKey { database: transaction.database, key, revision };
         self.watched_bytes += bytes;
         self.watched.push(watched);

@@ -164,20 +164,24 @@ fn assert_exists(file: &str, name: &str, code: &str) {
 }
 
 #[test]
-fn the_path_of_a_set_names_functions_that_exist() {
-    const FILE: &str = "docs/internals/architecture.md";
+fn the_tour_names_functions_that_exist() {
+    const FILE: &str = "docs/internals/tour.md";
     let page = read(FILE);
-    let steps = page
-        .split(
-            "
-## ",
-        )
-        .find(|part| part.starts_with("The path of a SET"))
-        .expect("a section");
-    let names: Vec<&str> = steps.split('`').skip(1).step_by(2).filter(|name| name.contains("::")).collect();
-    assert!(names.len() >= 15, "the path is found: {names:?}");
+    let names: Vec<&str> = page.split('`').skip(1).step_by(2).filter(|name| name.contains("::")).collect();
+    assert!(names.len() >= 50, "the names are found: {names:?}");
+
     let code = sources(Path::new("src"));
-    names.iter().for_each(|name| assert_exists(FILE, name, &code));
+    for name in names {
+        assert_exists(FILE, name, &code);
+
+        // Many types have a function of the same name, so the file of the link must have it, too.
+        let (_, rest) = page.split_once(&format!("[`{name}`](../../")).expect("each name is a link");
+        let (file, _) = rest.split_once(')').expect("the end of the link");
+        let (_, function) = name.split_once("::").expect("the name has two parts");
+        let source = read(file);
+        let is_defined = ["(", "<"].iter().any(|next| source.contains(&format!("fn {function}{next}")));
+        assert!(is_defined, "{FILE}: {name} is not in {file}");
+    }
 }
 
 /// The names and links in the second column of the table that maps the paper to the code.

@@ -485,45 +485,73 @@ impl Group {
 
     /// Sends the replies and messages of this turn, and ends the requests that have timed out.
     pub fn deliver(&mut self, now: Now, peers: &mut Peers) {
+        self.finish_executed_requests(now, peers);
+        // Only now is it known which forwarded writes the executed entries lack.
+        self.recover_lost_requests(now, peers);
+
+        let led = self.leads().then(|| self.status().term);
+        Leadership::follow(&mut self.leadership, led);
+        self.forget_lost_subscribers(now, peers);
+
+        self.inform_peers(now.monotonic, peers);
+
+        // A request whose outcome has arrived in this turn has ended above, and so cannot time out.
+        self.check_sealed(now.monotonic);
+        self.check_timeouts(now.monotonic, peers);
+        self.check_deferred(now);
+        self.finish_idle_checks(now, peers);
+
+        // The limits depend on the output for other nodes, to which the steps above have added.
+        self.limit_replication(now.monotonic, peers);
+    }
+
+    /// Passes on the replies of this turn, and ends the requests that have waited for the executed entries.
+    #[inline]
+    fn finish_executed_requests(&mut self, now: Now, peers: &mut Peers) {
         // A follower asks for the read index once for all its clients, so the question says nothing about
         // their number.
         self.activity += self.output.replies.len().saturating_sub(std::mem::take(&mut self.questions));
+
+        // The emptied vector is put back, so that the next turn reuses its memory.
         let executed = self.replica.status().applied;
         let mut replies = std::mem::take(&mut self.output.replies);
         self.deliver_replies(now, executed, &mut replies, peers);
         self.output.replies = replies;
+
+        // Each of these replies names the entry after which its data was read.
         for (read_at, reply) in std::mem::take(&mut self.output.read_replies) {
             self.deliver_replies(now, read_at, &mut vec![reply], peers);
         }
         self.answer_from_log(now.monotonic);
+
         peers.notices.extend(self.log_conflicts.record(&self.output.invalid, &self.replica));
-        // Otherwise the applied entries may be others than the leader's; see `other_history`.
+        // Until an entry of the leader's term is applied, the same indexes may belong to another history;
+        // see `other_history`.
         if self.replica.has_applied_term() {
             self.pending.release(executed);
         }
         self.handle_blocking_events(now.monotonic);
-        self.recover_lost_requests(now, peers);
-        let led = self.leads().then(|| self.status().term);
-        Leadership::follow(&mut self.leadership, led);
-        self.forget_lost_subscribers(now, peers);
+    }
+
+    /// Sends the other nodes the changed facts about this one, and then the messages of the replica.
+    #[inline]
+    fn inform_peers(&mut self, now: Instant, peers: &mut Peers) {
         self.record_acknowledgements();
-        self.update_records(now.monotonic, peers);
+        self.update_records(now, peers);
+
         // A node that was down when it was removed does not know it.
         self.removed_candidates.drain(..).for_each(|(node, index)| peers.report_removal(node, index));
+
         for (from, reason) in std::mem::take(&mut self.output.invalid) {
             // The sender may have another history, which only a later commit can show to it.
             self.report_commit(from, peers);
             peers.reject_sender(from, &format!("invalid message: {reason}"));
         }
+
         self.send_messages(peers);
-        self.replica.take_progress(now.monotonic, |to, progress| {
+        self.replica.take_progress(now, |to, progress| {
             peers.send_if_supported(to, Rule::FollowerCommits, &PeerMessage::Progress(progress))
         });
-        self.check_sealed(now.monotonic);
-        self.check_timeouts(now.monotonic, peers);
-        self.check_deferred(now);
-        self.finish_idle_checks(now, peers);
-        self.limit_replication(now.monotonic, peers);
     }
 
     /// Passes replies to the clients of this node, or to the nodes that have forwarded their requests.

@@ -167,7 +167,8 @@ impl Group {
 
     /// Applies the latest membership and the known addresses to the connections and the group.
     pub fn apply_membership(&mut self, now: Instant, peers: &mut Peers, shared: &mut Shared) {
-        let (membership, mut ids) = (self.replica.membership(), self.replica.peers());
+        let membership = self.replica.membership();
+        let mut ids = self.replica.peers();
         // A damaged log may have lost the entries that added the nodes with good copies.
         if self.replica.lost_end().is_some() {
             ids.extend(peers.listed());
@@ -185,7 +186,8 @@ impl Group {
             });
             members.collect()
         };
-        (shared.members, shared.members_for_tls) = (members(false), members(true));
+        shared.members = members(false);
+        shared.members_for_tls = members(true);
         self.configure(&ids);
         let was_removed = shared.is_removed;
         shared.is_removed = self.replica.is_removed() && (was_removed || !self.is_joining(peers));

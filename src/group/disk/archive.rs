@@ -135,9 +135,9 @@ impl Archives {
                 self.postponed.clear();
             }
             SnapshotReport::Taken(_, keep_after @ Some(_)) => {
-                let needed = self.needed.filter(|(_, at)| now < *at + IDLE_MAX).map(|(index, _)| index);
+                let by_client = self.needed.filter(|(_, at)| now < *at + IDLE_MAX).map(|(index, _)| index);
                 let needed =
-                    needed.into_iter().chain(self.needed_by_follower).min().filter(|_| !is_disk_full);
+                    by_client.into_iter().chain(self.needed_by_follower).min().filter(|_| !is_disk_full);
                 self.postponed.extend(keep_after.take());
                 while self.postponed.front().is_some_and(|oldest| {
                     self.postponed.len() > POSTPONED_MAX || needed.is_none_or(|index| oldest.index < index)
@@ -224,7 +224,9 @@ mod tests {
     fn a_reply_ends_before_an_entry_that_is_not_applied_or_has_another_term() {
         let entries = [1, 1, 1, 2].map(|term| Entry { term: Term(term), payload: Payload::Noop });
         for (last, count) in [(6, 2), (9, 3)] {
-            let (request, first, cluster) = (RequestNumber(1), Index(5), ClusterId(1));
+            let request = RequestNumber(1);
+            let first = Index(5);
+            let cluster = ClusterId(1);
             let reply =
                 PendingRead { request, first, last: Index(last), cluster }.reply(&entries, &replica());
             let Value::Array(values) = reply else { panic!("{reply:?}") };

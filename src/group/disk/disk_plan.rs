@@ -144,7 +144,8 @@ impl DiskPlan {
     }
 
     pub(crate) fn set_space(&mut self, space: DiskSpace, memory: u64) {
-        (self.space, self.unmeasured) = (space, 0);
+        self.space = space;
+        self.unmeasured = 0;
         // Both numbers are rounded, so that the file is rarely written.
         let kept = (KEPT_ROOM_FACTOR * self.snapshot_bytes(memory)).next_power_of_two();
         let room = space.room() - space.room() % (space.room() / MEASURING_DIVISOR).next_power_of_two();
@@ -154,7 +155,8 @@ impl DiskPlan {
 
     /// Continues with the record of the previous process.
     pub(crate) fn resume(&mut self, record: DiskRecord, file: Box<dyn DiskRecordFile>) {
-        (self.last, self.file) = (record, Some(file));
+        self.last = record;
+        self.file = Some(file);
     }
 
     /// Records the sizes of the data in the newest snapshot.
@@ -248,7 +250,8 @@ impl DiskPlan {
         if !self.is_known() {
             return false;
         }
-        let (room, spare) = (self.space.room(), self.spare(memory));
+        let room = self.space.room();
+        let spare = self.spare(memory);
         let least = room / MARGIN_DIVISOR / 2;
         let is_old = self.age_seconds > REPEAT_SECONDS + (self.last.snapshot >> 20);
         let is_useful = match self.failure {
@@ -258,9 +261,10 @@ impl DiskPlan {
             // space.
             None => {
                 let has_changed = memory.abs_diff(self.last.memory) > memory.max(self.last.memory) / 4;
-                has_changed && memory > self.capacity() / 2
-                    || is_old && memory > self.capacity()
-                    || has_changed && self.last.snapshot > room / GROWTH_DIVISOR
+                let is_half_full = || memory > self.capacity() / 2;
+                let is_overfull = || memory > self.capacity();
+                let is_last_large = self.last.snapshot > room / GROWTH_DIVISOR;
+                has_changed && is_half_full() || is_old && is_overfull() || has_changed && is_last_large
             }
         };
         let is_urgent = growth > least.max(spare / 2) && self.is_short(memory);
@@ -272,8 +276,10 @@ impl DiskPlan {
     /// What must wait for a snapshot, of which `written` bytes are written, and since whose start the log has
     /// grown by `growth` bytes. That part of the log remains until the next snapshot, so both must fit.
     pub(crate) fn waiting(&self, written: u64, growth: u64, memory: u64) -> Waiting {
-        let (room, snapshot) = (self.space.room(), self.snapshot_bytes(memory));
-        let (rest, margin) = (snapshot.saturating_sub(written), room / MARGIN_DIVISOR);
+        let room = self.space.room();
+        let snapshot = self.snapshot_bytes(memory);
+        let rest = snapshot.saturating_sub(written);
+        let margin = room / MARGIN_DIVISOR;
         if !self.is_known() {
             return Waiting::Nothing;
         }
@@ -335,8 +341,8 @@ mod tests {
     #[test]
     fn neither_another_program_nor_a_restart_stops_the_writes_to_stored_data() {
         for (data, free) in [(3, 50), (153, 233), (153, 0), (280, 50)] {
-            let (mut before, space) =
-                (plan(1_000, data, data / 2), DiskSpace { free: free * MB, used: data * MB });
+            let mut before = plan(1_000, data, data / 2);
+            let space = DiskSpace { free: free * MB, used: data * MB };
             before.set_space(space, data * MB);
             assert!(before.capacity() > 2 * data * MB, "{data} MB");
             let mut after = DiskPlan { last: before.last, ..DiskPlan::default() };

@@ -78,7 +78,9 @@ impl Findings {
     pub fn hand_to(self, replica: &mut Replica) {
         replica.health.skips.add_recovered(self.skips);
         replica.set_journal(self.journal);
-        self.failure.into_iter().for_each(|failed| replica.fail_at_start(failed.cause));
+        if let Some(failed) = self.failure {
+            replica.fail_at_start(failed.cause);
+        }
     }
 }
 
@@ -259,7 +261,8 @@ impl<D: Disk> Storage<D> {
         mut left_out: BTreeSet<Index>,
     ) -> Result<Vec<FailedEntry>, StorageError> {
         let Recovered { start, entries, applied, membership, snapshot, .. } = &mut self.recovered;
-        let (last, mut failures) = (Index(start.index.0 + entries.len() as u64), Vec::new());
+        let last = Index(start.index.0 + entries.len() as u64);
+        let mut failures = Vec::new();
         left_out.extend(entries.drain(..).filter_map(|entry| skipped_by(&entry)));
         let journal = &mut self.findings.journal;
         let mut plan = Plan { snapshot: *start, applied: last, last, left_out, memory };
@@ -270,8 +273,10 @@ impl<D: Disk> Storage<D> {
                 Replay::run(state, &plan, &mut self.writer, journal).map_err(StorageError::Read)?;
             journal.cancel_entry();
             let Some(failure) = replay.failure.take() else {
-                (*start, *applied) = (replay.applied, replay.applied.index);
-                (self.store, *membership) = (replay.state.store, replay.state.membership);
+                *start = replay.applied;
+                *applied = replay.applied.index;
+                self.store = replay.state.store;
+                *membership = replay.state.membership;
                 return Ok(failures);
             };
             drop(replay);
@@ -308,7 +313,8 @@ impl<D: Disk> OpenFiles<D> {
     ) -> Result<(OpenFiles<D>, Option<String>), StorageError> {
         let (mut snapshots, found) =
             Snapshots::open(snapshots, identity.cluster).map_err(StorageError::Snapshots)?;
-        let (mut loaded, mut damaged) = (None, found.damaged);
+        let mut loaded = None;
+        let mut damaged = found.damaged;
         for id in found.snapshots {
             match load_snapshot(&mut snapshots, id) {
                 Ok(state) => {
@@ -391,7 +397,9 @@ fn begin_log_after_snapshot<D: Disk>(
     if log.hard_state.term < snapshot.term {
         log.hard_state = HardState { term: snapshot.term, vote: None };
     }
-    (log.start, log.last, log.commit) = (snapshot, snapshot.index, snapshot.index);
+    log.start = snapshot;
+    log.last = snapshot.index;
+    log.commit = snapshot.index;
     replace_log(writer, log.hard_state, snapshot).map_err(StorageError::LogStart)
 }
 
@@ -420,7 +428,8 @@ fn replay_committed<D: Disk>(
 ) -> Result<(Replay, Option<FailedEntry>), StorageError> {
     plan.applied = plan.left_out.iter().map(|index| index.previous()).fold(plan.applied, Index::min);
     // Entries that the log has lost may have been executed.
-    journal.begin_replay(plan.last.max(Index(u64::from(writer.lost_end().is_some()))));
+    let has_lost_entries = writer.lost_end().is_some();
+    journal.begin_replay(plan.last.max(if has_lost_entries { Index(1) } else { Index(0) }));
     let mut failure = None;
     loop {
         let mut replay = Replay::run(state, &plan, writer, journal).map_err(StorageError::Read)?;
@@ -429,7 +438,8 @@ fn replay_committed<D: Disk>(
             journal.end_replay();
             return Ok((replay, failure));
         };
-        (plan.applied, failure) = (index.previous(), replay.failure.take());
+        plan.applied = index.previous();
+        failure = replay.failure.take();
         drop(replay);
         state = reload()?;
     }

@@ -112,7 +112,8 @@ impl Gaps {
 /// before anything is executed. Those before the snapshot can still be sent to other nodes.
 pub(crate) fn find_skips<D: Disk>(writer: &mut Writer<D>) -> Result<Vec<Skip>, ReadError> {
     let (start, end) = writer.range();
-    let (mut next, mut skips) = (start.index.next(), Vec::new());
+    let mut next = start.index.next();
+    let mut skips = Vec::new();
     while next < end {
         let entries = writer.read(next, REPLAY_BYTES)?.entries;
         skips.extend(Skip::find(next, &entries));
@@ -129,7 +130,8 @@ impl Replay {
         writer: &mut Writer<D>,
         journal: &mut Journal,
     ) -> Result<Replay, ReadError> {
-        let (commands, entries) = (Vec::new(), Vec::new());
+        let commands = Vec::new();
+        let entries = Vec::new();
         let gaps = Gaps { source: plan.memory, ..Gaps::default() };
         let mut replay =
             Replay { state, applied: plan.snapshot, commands, entries, bytes: 0, failure: None, gaps };

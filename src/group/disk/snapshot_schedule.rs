@@ -144,7 +144,8 @@ impl SnapshotSchedule {
     /// Counts the time of the recovery, which the next start would need again. `log_bytes`: how many bytes of
     /// log have been written.
     pub fn count_recovery(&mut self, time: Span, log_bytes: u64) {
-        (self.recovery_time, self.log_bytes) = (time, log_bytes);
+        self.recovery_time = time;
+        self.log_bytes = log_bytes;
     }
 
     /// Plans for the space that this function measures. Otherwise the disk has no limit.
@@ -208,7 +209,8 @@ impl SnapshotSchedule {
     /// Called when a snapshot makes it unnecessary to execute the entries until now again.
     fn reset_work(&mut self, replica: &Replica) {
         self.steps_at_start = replica.entry_steps;
-        (self.time_at_start, self.recovery_time) = (replica.entry_time.total, Span(0));
+        self.time_at_start = replica.entry_time.total;
+        self.recovery_time = Span(0);
     }
 
     /// Requests a snapshot that includes this index, for a backup or BGSAVE. A backup repeats the request
@@ -251,7 +253,9 @@ impl SnapshotSchedule {
     }
 
     fn begin(&mut self, replica: &mut Replica, is_copy: bool) -> SnapshotRequest {
-        (self.state, self.is_copy, self.block_bytes) = (SnapshotState::Writing, is_copy, 0);
+        self.state = SnapshotState::Writing;
+        self.is_copy = is_copy;
+        self.block_bytes = 0;
         self.position = replica.begin_snapshot();
         self.awaited = if is_copy { Index(0) } else { self.position.index };
         SnapshotRequest::Begin(self.position, replica.applied_membership().clone())
@@ -284,13 +288,7 @@ impl SnapshotSchedule {
         }
         self.disk.keep_current(memory);
         if self.is_in_progress() && durable >= self.awaited {
-            let growth = self.log_bytes - self.log_bytes_at_start;
-            let waiting = match self.disk.waiting(self.block_bytes, growth, memory) {
-                // A follower cannot delay requests, so its log waits in their place.
-                Waiting::Requests if !leads => Waiting::LogWrites,
-                waiting => waiting,
-            };
-            self.set_waiting(waiting, replica);
+            self.limit_writes(replica, memory, leads);
         }
         match self.state {
             SnapshotState::Writing => None,
@@ -310,20 +308,39 @@ impl SnapshotSchedule {
                 self.log_bytes_at_start = self.log_bytes;
                 self.reset_work(replica);
                 self.begun_for_scripts += u64::from(has_long_scripts);
-                (self.requested, self.cancelled, self.memory_at_start) = (None, None, Some(memory));
+                self.requested = None;
+                self.cancelled = None;
+                self.memory_at_start = Some(memory);
                 Some(self.begin(replica, false))
             }
-            SnapshotState::Ready => {
-                self.state = SnapshotState::Writing;
-                let block = replica.next_snapshot_block();
-                let bytes = block.as_ref().map_or(0, Vec::len) as u64;
-                self.block_bytes += bytes;
-                self.disk.count_written(bytes);
-                let block = block
-                    .map(SnapshotRequest::Block)
-                    .or(self.is_copy.then_some(SnapshotRequest::FinishDiverged));
-                Some(block.unwrap_or_else(|| SnapshotRequest::Finish { pinned: replica.pinned_snapshots() }))
-            }
+            SnapshotState::Ready => Some(self.next_block(replica)),
+        }
+    }
+
+    /// Lets writes wait if the log would take the space of the snapshot in progress.
+    fn limit_writes(&mut self, replica: &mut Replica, memory: u64, leads: bool) {
+        let growth = self.log_bytes - self.log_bytes_at_start;
+        let waiting = match self.disk.waiting(self.block_bytes, growth, memory) {
+            // A follower cannot delay requests, so its log waits in their place.
+            Waiting::Requests if !leads => Waiting::LogWrites,
+            waiting => waiting,
+        };
+        self.set_waiting(waiting, replica);
+    }
+
+    /// The request to write the next block, or to complete the snapshot after the last one.
+    fn next_block(&mut self, replica: &mut Replica) -> SnapshotRequest {
+        self.state = SnapshotState::Writing;
+        let block = replica.next_snapshot_block();
+
+        let bytes = block.as_ref().map_or(0, Vec::len) as u64;
+        self.block_bytes += bytes;
+        self.disk.count_written(bytes);
+
+        match block {
+            Some(block) => SnapshotRequest::Block(block),
+            None if self.is_copy => SnapshotRequest::FinishDiverged,
+            None => SnapshotRequest::Finish { pinned: replica.pinned_snapshots() },
         }
     }
 
@@ -332,7 +349,8 @@ impl SnapshotSchedule {
     fn is_due(&self, applied: Index, memory: u64) -> bool {
         let loaded = memory.saturating_sub(self.memory_at_start.unwrap_or(memory));
         let is_loading = loaded >= LOADED_BYTES_MIN && self.disk.is_known();
-        let (bytes, growth) = (if is_loading { loaded } else { 0 }, self.log_bytes - self.log_bytes_at_start);
+        let bytes = if is_loading { loaded } else { 0 };
+        let growth = self.log_bytes - self.log_bytes_at_start;
         growth >= self.growth_min.max(GROWTH_FACTOR * bytes.max(self.last_bytes))
             || self.disk.needs_snapshot(growth, memory)
             || self.requested.is_some_and(|index| index <= applied)
@@ -407,7 +425,9 @@ impl SnapshotSchedule {
     /// Called when the snapshot that ends at `position` is durable. If this node has cancelled it too late,
     /// the next snapshot may be in progress already, and continues.
     fn complete(&mut self, position: Position, bytes: u64) {
-        (self.last_bytes, self.may_have_older, self.disk.failure) = (bytes, true, None);
+        self.last_bytes = bytes;
+        self.may_have_older = true;
+        self.disk.failure = None;
         self.disk.age_seconds = 0;
         if position == self.position {
             self.state = SnapshotState::Idle;

@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn only_consecutive_checks_in_one_term_count() {
-        let (node, mut current) = (NodeId(2), None);
+        let node = NodeId(2);
+        let mut current = None;
         let mut check = |term, is_silent: bool| {
             Leadership::follow(&mut current, Some(Term(term)));
             let leader = current.as_mut().unwrap();
@@ -90,9 +91,11 @@ mod tests {
 
     #[test]
     fn one_commit_is_measured_at_a_time() {
-        let (mut leader, mut status) = (Leadership::default(), Status::default());
+        let mut leader = Leadership::default();
+        let mut status = Status::default();
         let times = [(10, 1, 0), (20, 2, 0), (35, 2, 1), (40, 2, 2)].map(|(now, last, commit)| {
-            (status.last.index, status.commit) = (Index(last), Index(commit));
+            status.last.index = Index(last);
+            status.commit = Index(commit);
             leader.measure_commit(Instant(now), status)
         });
         assert_eq!(times, [None, None, Some(Span(25)), None]);

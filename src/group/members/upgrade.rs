@@ -42,9 +42,8 @@ impl Group {
         }
 
         let unknown = peers.identities.versions.active.unwrap_or(own);
-        let allowed = |node| match node == self.id() {
-            true => own,
-            false => self.version_max_of(node, peers).unwrap_or(unknown).min(own),
+        let allowed = |node| {
+            if node == self.id() { own } else { self.version_max_of(node, peers).unwrap_or(unknown).min(own) }
         };
         let common = shared.members.iter().map(|member| allowed(member.id)).min();
 

@@ -111,7 +111,8 @@ mod tests {
     #[test]
     fn an_address_with_tls_in_the_settings_is_not_replaced_by_one_without() {
         let address = |text| Address::parse_only(text, Url::Peer).unwrap();
-        let (node, secure) = (NodeId(4), address("tls:old:2"));
+        let node = NodeId(4);
+        let secure = address("tls:old:2");
         let mut addresses = PeerAddresses::new(&[(node, secure.clone())]);
         let add = Change::Add { id: node, note: "tcp:old:1".into() };
         addresses

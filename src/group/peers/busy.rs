@@ -73,8 +73,10 @@ impl BusyHeartbeats {
 
     /// Takes the buffers of the connections. `peers` must not be used until [`BusyHeartbeats::end`].
     pub fn begin(&mut self, now: Now, replica: &Replica, peers: &mut Peers) {
-        (self.cluster, self.began) = (peers.cluster(), (now.monotonic, replica.clock_reading(now)));
-        (self.last_tick, self.busy_time) = (now.monotonic, Span(0));
+        self.cluster = peers.cluster();
+        self.began = (now.monotonic, replica.clock_reading(now));
+        self.last_tick = now.monotonic;
+        self.busy_time = Span(0);
         self.busy_time_max =
             BUSY_TIME_MAX + Span((replica.store().script_steps_max() / STEPS_PER_MICROSECOND) as u64);
         self.output_bytes_max = peers.output_bytes_max;
@@ -86,7 +88,8 @@ impl BusyHeartbeats {
             if let Some(outgoing) = peers.outgoing.get_mut(heartbeat.to)
                 && let Some(connection) = outgoing.connection().filter(|_| outgoing.is_connected())
             {
-                let (version, outbox) = (outgoing.version, std::mem::take(&mut outgoing.outbox));
+                let version = outgoing.version;
+                let outbox = std::mem::take(&mut outgoing.outbox);
                 self.links.push(Link { connection, version, outbox, heartbeat });
             }
         });

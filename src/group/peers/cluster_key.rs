@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn a_line_break_separates_secrets_only_on_request() {
-        let (cluster, lines) = (ClusterId(7), b"the present secret\nthe following secret");
+        let cluster = ClusterId(7);
+        let lines = b"the present secret\nthe following secret";
         let mac = ClusterKey::new(cluster, b"the following secret").sign(&1u64);
         assert!(ClusterKey::from_lines(cluster, lines).verify(&1u64, mac));
         assert!(!ClusterKey::new(cluster, lines).verify(&1u64, mac));

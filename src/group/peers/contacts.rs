@@ -103,7 +103,8 @@ impl Peers {
     /// Tells another node where clients reach this one.
     pub(super) fn send_contact(&mut self, to: NodeId) {
         let own = &self.contacts[&self.id];
-        let (clients, sentinel) = (own.clients.clone().unwrap_or_default(), own.sentinel.clone());
+        let clients = own.clients.clone().unwrap_or_default();
+        let sentinel = own.sentinel.clone();
         if self.supports(to, Rule::SeveralClientAddresses) {
             self.send(to, &PeerMessage::ClientAddresses(clients));
         } else {

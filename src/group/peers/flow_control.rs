@@ -21,7 +21,8 @@ impl Group {
     /// Adapts the limits to the free memory. To be called at the end of each turn.
     pub(crate) fn limit_replication(&mut self, now: Instant, peers: &mut Peers) {
         self.adapt_to_pool(now, peers);
-        let (requests, was_full) = (self.pending.requests(), self.has_forwarded_enough());
+        let requests = self.pending.requests();
+        let was_full = self.has_forwarded_enough();
         let mut has_finished = false;
         self.forwarded_writes.retain(|number| {
             let pending = requests.get(&number);

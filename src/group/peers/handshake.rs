@@ -241,7 +241,9 @@ impl Responses {
     /// Why an answer is invalid.
     pub(super) fn parse(input: &[u8], cluster: ClusterId) -> Result<Responses, String> {
         let mut frames = Frames::new(input, cluster, HANDSHAKE_FRAME_BYTES);
-        let (mut challenges, mut heartbeats, mut rejection) = (Vec::new(), Vec::new(), None);
+        let mut challenges = Vec::new();
+        let mut heartbeats = Vec::new();
+        let mut rejection = None;
         for body in frames.by_ref() {
             match decode(body.map_err(|error| error.to_string())?) {
                 Ok(PeerMessage::Challenge(number, latest, mac)) => challenges.push((number, latest, mac)),
@@ -292,7 +294,9 @@ pub fn hello_of_caller(
         let reason = "the caller is not a node, or runs another release".to_owned();
         return Err(NotForUs { reason, reply: Vec::new() });
     };
-    let (NodeId(from), NodeId(to), NodeId(id)) = (greeting.hello.from, greeting.hello.to, id);
+    let NodeId(from) = greeting.hello.from;
+    let NodeId(to) = greeting.hello.to;
+    let NodeId(id) = id;
     let reason = if !greeting.is_genuine(&ClusterKey::from_lines(cluster, secret)) {
         OTHER_SECRET.to_owned()
     } else if to != id {
@@ -307,7 +311,8 @@ pub fn hello_of_caller(
 
 /// The reply with which a node that has no cluster yet rejects a hello.
 pub fn rejection(cluster: ClusterId, reason: &str) -> Vec<u8> {
-    let (mut reply, message) = (Vec::new(), PeerMessage::Rejected(reason.into()));
+    let mut reply = Vec::new();
+    let message = PeerMessage::Rejected(reason.into());
     append_frame(&mut reply, cluster, |buffer| codec::encode_into(&message, buffer));
     reply
 }
@@ -358,7 +363,8 @@ mod tests {
 
     #[test]
     fn a_caller_without_the_secret_is_rejected_at_its_first_message() {
-        let (ours, other) = (key("ours"), key("other"));
+        let ours = key("ours");
+        let other = key("other");
         let mut stream = PeerStream::default();
         let hello = PeerMessage::Hello(greeting(9, &other));
         assert_eq!(receive(&hello, &mut stream, &ours), Err(OTHER_SECRET.to_owned()));

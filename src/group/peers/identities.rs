@@ -174,7 +174,8 @@ impl PeerIdentities {
         is_founder: bool,
         recorded: BTreeMap<NodeId, MemberIdentity>,
     ) -> PeerIdentities {
-        let (peers, voters) = (BTreeMap::new(), BTreeSet::new());
+        let peers = BTreeMap::new();
+        let voters = BTreeSet::new();
         let versions = NodeVersions::default();
         PeerIdentities {
             node,
@@ -221,7 +222,9 @@ impl PeerIdentities {
         let is_kept = |id: &NodeId| if *id == self.node { keeps_own } else { keeps_other(id) };
         let mut changed: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
         self.recorded.retain(|id, _| !changed.contains(id));
-        changed.extend((self.recorded.get(&self.node) != own_record.as_ref()).then_some(self.node));
+        if self.recorded.get(&self.node) != own_record.as_ref() {
+            changed.push(self.node);
+        }
         for id in peers.iter().filter(|id| **id != self.node) {
             if let Some(known) = self.known(*id)
                 && self.recorded.insert(*id, known) != Some(known)
@@ -244,7 +247,8 @@ impl PeerIdentities {
     /// A node that joins is a learner first. So if the log begins with its id as the only voter, that is the
     /// first node of a restored cluster. A leader of an earlier release does not say so.
     fn ignore_lone_predecessor(&mut self, membership: &Membership) {
-        let (node, mark) = (self.node, self.empty_mark());
+        let node = self.node;
+        let mark = self.empty_mark();
         if membership.members().is_empty() && !self.is_founder && !self.keeps_records {
             self.recorded.entry(node).or_insert(mark);
         } else if let Some(member) = membership.get(node).filter(|_| self.began_empty()) {
@@ -270,7 +274,8 @@ impl PeerIdentities {
         if id == self.node {
             return Some(MemberIdentity { added_by: self.added_by?, incarnation: self.incarnation });
         }
-        let (recorded, added_by) = (self.recorded.get(&id).copied(), self.added_by(id));
+        let recorded = self.recorded.get(&id).copied();
+        let added_by = self.added_by(id);
         // A damaged log may end before the member was replaced. Any other record with another entry belongs
         // to an earlier member with the same id.
         let after_log = recorded.filter(|it| self.keeps_records && Some(it.added_by) > added_by);
@@ -306,7 +311,8 @@ impl PeerIdentities {
 
     /// Records that no log entry before this one adds this node. [`PeerIdentities::recorded`] must be stored.
     pub(super) fn set_first_entry(&mut self, first_entry: Index) {
-        (self.first_entry, self.is_first_entry_stored) = (self.first_entry.max(first_entry), true);
+        self.first_entry = self.first_entry.max(first_entry);
+        self.is_first_entry_stored = true;
         self.added_by.take_if(|added_by| *added_by < first_entry);
         let own = MemberIdentity { added_by: self.first_entry, incarnation: self.incarnation };
         self.recorded.insert(self.node, own);
@@ -392,7 +398,8 @@ impl PeerIdentities {
         if hello.to != self.node {
             return Err(Rejection::OtherNode { wanted: hello.to, found: self.node });
         }
-        let (own_versions, other_versions) = (self.versions, hello.versions);
+        let own_versions = self.versions;
+        let other_versions = hello.versions;
         other_versions.supported.check(&format!("node {}", hello.from.0), own_versions.active)?;
         own_versions.supported.check(&format!("node {}", self.node.0), other_versions.active)?;
         if self.has_lost_disk && hello.known.is_some_and(|known| known.added_by == Index(0)) {
@@ -658,8 +665,8 @@ mod tests {
     fn a_learner_is_a_voter_only_with_a_hello_that_names_the_entry_that_added_it() {
         let mut one = configured(1, &founders());
         configure(&mut one, &with_node_3_again());
-        let (early, late) =
-            (hello_of_3(NEW_DISK, None, 1), hello_of_3(NEW_DISK, Some(&with_node_3_again()), 1));
+        let early = hello_of_3(NEW_DISK, None, 1);
+        let late = hello_of_3(NEW_DISK, Some(&with_node_3_again()), 1);
         assert!(late.repeats(&early));
         assert_eq!(one.accept(&early), Ok(()), "a learner has yet to receive the log");
         let promote = Change::PromoteAndRemove { promote: vec![NodeId(3)], remove: Vec::new() };
@@ -681,7 +688,8 @@ mod tests {
 
     /// That configuration, in which the log names this directory of node 3.
     fn naming(membership: Membership, incarnation: Incarnation) -> Membership {
-        let (mut roster, added_by) = (Roster::of(&membership), membership.get(NodeId(3)).unwrap().since);
+        let mut roster = Roster::of(&membership);
+        let added_by = membership.get(NodeId(3)).unwrap().since;
         roster.name_directories(
             |id| (id == NodeId(3)).then_some(MemberIdentity { added_by, incarnation }),
             |_| None,
@@ -716,7 +724,8 @@ mod tests {
         let start = |recorded| PeerIdentities::new(NodeId(3), NEW_DISK, false, recorded);
         let mut empty = start(BTreeMap::new());
         assert_eq!(empty.configure(&[], &Membership::default()), [NodeId(3)], "the mark must be stored");
-        let (mut restored, mut joined) = (start(BTreeMap::new()), start(empty.recorded().clone()));
+        let mut restored = start(BTreeMap::new());
+        let mut joined = start(empty.recorded().clone());
         for (node, abstains) in [(&mut restored, false), (&mut joined, true)] {
             configure(node, &Membership::of_single_voter(NodeId(3), Index(5)));
             assert_eq!(node.must_abstain(false), abstains);
@@ -740,7 +749,9 @@ mod tests {
             let hello = Hello { versions: three, ..hello_of_3(OLD_DISK, Some(&founders()), 1) };
             receiver.check(&hello).map_err(|rejection| rejection.to_string())
         };
-        let (old, upgraded, new) = (versions(3, 3, Some(3)), versions(3, 4, Some(3)), versions(4, 5, None));
+        let old = versions(3, 3, Some(3));
+        let upgraded = versions(3, 4, Some(3));
+        let new = versions(4, 5, None);
         assert_eq!(check(old, upgraded), Ok(()));
         assert_eq!(check(upgraded, old), Ok(()));
         let active = versions(3, 4, Some(4));

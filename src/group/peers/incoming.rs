@@ -356,27 +356,10 @@ impl Incoming {
             actions.push(action);
             false
         });
-        let Turn { identities, connected, challenged, alive, mut changes, .. } = turn;
-        if !changes.accepted.is_empty() {
-            self.processes.retain(|id, _| identities.is_peer(*id));
-        }
-        for (id, Hello { process, .. }) in &changes.accepted {
-            let (newest, _) = &connected[id];
-            if self.processes.insert(*id, *process).is_some_and(|earlier| earlier != *process) {
-                changes.restarted.insert(*id);
-            }
-            // The new connection replaces the earlier ones of the same node.
-            self.callers.retain(|connection, caller| {
-                let is_kept = !caller.sends_for(*id) || connection == *newest;
-                if !is_kept {
-                    actions.push(Action::Close(connection, Vec::new()));
-                }
-                is_kept
-            });
-            if let Some(Rejections { count, .. }) = self.rejections.remove(&Some(*id)) {
-                notices.push(Notice::AcceptedAgain { from: *id, rejections: count });
-            }
-        }
+        let Turn { connected, challenged, alive, mut changes, .. } = turn;
+        self.replace_earlier_connections(&mut changes, &connected, identities, actions, notices);
+
+        // A second process claims to be a connected node. If the first one answers, the second is a copy.
         for connection in challenged {
             if let Some(caller) = self.callers.get_mut(connection) {
                 caller.send_challenge(&self.key, identities.versions.supported.latest);
@@ -384,6 +367,43 @@ impl Incoming {
         }
         alive.into_iter().for_each(|id| self.reject_copies(id, actions, notices));
         changes
+    }
+
+    /// Closes the earlier connections of the nodes that were accepted in this turn, and adds those that run
+    /// in a new process to `changes`. `connected` has the newest connection of each node.
+    #[inline]
+    fn replace_earlier_connections(
+        &mut self,
+        changes: &mut Changes,
+        connected: &BTreeMap<NodeId, (ConnectionId, Hello)>,
+        identities: &PeerIdentities,
+        actions: &mut Vec<Action>,
+        notices: &mut Vec<Notice>,
+    ) {
+        // The table only grows here, so this keeps it bounded.
+        if !changes.accepted.is_empty() {
+            self.processes.retain(|id, _| identities.is_peer(*id));
+        }
+
+        for (id, Hello { process, .. }) in &changes.accepted {
+            let (newest, _) = &connected[id];
+            if self.processes.insert(*id, *process).is_some_and(|earlier| earlier != *process) {
+                changes.restarted.insert(*id);
+            }
+
+            // A node sends on only one connection.
+            self.callers.retain(|connection, caller| {
+                let is_kept = !caller.sends_for(*id) || connection == *newest;
+                if !is_kept {
+                    actions.push(Action::Close(connection, Vec::new()));
+                }
+                is_kept
+            });
+
+            if let Some(Rejections { count, .. }) = self.rejections.remove(&Some(*id)) {
+                notices.push(Notice::AcceptedAgain { from: *id, rejections: count });
+            }
+        }
     }
 
     /// The accepted connection of each node, to compare new callers with it. Empty if no caller waits to be

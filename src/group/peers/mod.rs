@@ -160,7 +160,8 @@ impl Peers {
     /// A node that has no connections yet.
     pub fn new(settings: PeerSettings, seed: u64) -> Peers {
         let PeerSettings { key, id, identities, process, addresses, election_timeout, .. } = settings;
-        let (mut prng, timeouts) = (Prng::new(seed), Timeouts::new(election_timeout));
+        let mut prng = Prng::new(seed);
+        let timeouts = Timeouts::new(election_timeout);
         let own = addresses.iter().find(|(other, _)| *other == id);
         let notices = Vec::from_iter(identities.has_lost_disk().then_some(Notice::DiskLost));
         Peers {
@@ -369,10 +370,13 @@ impl Peers {
         // A connection that was not reported as open counts as a failed attempt to connect.
         let was_connected = outgoing.is_connection_reported();
         if was_connected || outgoing.record_failure(cause) {
-            let (address, cause) = (outgoing.address.clone(), cause.to_owned());
+            let address = outgoing.address.clone();
+            let cause = cause.to_owned();
             self.notices.push(Notice::Disconnected { from: to, address, was_connected, cause });
         }
-        self.lost.extend(is_lost.then_some(to));
+        if is_lost {
+            self.lost.push(to);
+        }
         let Peers { outgoing, timeouts, prng, .. } = self;
         outgoing.get_mut(to).expect("the connection was just found").fail(now, timeouts, prng);
     }
@@ -418,7 +422,8 @@ impl Peers {
             {
                 // Only the first failure with this address and cause is reported.
                 if outgoing.record_failure(NO_ANSWER) {
-                    let (address, cause) = (outgoing.address.clone(), NO_ANSWER.to_owned());
+                    let address = outgoing.address.clone();
+                    let cause = NO_ANSWER.to_owned();
                     let was_connected = false;
                     self.notices.push(Notice::Disconnected { from: id, address, was_connected, cause });
                 }
@@ -452,7 +457,8 @@ impl Peers {
     /// Processes the input from the other nodes, and passes their messages to `take`.
     pub fn turn(&mut self, now: Instant, take: &mut impl FnMut(NodeId, PeerMessage)) {
         if self.incoming.has_input() {
-            let (mut answered, mut addresses) = (SmallVec::<[_; 8]>::new(), Vec::new());
+            let mut answered = SmallVec::<[_; 8]>::new();
+            let mut addresses = Vec::new();
             let mut take = |from: NodeId, message: PeerMessage| {
                 if let PeerMessage::Address(id, address) = message {
                     return addresses.push((id, address));
@@ -609,7 +615,8 @@ impl Peers {
             let response = outgoing.process(&self.key);
             if !was_connected && outgoing.is_connected() {
                 self.connected.push(id);
-                let (address, attempts) = (outgoing.address.clone(), std::mem::take(&mut outgoing.attempts));
+                let address = outgoing.address.clone();
+                let attempts = std::mem::take(&mut outgoing.attempts);
                 // After a rejection, `open_connections` reports this later.
                 if outgoing.is_connection_reported() {
                     self.notices.push(Notice::Connected { to: id, address, attempts });
@@ -625,11 +632,14 @@ impl Peers {
                 Response::Heartbeats(_) => {}
                 Response::Closed => {
                     if outgoing.is_connection_reported() {
-                        let (address, was_connected) = (outgoing.address.clone(), true);
+                        let address = outgoing.address.clone();
+                        let was_connected = true;
                         let cause = "closed by the other node".to_owned();
                         self.notices.push(Notice::Disconnected { from: id, address, was_connected, cause });
                     }
-                    self.lost.extend(outgoing.is_connected().then_some(id));
+                    if outgoing.is_connected() {
+                        self.lost.push(id);
+                    }
                     self.actions.extend(outgoing.connection().map(|id| Action::Close(id, Vec::new())));
                     outgoing.fail(now, &self.timeouts, &mut self.prng);
                 }

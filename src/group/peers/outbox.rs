@@ -138,7 +138,8 @@ fn large_entry(message: &PeerMessage) -> Option<&Arc<[u8]>> {
 
 /// The encoding of a message before and after `content`, which is a part of it.
 fn encode_around(message: &PeerMessage, content: &[u8]) -> (Vec<u8>, Vec<u8>) {
-    let (mut before, mut after) = (Vec::new(), None);
+    let mut before = Vec::new();
+    let mut after = None;
     codec::encode_in_pieces(message, |piece| match &mut after {
         None if std::ptr::eq(piece, content) => after = Some(Vec::new()),
         None => before.extend_from_slice(piece),
@@ -167,7 +168,9 @@ mod tests {
 
     #[test]
     fn large_entries_are_sent_without_a_copy_and_in_the_usual_frames() {
-        let (mut outbox, mut expected, mut sent) = (Outbox::default(), Vec::new(), Vec::new());
+        let mut outbox = Outbox::default();
+        let mut expected = Vec::new();
+        let mut sent = Vec::new();
         for message in [10, SHARED_BYTES_MIN, 1_000_001, 20, 30].map(append) {
             outbox.push(VERSION, ClusterId(7), &message);
             append_frame_of(VERSION.0, &mut expected, ClusterId(7), |it| codec::encode_into(&message, it));

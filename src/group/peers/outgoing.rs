@@ -187,12 +187,15 @@ impl Outgoing {
 
     /// Starts to connect.
     pub(super) fn open(&mut self, now: Instant, connection: ConnectionId, timeouts: &Timeouts) {
-        (self.outbox, self.is_readable, self.has_ended) = (Outbox::default(), false, false);
+        self.outbox = Outbox::default();
+        self.is_readable = false;
+        self.has_ended = false;
         if self.attempts == 0 {
             self.reported.clear();
         }
         self.attempts += 1;
-        (self.attempted_at, self.announced_term) = (now, None);
+        self.attempted_at = now;
+        self.announced_term = None;
         self.state = OutgoingState::Opening(connection, now + timeouts.connect);
     }
 
@@ -244,7 +247,8 @@ impl Outgoing {
 
     /// The connection is closed. The next attempt begins after a pause.
     pub(super) fn close(&mut self, now: Instant, timeouts: &Timeouts, prng: &mut Prng) {
-        (self.outbox, self.was_refused) = (Outbox::default(), false);
+        self.outbox = Outbox::default();
+        self.was_refused = false;
         self.state = OutgoingState::Closed(now + self.pause + Span(prng.below(self.pause.0)));
         self.pause = self.pause.times(2).min(timeouts.retry_max);
     }
@@ -253,7 +257,8 @@ impl Outgoing {
     /// A connection that has worked is opened again at once: that attempt shows whether the other process
     /// has ended.
     pub(super) fn fail(&mut self, now: Instant, timeouts: &Timeouts, prng: &mut Prng) {
-        let (has_worked, was_refused) = (self.is_connection_reported(), !self.is_connected());
+        let has_worked = self.is_connection_reported();
+        let was_refused = !self.is_connected();
         self.close(now, timeouts, prng);
         self.was_refused = was_refused;
         if has_worked {
@@ -326,7 +331,8 @@ impl Outgoing {
             self.outbox.push(ClusterVersion::default(), key.cluster, &answer);
             self.version = greeting.hello.versions.supported.latest.min(latest_of_other);
             if let OutgoingState::Greeting(connection, until) = self.state {
-                (self.state, self.was_refused) = (OutgoingState::Connected(connection, until), false);
+                self.state = OutgoingState::Connected(connection, until);
+                self.was_refused = false;
             }
         }
         if self.has_ended { Response::Closed } else { Response::Heartbeats(responses.heartbeats) }

@@ -86,7 +86,9 @@ mod tests {
 
     #[test]
     fn a_new_leader_knows_that_the_previous_one_is_silent_and_distrusts_its_next_messages() {
-        let (previous, other, at) = (NodeId(1), NodeId(3), |milliseconds: u64| Instant(milliseconds * 1_000));
+        let previous = NodeId(1);
+        let other = NodeId(3);
+        let at = |milliseconds: u64| Instant(milliseconds * 1_000);
         let mut silence = Silence { timeout: Some(Span::milliseconds(1_000)), senders: SmallVec::new() };
         silence.expect(at(0), [previous].into_iter());
         silence.record_message(at(100), previous);

@@ -6,7 +6,8 @@ use super::*;
 
 /// Node 4, whose settings contain no addresses. Node 1 is the only other member.
 fn joined_node(key: &ClusterKey) -> Peers {
-    let (founder, joined) = (NodeId(1), NodeId(4));
+    let founder = NodeId(1);
+    let joined = NodeId(4);
     let settings = PeerSettings {
         key: key.clone(),
         cluster_name: "quorate".into(),
@@ -142,7 +143,8 @@ fn the_log_says_which_of_two_nodes_has_rejected_the_other() {
         open_connections(&mut peers);
         peers.opened(Instant(0), ConnectionId(1));
         peers.notices.clear();
-        let (rejection, mut bytes) = (PeerMessage::Rejected("no".into()), Vec::new());
+        let rejection = PeerMessage::Rejected("no".into());
+        let mut bytes = Vec::new();
         append_frame(&mut bytes, ClusterId(cluster), |buffer| codec::encode_into(&rejection, buffer));
         peers.receive(ConnectionId(1), &bytes, Received::All);
         peers.turn(Instant(0), &mut |_, message| panic!("{message:?}"));
@@ -165,7 +167,8 @@ fn a_caller_that_repeats_its_hello_without_reading_is_disconnected() {
 #[test]
 fn only_accepted_callers_are_connected_by_the_address_in_their_hello() {
     let key = ClusterKey::new(ClusterId(7), b"");
-    let (mut peers, greeting) = (joined_node(&key), greeting(&key));
+    let mut peers = joined_node(&key);
+    let greeting = greeting(&key);
     peers.accept(CALLER);
     receive(&mut peers, &PeerMessage::Hello(greeting.clone()));
     assert!(open_connections(&mut peers).is_empty());

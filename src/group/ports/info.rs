@@ -82,7 +82,8 @@ impl ClusterView<'_> {
     }
 
     fn keyspace_info(&self) -> KeyspaceInfo {
-        let (clients, databases) = (&self.shared.clients, self.store().databases());
+        let clients = &self.shared.clients;
+        let databases = self.store().databases();
         KeyspaceInfo {
             databases: databases.stored().collect(),
             times_to_live: databases.average_times_to_live().collect(),

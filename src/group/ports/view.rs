@@ -7,7 +7,7 @@ use quorate_base::identity::ClusterId;
 use quorate_base::pool::Pool;
 use quorate_base::time::{Instant, Now, Span, WallClock};
 use quorate_commands::{Member, NodeProcess, Rejection};
-use quorate_raft::{NodeId, Status, Term};
+use quorate_raft::{Index, NodeId, Status, Term};
 use quorate_replica::RequestNumber;
 use quorate_store::{ClusterTime, Rule, Store, Value};
 use serde::Serialize;
@@ -191,10 +191,18 @@ impl ClusterView<'_> {
     pub fn request_snapshot(&mut self, now: Now) {
         let Status { applied, snapshot, .. } = self.group.replica.status();
         if applied > snapshot {
-            // If the disk was full, the first request only clears this state.
-            let _ = self.group.snapshots.request(applied) || self.group.snapshots.request(applied);
+            self.request_despite_full_disk(applied);
         } else {
             self.shared.last_save = now.wall;
+        }
+    }
+
+    /// Requests a snapshot up to `index`. If the last one has failed because the disk was full, the first
+    /// request only clears that state, so it is repeated.
+    fn request_despite_full_disk(&mut self, index: Index) {
+        let is_accepted = self.group.snapshots.request(index);
+        if !is_accepted {
+            self.group.snapshots.request(index);
         }
     }
 

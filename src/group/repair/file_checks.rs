@@ -48,7 +48,9 @@ impl FileChecks {
 
     /// Sets the size of steps, and the pauses after steps and rounds. The simulator uses smaller ones.
     pub fn set_pace(&mut self, now: Instant, step_bytes: usize, step_pause: Span, round_pause: Span) {
-        (self.step_bytes, self.step_pause, self.round_pause) = (step_bytes, step_pause, round_pause);
+        self.step_bytes = step_bytes;
+        self.step_pause = step_pause;
+        self.round_pause = round_pause;
         self.next_step = Some(now + round_pause);
     }
 
@@ -85,8 +87,11 @@ impl FileChecks {
         if covers_damage {
             *keep_after = Some(id.last);
         }
-        (self.has_damaged_snapshot, self.next_attempt) = (false, Instant(0));
-        self.notices.extend((was_damaged && !self.is_damaged()).then_some(Notice::FilesReplaced));
+        self.has_damaged_snapshot = false;
+        self.next_attempt = Instant(0);
+        if was_damaged && !self.is_damaged() {
+            self.notices.push(Notice::FilesReplaced);
+        }
         covers_damage
     }
 
@@ -137,7 +142,8 @@ impl Group {
         match progress {
             CheckProgress::Continues => {}
             CheckProgress::Complete => {
-                (checks.is_log_checked, checks.next_step) = (false, Some(now + checks.round_pause));
+                checks.is_log_checked = false;
+                checks.next_step = Some(now + checks.round_pause);
                 checks.checks += 1;
             }
             CheckProgress::Damaged(what) => {

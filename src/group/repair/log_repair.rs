@@ -70,7 +70,8 @@ impl Group {
     /// Counts the log as damaged until it has reached `end`.
     pub(crate) fn record_older_copy(&mut self, now: Instant, end: Position) {
         let repair = &mut self.log_repair;
-        (repair.reported_end, repair.former_end) = (Some(end), repair.former_end.max(end));
+        repair.reported_end = Some(end);
+        repair.former_end = repair.former_end.max(end);
         repair.next_warning = now + self.integrity.election_timeout.times(FIRST_WARNING);
         repair.was_incomplete = true;
         self.file_checks.note_damage(Notice::OlderCopy { last: self.replica.status().last.index });
@@ -78,7 +79,8 @@ impl Group {
 
     /// Whether this node asks for entries.
     fn wants_entries(&self) -> bool {
-        let (status, others) = (self.replica.status(), self.log_repair.needed_by_others);
+        let status = self.replica.status();
+        let others = self.log_repair.needed_by_others;
         status.leader.is_none()
             && (self.replica.lost_end().is_some() || others.is_some_and(|(end, _)| status.last < end))
     }
@@ -124,13 +126,16 @@ impl Group {
 
     /// Handles a message of another node, or of this one.
     pub(crate) fn receive_repair(&mut self, now: Instant, from: NodeId, message: RepairMessage) {
-        let (election_timeout, own_id) = (self.integrity.election_timeout, self.id());
+        let election_timeout = self.integrity.election_timeout;
+        let own_id = self.id();
         match message {
             RepairMessage::Request(outline, lost_end) => {
-                let (repair, new) = (&mut self.log_repair, lost_end.map(|end| (end, now + election_timeout)));
-                repair.needed_by_others = repair.needed_by_others.max(new);
+                let repair = &mut self.log_repair;
+                let needed = lost_end.map(|end| (end, now + election_timeout));
+                repair.needed_by_others = repair.needed_by_others.max(needed);
+
                 // The log of this node may end before the entry that added the damaged one.
-                if new.is_some() && from != own_id && !repair.peers.contains(&from) {
+                if needed.is_some() && from != own_id && !repair.peers.contains(&from) {
                     repair.peers.push(from);
                 }
                 // A leader sends the entries by itself, to the nodes that can have it as their leader.
@@ -164,16 +169,19 @@ impl Group {
         peers: &mut Peers,
         notices: &mut Vec<Notice>,
     ) -> FileHealth {
-        let (lost_end, repair) = (self.needed_end(), &mut self.log_repair);
+        let lost_end = self.needed_end();
+        let repair = &mut self.log_repair;
         for (to, message) in repair.outbox.drain(..) {
             peers.send_if_supported(to, Rule::LogRepair, &PeerMessage::Repair(message));
         }
-        if std::mem::replace(&mut repair.was_incomplete, lost_end.is_some()) && lost_end.is_none() {
+        let was_incomplete = std::mem::replace(&mut repair.was_incomplete, lost_end.is_some());
+        if was_incomplete && lost_end.is_none() {
             notices.push(Notice::LogRepaired);
             self.output.members_changed = true;
         }
         if let Some(end) = lost_end {
-            let (status, election_timeout) = (self.replica.status(), self.integrity.election_timeout);
+            let status = self.replica.status();
+            let election_timeout = self.integrity.election_timeout;
             if status.leader.is_some() {
                 repair.next_warning = now + election_timeout.times(FIRST_WARNING);
             } else if repair.next_warning <= now {

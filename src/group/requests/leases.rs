@@ -72,10 +72,12 @@ impl Group {
     pub fn maintain_leases(&mut self, now: Instant, peers: &mut Peers, shared: &mut Shared) {
         let Some(leases) = self.replica.leases() else { return };
         let is_suspended = leases.has_asked_successor() && !leases.is_transferring_leadership();
-        if !std::mem::replace(&mut self.lease_use.is_suspended, is_suspended) && is_suspended {
+        let was_suspended = std::mem::replace(&mut self.lease_use.is_suspended, is_suspended);
+        if is_suspended && !was_suspended {
             shared.notices.push(Notice::LeasesSuspended);
         }
-        let (is_able, time) = (self.has_flushed && self.may(Duty::ShareLease, peers), self.replica.time(now));
+        let is_able = self.has_flushed && self.may(Duty::ShareLease, peers);
+        let time = self.replica.time(now);
         self.replica.take_lease_messages(now, is_able, |to, message| {
             if let LeaseStep::Revoke { penalty: Some(penalty) } = message.step {
                 shared.notices.push(Notice::SlowLeaseHolder { node: to, penalty });
@@ -88,15 +90,26 @@ impl Group {
         if self.lease_use.report_at.is_some_and(|at| at <= now) {
             self.report_accesses(peers);
         }
-        let (mut statistics, leases) = (shared.clients.statistics.borrow_mut(), self.replica.leases());
-        let (shown, LeaseUse { reads, remote_reads, .. }) =
-            (statistics.leases.get_or_insert_default(), &self.lease_use);
+        self.show_leases(now, shared);
+    }
+
+    /// Updates the statistics about leases.
+    fn show_leases(&self, now: Instant, shared: &Shared) {
+        let mut statistics = shared.clients.statistics.borrow_mut();
+        let leases = self.replica.leases();
+        let shown = statistics.leases.get_or_insert_default();
+        let LeaseUse { reads, remote_reads, .. } = &self.lease_use;
+
         shown.is_held = leases.is_some_and(|it| it.has_lease(now));
         // A read that the replica gives back was counted as local for a moment.
         shown.local_reads = shown.local_reads.max(reads.saturating_sub(*remote_reads));
         shown.remote_reads = *remote_reads;
+
+        // The consensus core lists only followers.
         shown.holders.clear();
-        shown.holders.extend((shown.is_held && self.leads()).then_some(self.id()));
+        if shown.is_held && self.leads() {
+            shown.holders.push(self.id());
+        }
         shown.holders.extend(leases.into_iter().flat_map(Raft::lease_holders));
         shown.holders.sort_unstable();
     }

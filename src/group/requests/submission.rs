@@ -72,53 +72,117 @@ impl Group {
         mut batch: ClientBatch,
         peers: &mut Peers,
     ) {
+        // Most of the steps below leave output that the next turn must handle.
         self.has_new_requests = true;
-        // Without `catch_up`, the batch is empty, and so asks for the read index.
-        if let Some(Err(error)) = batch.catch_up.take().map(|it| self.check_catch_up(it, peers)) {
-            return self.pending.fail(number, error);
+
+        if self.answer_here(now.monotonic, number, &mut batch, peers) {
+            return;
         }
-        if let Some(error) = self.refusal(&batch, peers) {
-            return self.pending.fail(number, error);
-        }
-        if let Some(request) = batch.backup {
-            return self.back_up(now.monotonic, number, request, batch.request.reply_bytes_max, peers);
-        }
-        if let Some(values) = self.answer_without_leader(now.monotonic, &batch) {
-            return self.pending.respond(now.monotonic, number, Response::Done(values));
-        }
+
+        // Commands for a slot that is moving to another shard wait until the move is decided.
         if quorate_commands::must_wait(self.replica.store(), batch.request.batch.commands()) {
             let Some(rest) = self.hold_for_seal(now.monotonic, number, batch) else { return };
             batch = rest;
         }
+
+        match self.destination(now.monotonic, &batch, peers) {
+            Some(leader) if leader == self.id() => self.submit_as_leader(now, number, batch, peers),
+            Some(leader) => self.send_to_leader(now.monotonic, number, batch, leader, peers),
+            // `submit_queue` tries again in a later turn.
+            None => self.pending.enqueue(number, batch),
+        }
+    }
+
+    /// Handles a request that this node refuses, or for which it needs no leader: a backup, or a command
+    /// that repairs the cluster. Returns whether it was one.
+    #[inline]
+    fn answer_here(
+        &mut self,
+        now: Instant,
+        number: RequestNumber,
+        batch: &mut ClientBatch,
+        peers: &Peers,
+    ) -> bool {
+        // Without `catch_up`, the batch is empty, and so asks for the read index.
+        if let Some(catch_up) = batch.catch_up.take()
+            && let Err(error) = self.check_catch_up(catch_up, peers)
+        {
+            self.pending.fail(number, error);
+            return true;
+        }
+
+        if let Some(error) = self.refusal(batch, peers) {
+            self.pending.fail(number, error);
+        } else if let Some(request) = batch.backup {
+            self.back_up(now, number, request, batch.request.reply_bytes_max, peers);
+        } else if let Some(values) = self.answer_without_leader(now, batch) {
+            self.pending.respond(now, number, Response::Done(values));
+        } else {
+            return false;
+        }
+        true
+    }
+
+    /// The leader that can take a request now. `None` if the request has to wait in the queue.
+    #[inline]
+    fn destination(&mut self, now: Instant, batch: &ClientBatch, peers: &Peers) -> Option<NodeId> {
         // A new leader knows whether it has data when it has executed its log.
         let awaits_log = self.lacks_keys_for(&batch.request.batch) && self.leads();
         if awaits_log || self.shard_holds.holds_own(self.replica.store(), &batch.request.batch) {
-            return self.pending.enqueue(number, batch);
+            return None;
         }
-        let Some(leader) = self.leader(now.monotonic, peers) else {
-            return self.pending.enqueue(number, batch);
-        };
-        if self.hold_for_subscribers(now.monotonic, &batch.request.batch, peers) {
-            return self.pending.enqueue(number, batch);
-        }
-        if leader != self.id() && batch.is_write() {
+
+        // The wait for subscribers is limited, so it begins only when there is a leader.
+        let leader = self.leader(now, peers)?;
+        let is_held = self.hold_for_subscribers(now, &batch.request.batch, peers);
+        if is_held { None } else { Some(leader) }
+    }
+
+    /// Submits a request on a follower. A write is forwarded. A read takes the cheapest way that is open: the
+    /// lease of this node, the read index, or the leader's store.
+    #[inline]
+    fn send_to_leader(
+        &mut self,
+        now: Instant,
+        number: RequestNumber,
+        mut batch: ClientBatch,
+        leader: NodeId,
+        peers: &mut Peers,
+    ) {
+        // This includes a script that only reads, if its mark asks for a log entry.
+        if batch.is_write() {
             if !self.admit_write(number, batch.bytes(), leader, peers) {
                 return self.pending.enqueue(number, batch);
             }
-            // This includes a script that only reads, if its mark asks for a log entry.
-            return self.forward(now.monotonic, number, batch, leader, peers);
+            return self.forward(now, number, batch, leader, peers);
         }
+
+        if self.read_with_lease(now, number, &mut batch, peers) {
+            return;
+        }
+        match self.read_on_follower(now, (number, batch), leader, peers) {
+            // One large write can fill the output.
+            Some(batch) if peers.is_congested(leader) => self.pending.enqueue(number, batch),
+            Some(batch) => self.forward(now, number, batch, leader, peers),
+            None => {}
+        }
+    }
+
+    /// Passes a request to the replica of this leader, unless it needs no log entry or the disks are full.
+    #[inline]
+    fn submit_as_leader(
+        &mut self,
+        now: Now,
+        number: RequestNumber,
+        mut batch: ClientBatch,
+        peers: &mut Peers,
+    ) {
+        // On a leader, this only counts the read: its replica uses the lease by itself.
         if self.read_with_lease(now.monotonic, number, &mut batch, peers) {
             return;
         }
-        if leader != self.id() {
-            return match self.read_on_follower(now.monotonic, (number, batch), leader, peers) {
-                // One large write can fill the output.
-                Some(batch) if peers.is_congested(leader) => self.pending.enqueue(number, batch),
-                Some(batch) => self.forward(now.monotonic, number, batch, leader, peers),
-                None => {}
-            };
-        }
+
+        // An `_unblock` of commands that never entered the log needs no entry, and so no disk space.
         if let Some(response) = self.end_deferred(&batch.request.batch) {
             return self.pending.respond(now.monotonic, number, response);
         }
@@ -127,6 +191,7 @@ impl Group {
             // unknown.
             return self.pending.fail(number, if batch.request.has_token() { UNCERTAIN } else { DISK_FULL });
         }
+
         self.pending.record_local(now.monotonic, number);
         let reply_to = ReplyTo::Local(number);
         match batch.admin {

@@ -25,9 +25,10 @@ impl Group {
         {
             return false;
         }
-        let is_log_full = match self.leads() {
-            true => self.lacks_disk_space(),
-            false => self.replica.membership().members().iter().any(|member| self.has_full_disk(member.id)),
+        let is_log_full = if self.leads() {
+            self.lacks_disk_space()
+        } else {
+            self.replica.membership().members().iter().any(|member| self.has_full_disk(member.id))
         };
         let own = self.id();
         let can_report = |node| !is_log_full && (node == own || peers.is_connected(node));

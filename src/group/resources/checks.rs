@@ -54,7 +54,8 @@ impl Group {
         self.measure_memory(now, read);
         let planned = self.planned_keys();
         if std::mem::replace(&mut self.resources.planned, planned) != planned {
-            (self.integrity.must_report, self.resources.has_news) = (true, true);
+            self.integrity.must_report = true;
+            self.resources.has_news = true;
         }
         if self.resources.has_news || self.integrity.has_news {
             self.pass_reports(now);
@@ -70,7 +71,8 @@ impl Group {
     fn measure_memory(&mut self, now: Instant, read: fn() -> ProcessInfo) {
         self.resources.arriving.take_if(|last| *last <= self.replica.status().applied);
         let is_steady = self.reports_measured_memory();
-        let (replica, resources) = (&mut self.replica, &mut self.resources);
+        let replica = &mut self.replica;
+        let resources = &mut self.resources;
         let Resources { pool, gauge, source, .. } = resources;
         hold_store(pool, replica.store());
         gauge.set_awaited(replica.awaited_bytes());
@@ -89,15 +91,22 @@ impl Group {
             (Pressure::None, MemoryReport::nominal(pool.total()))
         };
         replica.set_headroom(gauge.headroom(pool), pressure);
-        self.has_new_requests |= std::mem::replace(&mut resources.pressure, pressure) > pressure;
+        let earlier_pressure = std::mem::replace(&mut resources.pressure, pressure);
+        self.has_new_requests |= earlier_pressure > pressure;
         let tolerance = (pool.free() / 16).max(REPORTED_CHANGE_BYTES_MIN);
-        if resources.own.memory.map_or(pool.total() < UNLIMITED, |last| last.differs(report, tolerance)) {
-            (resources.own.memory, resources.has_news) = (Some(report), true);
+        let must_report = match resources.own.memory {
+            Some(last) => last.differs(report, tolerance),
+            None => pool.total() < UNLIMITED,
+        };
+        if must_report {
+            resources.own.memory = Some(report);
+            resources.has_news = true;
         }
     }
 
     fn planned_keys(&self) -> Option<usize> {
-        let (version, report) = (self.replica.version(), self.resources.own.memory?);
+        let version = self.replica.version();
+        let report = self.resources.own.memory?;
         if version.has(Rule::MemoryPool) {
             return Some(self.pool().planned_keys());
         }
@@ -110,7 +119,8 @@ impl Group {
 
     /// Passes the reports of all members to the replica.
     fn pass_reports(&mut self, now: Instant) {
-        let (own, resources) = (self.id(), &self.resources);
+        let own = self.id();
+        let resources = &self.resources;
         let report_of = |node| {
             if node == own {
                 let Measured { memory, disk } = resources.own;
@@ -124,13 +134,16 @@ impl Group {
     }
 
     fn warn_of_limits(&mut self, notices: &mut Vec<Notice>) {
-        let (resources, replica) = (&mut self.resources, &self.replica);
-        let (data, planned) = (resources.pool.held(Account::Keys) as u64, resources.planned());
+        let resources = &mut self.resources;
+        let replica = &self.replica;
+        let data = resources.pool.held(Account::Keys) as u64;
+        let planned = resources.planned();
         let excessive = Some(replica.memory_limit().bytes).filter(|limit| planned > 0 && *limit > planned);
         if std::mem::replace(&mut resources.excessive_limit, excessive) != excessive {
             notices.extend(excessive.map(|limit| Notice::LimitAboveBudget { limit, capacity: planned }));
         }
-        let (memory, disk) = (replica.memory_capacity(), replica.disk_capacity());
+        let memory = replica.memory_capacity();
+        let disk = replica.disk_capacity();
         if resources.memory_warning.update(data, memory) {
             notices.push(Notice::MemoryLow { data, capacity: memory, node: replica.bottleneck().smallest });
         }
@@ -141,7 +154,8 @@ impl Group {
 
     /// Measures the disk if that is due, and sends new reports of memory and disk to the other nodes.
     pub fn check_disk(&mut self, now: Instant, peers: &mut Peers, notices: &mut Vec<Notice>) {
-        let (disk, resources) = (&mut self.snapshots.disk, &mut self.resources);
+        let disk = &mut self.snapshots.disk;
+        let resources = &mut self.resources;
         let is_due = resources.disk_measured_at.is_none_or(|at| now - at >= INTERVAL);
         if is_due {
             disk.measure(self.replica.store().databases().memory() as u64);
@@ -168,7 +182,8 @@ impl Group {
 
     /// Adapts the log and the output for other nodes to the pool. To be called at the end of each turn.
     pub(crate) fn adapt_to_pool(&mut self, now: Instant, peers: &mut Peers) {
-        let (old_values, unsent) = (self.replica.store().old_values_bytes(), peers.unshared_entry_bytes());
+        let old_values = self.replica.store().old_values_bytes();
+        let unsent = peers.unshared_entry_bytes();
         let results = self.replica.large.result_bytes();
         self.pool().hold(Account::Replication, self.replication_bytes(peers) - old_values + unsent + results);
         let Resources { pool, pressure, log_reads, .. } = &mut self.resources;

@@ -132,7 +132,8 @@ impl Gauge {
 
     /// Returns the excess.
     fn record(&mut self, at: Instant, pool: &mut Pool, measurement: Measurement) -> usize {
-        let (Measurement { total, used, available }, before) = (measurement, pool.unaccounted().overhead);
+        let Measurement { total, used, available } = measurement;
+        let before = pool.unaccounted().overhead;
         // The other accounts can hold bytes that are only reserved, or shared with the keys.
         let overhead = before.min(used.saturating_sub(pool.lasting() - before)).max(PROGRAM_BYTES);
         let excess = used.saturating_sub(pool.explained() + overhead);
@@ -176,14 +177,15 @@ impl Gauge {
         self.freeing = Some(Freeing { task, waits_since, is_defragmented: false });
         if has_ended {
             self.settle(pool);
+            return Pressure::None;
         }
-        if has_ended { Pressure::None } else { pressure }
+        pressure
     }
 
     /// Accepts that the excess cannot be freed.
     fn settle(&mut self, pool: &mut Pool) {
-        let (Unaccounted { overhead, excess, foreign }, used) =
-            (pool.unaccounted(), self.last.map_or(0, |last| last.used));
+        let Unaccounted { overhead, excess, foreign } = pool.unaccounted();
+        let used = self.last.map_or(0, |last| last.used);
         // Evicted keys may only leave gaps. If those lowered the capacity again, all keys would be evicted.
         let added = excess.min(used.saturating_sub(std::mem::replace(&mut self.settled_use, used)));
         self.kept_excess = excess - added;
@@ -212,7 +214,9 @@ impl Gauge {
 
     /// Records that a defragmentation has ended, or that there will be none.
     pub(crate) fn end_defragmentation(&mut self) {
-        self.freeing.iter_mut().for_each(|it| it.is_defragmented = it.task == Task::Defragmentation);
+        if let Some(freeing) = &mut self.freeing {
+            freeing.is_defragmented = freeing.task == Task::Defragmentation;
+        }
     }
 
     /// When an idle node must measure, so that a shortage that has passed refuses no request.
@@ -270,7 +274,8 @@ mod tests {
 
     #[test]
     fn gaps_delay_writes_and_then_the_execution_but_lower_no_capacity() {
-        let (mut node, task) = (Node::default(), Some(Task::Defragmentation));
+        let mut node = Node::default();
+        let task = Some(Task::Defragmentation);
         assert_eq!(node.turn(170, 190), CALM);
         assert_eq!(node.turn(170, 210), (Pressure::None, task));
         assert_eq!(node.turn(170, 240), (Pressure::DelaysWrites, task));

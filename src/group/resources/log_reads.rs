@@ -91,10 +91,13 @@ impl LogReads {
             pool.free() >= pool.execution_bytes_min()
                 && promised().is_none_or(|bytes| bytes <= for_entry(pool.free()))
         };
-        (self.is_waiting && (is_due || is_free())).then(|| {
-            (self.is_waiting, self.deadline) = (false, Some(now + UNUSED_MAX));
-            self.record_bytes
-        })
+        if !(self.is_waiting && (is_due || is_free())) {
+            return None;
+        }
+
+        self.is_waiting = false;
+        self.deadline = Some(now + UNUSED_MAX);
+        Some(self.record_bytes)
     }
 
     /// When [`LogReads::update`] must be called.
@@ -113,7 +116,8 @@ mod tests {
 
     /// A node with 59 MiB of spare memory, which must read a record of 8 MiB.
     fn full_node() -> (Pool, LogReads) {
-        let (pool, mut reads) = (Pool::new(256 * MIB), LogReads::default());
+        let pool = Pool::new(256 * MIB);
+        let mut reads = LogReads::default();
         pool.hold(Account::Keys, 182 * MIB);
         reads.claim(Instant(0), NodeId(2), 8 * MIB);
         (pool, reads)

@@ -18,8 +18,11 @@ use self::log_reads::LogReads;
 /// Small values need up to this many times as much memory as space in a snapshot.
 const LOADED_FACTOR: usize = 4;
 
-/// A warning is logged above the first share of a capacity, and again after the data was below the second.
-const WARNING_PERCENT: (u64, u64) = (80, 70);
+/// A warning is logged when the data exceeds this share of a capacity.
+const WARNING_PERCENT: u64 = 80;
+
+/// It is logged again only after the data was below this share.
+const RECOVERED_PERCENT: u64 = 70;
 
 /// What a node measures. `None` stands for unknown.
 #[derive(Clone, Copy, Default, Debug)]
@@ -38,7 +41,7 @@ struct Warning {
 impl Warning {
     /// Whether to warn now. A capacity of 0 is unknown.
     fn update(&mut self, data: u64, capacity: u64) -> bool {
-        let percent = if self.is_given { WARNING_PERCENT.1 } else { WARNING_PERCENT.0 };
+        let percent = if self.is_given { RECOVERED_PERCENT } else { WARNING_PERCENT };
         let is_close = capacity > 0 && data > capacity / 100 * percent;
         !std::mem::replace(&mut self.is_given, is_close) && is_close
     }
@@ -86,7 +89,8 @@ impl Resources {
     pub(crate) fn expect_snapshot(&mut self, id: SnapshotId) -> bool {
         self.arriving = Some(id.last.index);
         // No snapshot has more keys than the capacity, and there is room for a few more.
-        let (keys, loaded) = (self.pool.held(Account::Keys), to_usize(id.bytes) * LOADED_FACTOR);
+        let keys = self.pool.held(Account::Keys);
+        let loaded = to_usize(id.bytes) * LOADED_FACTOR;
         let planned = self.pool.planned_keys();
         keys <= planned / 16 || keys + loaded <= planned && loaded <= self.pool.spare()
     }

@@ -32,8 +32,8 @@ impl Group {
 
     /// Records in the statistics why writes are refused at present, and which task frees memory.
     pub fn report_refusals(&self, now: Instant, statistics: &mut Statistics) {
-        let (Bottleneck { keys, is_full, .. }, refusals) =
-            (self.replica.bottleneck(), &mut statistics.refusals);
+        let Bottleneck { keys, is_full, .. } = self.replica.bottleneck();
+        let refusals = &mut statistics.refusals;
         refusals.now = now;
         refusals.cause = keys.filter(|_| is_full).map(cause);
         refusals.task = self.memory_task().map(Task::name);
@@ -43,7 +43,8 @@ impl Group {
 impl ClusterView<'_> {
     /// A node because of whose memory or disk the cluster refuses writes that add data.
     pub fn node_without_space(&self) -> Option<NodeId> {
-        let (group, leader) = (&self.group, self.status().leader);
+        let group = &self.group;
+        let leader = self.status().leader;
         let Bottleneck { keys, is_full, .. } = group.replica.bottleneck();
         let at_limit = keys.filter(|_| is_full).map(|resource| match resource {
             Resource::Maxmemory => leader.unwrap_or(self.id()),
@@ -115,10 +116,9 @@ fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
         return Some(error.replacen(TOO_LARGE, &text, 1));
     }
     let [of_any_limit, of_disks] = FULL;
-    let (phrase, resource) = match error.contains(of_disks) {
-        true => (of_disks, Resource::Disk(bottleneck.disk)),
-        false => (of_any_limit, bottleneck.keys?),
-    };
+    let is_about_disks = error.contains(of_disks);
+    let phrase = if is_about_disks { of_disks } else { of_any_limit };
+    let resource = if is_about_disks { Resource::Disk(bottleneck.disk) } else { bottleneck.keys? };
     Some(error.replacen(phrase, &format!("when {}", cause(resource)), 1))
 }
 

@@ -66,9 +66,12 @@ impl Cluster {
     }
 
     pub(super) fn turn(&mut self, node: usize) {
-        let (now, other, mut storage) = (self.now(), 1 - node, StorageRequests::default());
+        let now = self.now();
+        let other = 1 - node;
+        let mut storage = StorageRequests::default();
         let messages = self.network.transmit(other);
-        let (group, peers) = (&mut self.groups[node], &mut self.network.nodes[node]);
+        let group = &mut self.groups[node];
+        let peers = &mut self.network.nodes[node];
         for message in messages {
             match message {
                 PeerMessage::Raft(mut envelope, clocks) => {

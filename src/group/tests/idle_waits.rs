@@ -26,7 +26,8 @@ impl Cluster {
 
     /// Workers with even numbers use the leader.
     fn send(&mut self, worker: usize, command: &str) -> RequestNumber {
-        let (now, node) = (self.now(), worker % 2);
+        let now = self.now();
+        let node = worker % 2;
         let batch =
             ClientBatch { blocks_until: Some(now.monotonic + TIMEOUT), ..ClientBatch::new(batch(command)) };
         self.groups[node].request_of_client(
@@ -45,13 +46,15 @@ impl Cluster {
     }
 
     fn write(&mut self, command: &str) {
-        let (now, batch) = (self.now(), ClientBatch::new(batch(command)));
+        let now = self.now();
+        let batch = ClientBatch::new(batch(command));
         self.groups[LEADER].request(now, Requester::Nobody, batch, &mut self.network.nodes[LEADER]);
         self.settle();
     }
 
     fn reply(&mut self, worker: usize) -> Option<Value> {
-        let (outcomes, client) = (&mut self.groups[worker % 2].pending.outcomes, Some(ConnectionId(worker)));
+        let outcomes = &mut self.groups[worker % 2].pending.outcomes;
+        let client = Some(ConnectionId(worker));
         match outcomes.extract_if(.., |(to, _)| to.client() == client).last()?.1 {
             Outcome::Done(mut values) => values.pop(),
             Outcome::Blocked => None,

@@ -52,7 +52,8 @@ impl Network {
             receiver.accept(connection);
             sender.opened(self.now, connection);
         }
-        let (mut unsent, mut messages) = (Vec::new(), Vec::new());
+        let mut unsent = Vec::new();
+        let mut messages = Vec::new();
         sender.end_turn(self.now, &mut unsent);
         for connection in unsent {
             while let Some(buffers) = sender.buffers(connection).filter(|it| !it.unsent().is_empty()) {

@@ -22,7 +22,8 @@ use crate::{
 #[test]
 fn a_node_that_joins_does_not_take_the_removal_of_its_predecessor_for_its_own() {
     let mut cluster = Cluster::new(Network::new());
-    let (now, id) = (cluster.now(), cluster.groups[FOLLOWER].id());
+    let now = cluster.now();
+    let id = cluster.groups[FOLLOWER].id();
     let request = AdminRequest::Change(Change::PromoteAndRemove { promote: Vec::new(), remove: vec![id] });
     cluster.groups[LEADER].administrate(now, ReplyTo::Local(RequestNumber(0)), request, None);
     (0..20).for_each(|_| cluster.advance(Span::milliseconds(20)));
@@ -88,7 +89,8 @@ fn a_lower_memory_limit_of_the_process_is_noticed() {
         ProcessInfo { memory_max: MIB << 20, memory_available: 1 << 30, ..ProcessInfo::default() }
     }
     let mut cluster = Cluster::new(Network::new());
-    let (now, leader) = (cluster.network.now, &mut cluster.groups[LEADER]);
+    let now = cluster.network.now;
+    let leader = &mut cluster.groups[LEADER];
     leader.check_capacity(now, process::<64>, &mut Vec::new());
     let before = leader.replica.memory_capacity();
     leader.check_capacity(now + Span::milliseconds(100), process::<48>, &mut Vec::new());
@@ -111,7 +113,8 @@ fn the_size_of_the_requests_that_wait_for_a_leader_is_limited() {
     let mut pending = PendingRequests::new(Span::milliseconds(5_000), 0);
     let value = "x".repeat(QUEUED_BYTES_MAX / 8);
     for _ in 0..9 {
-        let (number, batch) = (pending.next_number(), ClientBatch::new(Batch::one(&["set", "a", &value])));
+        let number = pending.next_number();
+        let batch = ClientBatch::new(Batch::one(&["set", "a", &value]));
         pending.add(Instant(0), number, CLIENT, &batch);
         pending.enqueue(number, batch);
     }
@@ -132,7 +135,8 @@ fn a_rejection_at_any_port_appears_in_the_statistics_of_the_node() {
     };
     let process = NodeProcess { run_id: [0; 20], secret_tag: 0, info: ProcessInfo::default, random: |_| () };
     let mut shared = Shared::new(cluster.now(), process, clients.clone());
-    let (group, peers) = (&mut cluster.groups[LEADER], &mut cluster.network.nodes[LEADER]);
+    let group = &mut cluster.groups[LEADER];
+    let peers = &mut cluster.network.nodes[LEADER];
     ClusterView::new(group, peers, &mut shared, &mut StorageRequests::default())
         .count_rejection(Rejection::WrongPassword);
     let counted: Vec<_> = clients.statistics.borrow().rejections().filter(|(_, count)| *count > 0).collect();

@@ -33,7 +33,8 @@ fn change_user(cluster: &mut Cluster, catches_up: bool) -> Vec<Value> {
     let mut batch = Batch::one(&["set", "k", "v"]);
     let command = quorate_commands::find_name(b"acl|setuser").expect("a command");
     batch.push(command, &[b"u", b"off"]).expect("a short command");
-    let (now, client) = (cluster.now(), CLIENT.client().expect("it is a client"));
+    let now = cluster.now();
+    let client = CLIENT.client().expect("it is a client");
     let peers = &mut cluster.network.nodes[FOLLOWER];
     cluster.groups[FOLLOWER].request_of_client(now, client, ClientBatch::new(batch), true, peers);
     cluster.is_follower_behind = !catches_up;

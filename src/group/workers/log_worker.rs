@@ -171,9 +171,10 @@ impl<D: Disk> LogWorker<D> {
     pub fn work(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
         // Only a prepared segment ends the state of a full disk, so constant writes must not prevent the
         // preparation then: every second step prepares.
-        let is_urgent = match self.is_full {
-            true => self.steps_since_write == 0,
-            false => self.steps_since_write < STEPS_BETWEEN_BATCHES && self.writer.is_preparation_behind(),
+        let is_urgent = if self.is_full {
+            self.steps_since_write == 0
+        } else {
+            self.steps_since_write < STEPS_BETWEEN_BATCHES && self.writer.is_preparation_behind()
         };
         let prepares = !self.is_next_segment_ready && (!self.has_writes() || is_urgent);
         let outcome = if prepares {
@@ -214,10 +215,12 @@ impl<D: Disk> LogWorker<D> {
         let is_idle = self.writes.is_empty() && self.is_next_segment_ready;
         // If only the preparation has failed, a waiting write may still fit into the current segment.
         let is_blocked = self.last_step_failed && (self.steps_since_write == 0 || !self.has_writes());
-        match (is_blocked, is_idle) {
-            (true, _) => FULL_RETRY,
-            (false, true) => IDLE,
-            (false, false) => Span(0),
+        if is_blocked {
+            FULL_RETRY
+        } else if is_idle {
+            IDLE
+        } else {
+            Span(0)
         }
     }
 
@@ -288,8 +291,8 @@ impl<D: Disk> LogWorker<D> {
         let fragment = match self.writer.read_fragment(&outline, self.read_bytes_max) {
             Ok(fragment) => fragment,
             Err(ReadError::Damaged { file, offset, .. }) => {
-                let (what, last) =
-                    (format!("{file} is damaged at byte {offset}"), outline.commit.index.next());
+                let what = format!("{file} is damaged at byte {offset}");
+                let last = outline.commit.index.next();
                 report(LogReport::Damaged(LogDamage { what, last }));
                 None
             }

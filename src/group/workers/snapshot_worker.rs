@@ -125,7 +125,8 @@ type WorkResult = io::Result<Option<SnapshotReport>>;
 impl<D: Disk> SnapshotWorker<D> {
     /// The worker for these snapshots.
     pub fn new(snapshots: Snapshots<D>, chunk_bytes: usize) -> SnapshotWorker<D> {
-        let (last_begun, sent_to) = (Position::default(), BTreeMap::new());
+        let last_begun = Position::default();
+        let sent_to = BTreeMap::new();
         SnapshotWorker { snapshots, chunk_bytes, last_begun, sent_to, found_damage: false }
     }
 
@@ -245,7 +246,8 @@ impl<D: Disk> SnapshotWorker<D> {
         if let Some(bytes) = &bytes {
             let previous = self.sent_to.insert(to, (id, offset + bytes.len() as u64));
             if previous.is_none_or(|(previous_id, _)| previous_id != id) {
-                let (last, bytes) = (id.last.index.0, id.bytes);
+                let last = id.last.index.0;
+                let bytes = id.bytes;
                 info!("sending node {} the snapshot up to entry {last}, {bytes} bytes", to.0);
             }
         }

@@ -8,7 +8,7 @@ use quorate_store::Rule;
 
 use super::message::{Answer, Formatted, Inquiry};
 use crate::Notice;
-use crate::members::roster::Roster;
+use crate::members::roster::{Demand, Roster};
 use crate::peers::Peers;
 use crate::peers::clock_check::WallClocks;
 
@@ -85,9 +85,11 @@ impl Changes<'_> {
 
     /// The answer to a node that is no member.
     fn add(&mut self, inquiry: &Inquiry) -> Answer {
-        let (node, mut roster) = (inquiry.from, Roster::of(self.replica.membership()));
+        let node = inquiry.from;
+        let mut roster = Roster::of(self.replica.membership());
         let Some(removed_at) = self.replica.removed_at(node) else { return Answer::InProgress };
-        let is_stranger = roster.wants(node).is_none() && *self.replaced != Some(node) && has_data(inquiry);
+        let is_stranger =
+            roster.demand(node) == Demand::Unknown && *self.replaced != Some(node) && has_data(inquiry);
         if is_stranger && self.has_roster() {
             return refused(REMOVED);
         }
@@ -108,9 +110,9 @@ impl Changes<'_> {
         }
         let join = Answer::Join(self.peers.cluster(), removed_at.next());
         let voters = self.replica.membership().members().iter().filter(|it| it.role != MemberRole::Learner);
-        match (roster.wants(node), inquiry.directory) {
-            (Some(true), _) => join,
-            (Some(false), Some(_)) => refused(REMOVED),
+        match (roster.demand(node), inquiry.directory) {
+            (Demand::Wanted, _) => join,
+            (Demand::Removed, Some(_)) => refused(REMOVED),
             _ if is_stranger => refused(REMOVED),
             _ if voters.count() >= VOTERS_MAX => too_many_members(),
             _ if !self.has_roster() => join,
@@ -172,7 +174,8 @@ pub(crate) fn administrate(
     replica: &mut Replica,
 ) -> Option<Reply> {
     if let AdminRequest::Change(Change::PromoteAndRemove { promote, remove }) = &request {
-        let (mut roster, mut members) = (Roster::of(replica.membership()), remove.clone());
+        let mut roster = Roster::of(replica.membership());
+        let mut members = remove.clone();
         members.retain(|id| !roster.give_up(*id));
         if members.len() < remove.len() {
             let change = Change::PromoteAndRemove { promote: promote.clone(), remove: members };

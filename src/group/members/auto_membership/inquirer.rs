@@ -57,7 +57,8 @@ pub(super) struct Inquirer {
 
 impl Inquirer {
     pub(super) fn new(settings: InquirySettings, seed: u64) -> Inquirer {
-        let (prng, open) = (Prng::new(seed), BTreeMap::new());
+        let prng = Prng::new(seed);
+        let open = BTreeMap::new();
         Inquirer {
             settings,
             prng,
@@ -91,7 +92,8 @@ impl Inquirer {
         }
         let InquirySettings { id: from, incarnation, name, peers, key, election_timeout } = &self.settings;
         let until = now + election_timeout.times(2).max(ANSWER_TIMEOUT_MIN);
-        (self.answers, self.next_step) = (Some(Answers::new()), until);
+        self.answers = Some(Answers::new());
+        self.next_step = until;
         let own = peers.iter().find(|(id, _)| id == from).map(|(_, address)| address.to_string());
         let callers = self.callers.iter().filter_map(|(id, address)| Some((*id, address.clone()?)));
         // The last address of a node counts.

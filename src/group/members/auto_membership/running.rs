@@ -61,7 +61,8 @@ impl AutoMembership {
             let answer = self.answer(now, &bytes, replica, peers);
             peers.actions.push(crate::Action::Close(connection, answer));
         }
-        let (own, is_active) = (self.inquirer.settings.id, self.is_active());
+        let own = self.inquirer.settings.id;
+        let is_active = self.is_active();
         if replica.status().leader == Some(own) {
             let list = peers.has_roster_news.then(|| self.list());
             let mut changes = Changes { now, replica, peers, replaced: &mut self.replaced };

@@ -59,6 +59,17 @@ struct Seat {
     unlisted_by: BTreeSet<NodeId>,
 }
 
+/// Whether a roster wants a node as a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Demand {
+    /// It is a member, or its seat waits for it.
+    Wanted,
+    /// An administrator has removed it, or a majority has taken it out of `peers`.
+    Removed,
+    /// It has no seat.
+    Unknown,
+}
+
 /// Whether a node should be a member, and why.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 enum Wish {
@@ -88,7 +99,9 @@ impl Seat {
 
     /// Ends the membership of the node in this seat, if there is one.
     fn vacate(&mut self) {
-        (self.former, self.directory, self.joined_at) = (self.since.take().or(self.former), None, None);
+        self.former = self.since.take().or(self.former);
+        self.directory = None;
+        self.joined_at = None;
     }
 
     /// Makes this a seat for a new member.
@@ -173,6 +186,15 @@ impl Roster {
         self.seats.get(&id).map(Seat::is_wanted)
     }
 
+    /// Whether a node should be a member, should not, or has no seat.
+    pub(crate) fn demand(&self, id: NodeId) -> Demand {
+        match self.seats.get(&id) {
+            Some(seat) if seat.is_wanted() => Demand::Wanted,
+            Some(_) => Demand::Removed,
+            None => Demand::Unknown,
+        }
+    }
+
     /// Whether no earlier roster of this log had a seat for a node.
     pub(crate) fn has_never_had(&self, id: NodeId) -> bool {
         self.has_all_seats() && !self.seats.contains_key(&id)
@@ -195,14 +217,15 @@ impl Roster {
 
     /// Whether a member is to be removed when it stops. Learners stay.
     pub(crate) fn is_unlisted(&self, member: &Member) -> bool {
-        member.role != MemberRole::Learner && self.wants(member.id) == Some(false)
+        member.role != MemberRole::Learner && self.demand(member.id) == Demand::Removed
     }
 
     /// Names the directory of the member that the entry with this roster adds.
     pub(crate) fn name_new_member(&mut self, id: NodeId, member: MemberIdentity, now: WallClock) {
         let seat = self.seats.entry(id).or_insert(Seat::VACANT);
         seat.reserve();
-        (seat.since, seat.directory) = (Some(member.added_by), Some(member.incarnation));
+        seat.since = Some(member.added_by);
+        seat.directory = Some(member.incarnation);
         seat.joined_at = Some(now);
     }
 
@@ -246,27 +269,32 @@ impl Roster {
         list_of: impl Fn(NodeId) -> Option<&'a [NodeId]>,
     ) {
         for (id, seat) in &mut self.seats {
-            // Every node lists itself.
-            let says = |voter| list_of(voter).filter(|_| voter != *id).map(|list| list.contains(id));
-            let majority_says = |is_listed| membership.has_quorum(|voter| says(voter) == Some(is_listed));
+            // Every node lists itself, so its own list says nothing. Neither does a list that is unknown.
+            let list_of_other = |voter| list_of(voter).filter(|_| voter != *id);
+            let lists = |voter| list_of_other(voter).is_some_and(|list| list.contains(id));
+            let omits = |voter| list_of_other(voter).is_some_and(|list| !list.contains(id));
+
             // Of two voters, the other one is no majority.
             let is_listed_by_both = || {
                 !membership.has_quorum(|voter| voter != *id)
-                    && membership.has_quorum(|voter| voter == *id || says(voter) == Some(true))
+                    && membership.has_quorum(|voter| voter == *id || lists(voter))
                     && !membership.has_quorum(|voter| voter == *id)
             };
             // New voters with outdated lists can form a majority, although no list has changed.
-            let is_listed_anew = seat.unlisted_by.iter().any(|member| says(*member) == Some(true));
+            let is_listed_anew = seat.unlisted_by.iter().any(|member| lists(*member));
             seat.wish = match seat.wish {
                 Wish::Unlisted if !is_listed_anew && membership.get(*id).is_none() => Wish::Unlisted,
-                Wish::Added | Wish::Unlisted if majority_says(true) || is_listed_by_both() => Wish::Listed,
-                Wish::Listed | Wish::Removed if majority_says(false) => Wish::Unlisted,
+                Wish::Added | Wish::Unlisted if membership.has_quorum(lists) || is_listed_by_both() => {
+                    Wish::Listed
+                }
+                Wish::Listed | Wish::Removed if membership.has_quorum(omits) => Wish::Unlisted,
                 wish => wish,
             };
+
+            // Only one of these members can make `is_listed_anew` true later.
             let members = membership.members().iter().map(|member| member.id);
             let has_unlisted = |member: &NodeId| {
-                seat.wish == Wish::Unlisted
-                    && (says(*member) == Some(false) || seat.unlisted_by.contains(member))
+                seat.wish == Wish::Unlisted && (omits(*member) || seat.unlisted_by.contains(member))
             };
             seat.unlisted_by = members.filter(has_unlisted).collect();
         }

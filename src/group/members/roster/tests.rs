@@ -60,7 +60,8 @@ fn a_removed_node_is_wanted_when_it_is_listed_anew() {
 
 #[test]
 fn a_replaced_member_is_missing_until_it_is_added_or_given_up() {
-    let (node, mut roster) = (NodeId(3), three());
+    let node = NodeId(3);
+    let mut roster = three();
     let disk = |number| Some(MemberIdentity { added_by: Index(0), incarnation: Incarnation(number) });
     roster.name_directories(|_| disk(7), |_| None);
     roster.name_directories(|_| disk(8), |_| None);
@@ -85,7 +86,8 @@ fn the_roster_does_not_grow_without_end() {
 #[test]
 fn only_a_later_cluster_from_the_same_data_is_a_successor() {
     let first = Lineage::first(ClusterId(1), Some(ClusterId(2)));
-    let (second, sibling) = (first.next(WallClock(500)), first.next(WallClock(900)));
+    let second = first.next(WallClock(500));
+    let sibling = first.next(WallClock(900));
     let with_wrong_clock = second.next(WallClock(3));
     for (later, earlier) in [(second, first), (sibling, second), (with_wrong_clock, second)] {
         assert!(later.succeeds(earlier) && !earlier.succeeds(later) && !later.succeeds(later));
@@ -109,10 +111,12 @@ fn new_voters_with_outdated_lists_bring_back_no_removed_node() {
 /// Node 1 stays, and others come and go with a few ids.
 #[test]
 fn a_copy_has_had_exactly_the_members_before_it() {
-    let (mut prng, mut copies, mut members) = (Prng::new(1), vec![three()], Vec::new());
+    let mut prng = Prng::new(1);
+    let mut copies = vec![three()];
+    let mut members = Vec::new();
     for index in 1..200 {
-        let (id, mut roster) =
-            (NodeId(2 + u16::try_from(prng.below(5)).unwrap()), copies.last().unwrap().clone());
+        let id = NodeId(2 + u16::try_from(prng.below(5)).unwrap());
+        let mut roster = copies.last().unwrap().clone();
         let mut membership = Membership::of_voters(&ids(&[1]));
         match prng.below(4) {
             0 => roster.reserve(id),
@@ -133,7 +137,8 @@ fn a_copy_has_had_exactly_the_members_before_it() {
 
 #[test]
 fn a_recovery_with_a_slow_clock_is_later_than_the_members_in_its_data() {
-    let (node, store) = (NodeId(3), Store::default());
+    let node = NodeId(3);
+    let store = Store::default();
     let mut roster = Roster::of(&Membership::of_single_voter(node, Index(9)));
     let earlier = roster.next_lineage(ClusterId(1), &store, WallClock(400));
     let disk = MemberIdentity { added_by: Index(9), incarnation: Incarnation(7) };
@@ -144,7 +149,8 @@ fn a_recovery_with_a_slow_clock_is_later_than_the_members_in_its_data() {
 
 #[test]
 fn the_entry_that_adds_a_member_decides_between_two_directories() {
-    let (node, mut roster) = (NodeId(4), three());
+    let node = NodeId(4);
+    let mut roster = three();
     let disk = |number| MemberIdentity { added_by: Index(9), incarnation: Incarnation(number) };
     roster.name_new_member(node, disk(7), WallClock(1));
     let members = Membership::of_voters(&ids(ALL)).with_note(&roster.to_note());

@@ -200,12 +200,11 @@ impl Succession {
         answer: Option<Probe>,
         own: &OwnCluster<'_>,
     ) -> bool {
-        let mut searches = self.searches.iter_mut();
-        let Some(((_, address), target, search)) = searches.find_map(|(target, search)| {
-            Some((search.open.take_if(|(own, _)| *own == nonce)?, *target, search))
-        }) else {
-            return false;
-        };
+        let found = self.searches.iter_mut().find_map(|(target, search)| {
+            let (_, address) = search.open.take_if(|(sent, _)| *sent == nonce)?;
+            Some((address, *target, search))
+        });
+        let Some((address, target, search)) = found else { return false };
 
         let answer = answer.filter(|answer| (answer.purpose, answer.nonce) == (Purpose::Answer, nonce));
         search.is_first = false;
@@ -280,7 +279,8 @@ impl Succession {
     fn resume(&mut self, membership: &Membership) -> bool {
         let Some(Successor::InPlaceOf(id, _)) = self.successor else { return false };
         if self.is_removal_reported(id, membership) {
-            (self.successor, self.store_at) = (None, Some(Instant(0)));
+            self.successor = None;
+            self.store_at = Some(Instant(0));
         }
         !self.is_superseded()
     }

@@ -27,7 +27,8 @@ fn own(probe: &Probe) -> OwnCluster<'static> {
 }
 
 fn production() -> Probe {
-    let (cluster, lineage) = (ClusterId(1), Lineage::first(ClusterId(1), None));
+    let cluster = ClusterId(1);
+    let lineage = Lineage::first(ClusterId(1), None);
     Probe { purpose: Purpose::Ask, nonce: 0, from: NodeId(1), address: "".into(), cluster, lineage }
 }
 
@@ -65,7 +66,8 @@ fn exchange(from: &Probe, target: Target, to: &Probe, secret: &str) -> [Successi
 
 #[test]
 fn only_a_successor_at_the_address_of_a_member_or_a_declared_one_stops_a_node() {
-    let (old, new) = (&production(), &recovered());
+    let old = &production();
+    let new = &recovered();
     for (from, target, to, secret, stopped) in [
         (old, Target::Member(NODE), new, "ours", [true, false]),
         (old, Target::Member(NODE), new, "other", [false, false]),
@@ -84,7 +86,8 @@ fn only_a_successor_at_the_address_of_a_member_or_a_declared_one_stops_a_node() 
 
 #[test]
 fn a_recorded_answer_stops_nothing() {
-    let (key, mut node) = (ClusterKey::new(INQUIRIES, b""), Succession::new(1));
+    let key = ClusterKey::new(INQUIRIES, b"");
+    let mut node = Succession::new(1);
     let targets = vec![(Target::Member(NODE), Address::Unix("p3".into()))];
     let nonce = node.ask(Instant(0), targets, &own(&production()), &key)[0].nonce;
     node.receive_answer(

@@ -8,6 +8,7 @@ use quorate_store::Rule;
 use super::probe::{NEW_RESTORE, Probe, Purpose, YIELDED_RESTORE};
 use super::{Origin, OwnCluster, Start, Successor, Target};
 use crate::members::auto_membership::message::INQUIRIES;
+use crate::members::roster::Demand;
 use crate::peers::Peers;
 use crate::{Action, Group, Lineage, Notice};
 
@@ -83,7 +84,9 @@ impl Group {
         self.succession.follow_start(now.monotonic, has_leader, self.integrity.election_timeout);
 
         let has_resumed = self.succession.resume(self.replica.membership());
-        peers.notices.extend((was_superseded && has_resumed).then_some(Notice::AddedAgain));
+        if was_superseded && has_resumed {
+            peers.notices.push(Notice::AddedAgain);
+        }
         self.exchange_probes(now, peers);
 
         if let Some(successor) = self.succession.successor.as_ref().filter(|_| !was_superseded) {
@@ -106,7 +109,8 @@ impl Group {
             directory_of: &|id| peers.identities.known(id).map(|known| known.incarnation),
         };
         let key = peers.key_for(INQUIRIES);
-        let (succession, mut callers) = (&mut self.succession, Vec::new());
+        let succession = &mut self.succession;
+        let mut callers = Vec::new();
         peers.inquiries.replies.retain(|(nonce, bytes)| {
             let answer = bytes.as_ref().ok().and_then(|bytes| Probe::decode(bytes, &key));
             !succession.receive_answer(now.monotonic, *nonce, answer, &own)
@@ -155,20 +159,22 @@ impl Group {
         if self.is_superseded() {
             return Vec::new();
         }
-        let (membership, roster) = (self.replica.membership(), peers.identities.roster());
+        let membership = self.replica.membership();
+        let roster = peers.identities.roster();
         // A node that was added, but has never joined, may have been running a rehearsal all along.
-        let target = |id| match membership.get(id)?.role.is_learner() && peers.identities.known(id).is_none()
-        {
-            true => Some(Target::Listed(id)),
-            false => Some(Target::Member(id)),
+        let target = |id| {
+            let has_never_joined =
+                membership.get(id)?.role.is_learner() && peers.identities.known(id).is_none();
+            Some(if has_never_joined { Target::Listed(id) } else { Target::Member(id) })
         };
         let mut targets: Vec<_> =
             peers.rejecting().filter_map(|(id, address)| Some((target(id)?, address.clone()))).collect();
         targets
             .extend(roster.missing().filter_map(|id| Some((Target::Missing(id), peers.first_address(id)?))));
         if roster.has_predecessor() || membership.members().len() == 1 && !self.leads() {
-            let unknown =
-                peers.listed().filter(|id| roster.wants(*id).is_none() && membership.get(*id).is_none());
+            let unknown = peers
+                .listed()
+                .filter(|id| roster.demand(*id) == Demand::Unknown && membership.get(*id).is_none());
             targets.extend(unknown.filter_map(|id| Some((Target::Listed(id), peers.first_address(id)?))));
         }
         let began_at = || roster.lineage(peers.cluster(), self.replica.store()).began_at();

@@ -42,7 +42,8 @@ impl Group {
     /// their writes. If another node has such clients, this node sends every new commit index at once while
     /// it leads, so that they do not wait for long.
     pub fn set_caches(&mut self, has_caches: bool, peers: &mut Peers) {
-        let (own, has_caches) = (self.id(), has_caches || self.pending.awaits_changes());
+        let own = self.id();
+        let has_caches = has_caches || self.pending.awaits_changes();
         if self.records.with_caches().any(|node| node == own) != has_caches {
             self.records.record(own, Report::HasCaches(has_caches));
             self.announce(peers);
@@ -53,7 +54,8 @@ impl Group {
 
     /// Tells the other nodes if the disk of this one is stalled. Returns all nodes with stalled disks.
     pub fn report_stalled_disks(&mut self, now: Instant, peers: &mut Peers) -> Vec<NodeId> {
-        let (own, lifetime) = (self.id(), self.pending.timeout);
+        let own = self.id();
+        let lifetime = self.pending.timeout;
         // A full disk has its own report.
         let is_stalled = self.replica.is_disk_stalled(now) && !self.is_disk_full;
         if is_stalled && self.records.is_stall_report_due(now, lifetime, own) {
@@ -104,7 +106,8 @@ impl Group {
         unresponsive: Option<Unresponsive>,
         peers: &mut Peers,
     ) {
-        let (active, measured) = (self.version(), self.resources.own());
+        let active = self.version();
+        let measured = self.resources.own();
         let version_max = self.version_max(peers);
         let own = self.records.entry(self.id());
         let facts = Facts {

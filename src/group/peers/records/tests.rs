@@ -68,7 +68,8 @@ fn only_reports_about_a_process_end_with_the_connection() {
 
 #[test]
 fn repeated_reports_and_waits_for_subscribers_expire() {
-    let (mut records, lifetime) = (PeerRecords::default(), Span(100));
+    let mut records = PeerRecords::default();
+    let lifetime = Span(100);
     records.record(NODE, Report::DiskStalled(Instant(0)));
     records.record(NODE, Report::State(Instant(0), StateReport::default()));
     records.record(NODE, Report::Uncounted(true));

@@ -103,7 +103,10 @@ impl Group {
         let mut own = self.judge(now.monotonic);
         if own.condition == Condition::Diverged && before != Condition::Diverged {
             self.snapshots.keep_copy();
-            (own.wants_snapshot, self.has_new_requests) = (false, true);
+            // The leader's snapshot must not replace the store before the copy is complete.
+            own.wants_snapshot = false;
+            // The next turn begins the copy.
+            self.has_new_requests = true;
         }
         self.lead_repairs(now, &own);
         if own.condition != before {
@@ -133,8 +136,9 @@ impl Group {
             let is_in_doubt =
                 matches!(incident, Incident::EntryFailed { .. }) && self.replica.has_failed_after_execution();
             notices.push(Notice::Incident(incident));
-            notices
-                .extend(is_in_doubt.then(|| Notice::MayBeAcknowledged(self.replica.status().applied.next())));
+            if is_in_doubt {
+                notices.push(Notice::MayBeAcknowledged(self.replica.status().applied.next()));
+            }
         }
         if self.replica.health.needs_restart {
             self.integrity.restart_soon(now, "to undo the log entry that is skipped");
@@ -143,7 +147,8 @@ impl Group {
 
     /// The report of this node, with all its checkpoints.
     fn own_report(&self) -> StateReport {
-        let (condition, applied) = (self.replica.condition(), self.replica.status().applied);
+        let condition = self.replica.condition();
+        let applied = self.replica.status().applied;
         StateReport {
             condition,
             applied,
@@ -197,9 +202,12 @@ impl Group {
             }
         } else if own.condition.is_halted() {
             let reports = self.reports(own);
-            let (successors, entry) = (reports.successors().collect::<Vec<_>>(), reports.entry_to_skip());
+            let successors = reports.successors().collect::<Vec<_>>();
+            let entry = reports.entry_to_skip();
             self.replica.hand_over(now, &successors);
-            entry.into_iter().for_each(|index| self.replica.propose_skip(index));
+            if let Ok(index) = entry {
+                self.replica.propose_skip(index);
+            }
             self.has_new_requests = true;
         }
     }

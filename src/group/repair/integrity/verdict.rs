@@ -67,8 +67,15 @@ impl Reports<'_> {
         }
         let mut condition = Condition::Serving;
         for other in self.voters().filter_map(|(node, report)| report.filter(|_| node != self.me)) {
-            let common = |it: &Checkpoint| Some((it.index, self.own.digest_at(it.index)? == it.digest));
-            let Some((index, false)) = other.checkpoints.iter().rev().find_map(common) else { continue };
+            // Only the latest checkpoint that both nodes have counts.
+            let digests = |it: &Checkpoint| Some((it.index, self.own.digest_at(it.index)?, it.digest));
+            let Some((index, own_digest, other_digest)) = other.checkpoints.iter().rev().find_map(digests)
+            else {
+                continue;
+            };
+            if own_digest == other_digest {
+                continue;
+            }
             if is_wrong(other) || right.is_some_and(|right| right.index >= index) {
                 continue;
             }
@@ -90,9 +97,12 @@ impl Reports<'_> {
         let is_forced = failed().any(|report| report.applied == applied && report.may_skip);
         // Only a failure at this entry is final. Any other halted node may have been repaired since its
         // report.
-        let is_in_the_way = |report: &StateReport| match is_forced {
-            true => !report.condition.is_halted(),
-            false => (report.condition, report.applied) != (Condition::Failed, applied),
+        let is_in_the_way = |report: &StateReport| {
+            if is_forced {
+                !report.condition.is_halted()
+            } else {
+                (report.condition, report.applied) != (Condition::Failed, applied)
+            }
         };
         if let Some((node, _)) = self.voters().find(|(_, report)| report.is_some_and(is_in_the_way)) {
             return Err(NoSkip::MayExecute(node));
@@ -154,10 +164,14 @@ mod tests {
     fn ask(nodes: &[Option<StateReport>]) -> (Condition, Result<Index, NoSkip>) {
         let ids: Vec<NodeId> = (1..).map(NodeId).take(nodes.len()).collect();
         let reports = ids.iter().zip(nodes).skip(1).filter_map(|(id, report)| Some((*id, report.clone()?)));
-        let (mut own, mut others, membership) =
-            (nodes[0].clone().unwrap(), PeerRecords::default(), Membership::of_voters(&ids));
+        let mut own = nodes[0].clone().unwrap();
+        let mut others = PeerRecords::default();
+        let membership = Membership::of_voters(&ids);
         reports.for_each(|(id, report)| others.record(id, Report::State(Instant(0), report)));
-        let (me, others, membership, applied_membership) = (ids[0], &others, &membership, &membership);
+        let me = ids[0];
+        let others = &others;
+        let membership = &membership;
+        let applied_membership = membership;
         own.confirmed = Reports { me, own: &own, others, membership, applied_membership }.majority();
         let reports = Reports { me, own: &own, others, membership, applied_membership };
         (reports.compare(), reports.entry_to_skip())
@@ -169,7 +183,9 @@ mod tests {
 
     #[test]
     fn the_majority_decides_whose_state_is_right() {
-        let (right, wrong, other) = (serving(&[1, 2]), serving(&[1, 7]), serving(&[1, 8]));
+        let right = serving(&[1, 2]);
+        let wrong = serving(&[1, 7]);
+        let other = serving(&[1, 8]);
         assert_eq!(compare(&[right.clone(), right.clone(), wrong.clone()]), Condition::Serving);
         assert_eq!(compare(&[wrong.clone(), right.clone(), right.clone()]), Condition::Diverged);
         assert_eq!(compare(&[right.clone(), wrong.clone(), other]), Condition::Disputed);
@@ -194,9 +210,11 @@ mod tests {
 
     #[test]
     fn a_member_that_was_removed_after_the_entry_may_have_executed_it() {
-        let (me, own, others) = (NodeId(1), &halted(Condition::Failed, 4).unwrap(), &PeerRecords::default());
-        let (membership, applied_membership) =
-            (&Membership::of_voters(&[me]), &Membership::of_voters(&[me, NodeId(2)]));
+        let me = NodeId(1);
+        let own = &halted(Condition::Failed, 4).unwrap();
+        let others = &PeerRecords::default();
+        let membership = &Membership::of_voters(&[me]);
+        let applied_membership = &Membership::of_voters(&[me, NodeId(2)]);
         let reports = Reports { me, own, others, membership, applied_membership };
         assert_eq!(reports.entry_to_skip(), Err(NoSkip::Unknown(NodeId(2))));
         let without_founders = Reports { applied_membership: &Membership::default(), ..reports };
@@ -206,7 +224,8 @@ mod tests {
     #[test]
     fn an_entry_is_skipped_only_if_no_voter_can_have_executed_it() {
         let skip = |nodes: &[Option<StateReport>]| ask(nodes).1;
-        let (failed, diverged) = (|at| halted(Condition::Failed, at), |at| halted(Condition::Diverged, at));
+        let failed = |at| halted(Condition::Failed, at);
+        let diverged = |at| halted(Condition::Diverged, at);
         assert_eq!(skip(&[failed(4), failed(4), failed(4)]), Ok(Index(5)));
         assert_eq!(skip(&[failed(2), failed(4), failed(4)]), Err(NoSkip::MayExecute(NodeId(1))));
         assert_eq!(skip(&[failed(4), failed(4), serving(&[1])]), Err(NoSkip::MayExecute(NodeId(3))));

@@ -45,11 +45,15 @@ impl PendingRequests {
     pub(crate) fn unblock(&mut self, number: RequestNumber, end: End) {
         self.update(number, |pending| match pending.state {
             RequestState::Blocked => {
-                (pending.state, pending.timer) = (RequestState::Unblocking(end), AT_ONCE);
+                pending.state = RequestState::Unblocking(end);
+                pending.timer = AT_ONCE;
             }
             RequestState::Unblocking(_) | RequestState::Held(..) => {}
             _ if pending.blocks_until.is_none() || pending.early_end.is_some() => {}
-            _ => (pending.early_end, pending.timer) = (Some(end), AT_ONCE.filter(|_| pending.is_sent())),
+            _ => {
+                pending.early_end = Some(end);
+                pending.timer = AT_ONCE.filter(|_| pending.is_sent());
+            }
         });
         // No replica has the command, so it is dropped. The port closes a blocked client that has left.
         if end == End::Shutdown && self.take_batch(number).is_some() {
@@ -82,7 +86,10 @@ impl PendingRequests {
     pub(crate) fn forget(&mut self, number: RequestNumber) {
         if self.requests().get(&number).is_some_and(|it| it.blocks_until.is_some() && it.is_sent()) {
             self.unblock(number, End::Shutdown);
-            self.update(number, |it| (it.client, it.early_end) = (Requester::Nobody, Some(End::Shutdown)));
+            self.update(number, |it| {
+                it.client = Requester::Nobody;
+                it.early_end = Some(End::Shutdown);
+            });
         } else {
             self.update(number, |pending| {
                 // So far, only the leader was asked for the removal.
@@ -98,7 +105,10 @@ impl PendingRequests {
     pub(super) fn give_up(&mut self, number: RequestNumber) {
         if self.indexes.blocked.contains(&number) {
             self.unblock(number, End::Timeout);
-            self.update(number, |pending| (pending.client, pending.deadline) = (Requester::Nobody, None));
+            self.update(number, |pending| {
+                pending.client = Requester::Nobody;
+                pending.deadline = None;
+            });
         } else {
             self.remove(number);
         }
@@ -161,11 +171,14 @@ impl PendingRequests {
             self.add(now, number, Requester::Nobody, &ClientBatch::default());
         }
         let client = self.update(number, |pending| {
-            (pending.state, pending.deadline, pending.is_idle) = (RequestState::Blocked, None, false);
+            pending.state = RequestState::Blocked;
+            pending.deadline = None;
+            pending.is_idle = false;
             pending.timer = pending.blocks_until.or(AT_ONCE).filter(|until| *until < Instant(u64::MAX));
             if let Some(end) = pending.early_end {
                 // The first removal may have been lost.
-                (pending.state, pending.timer) = (RequestState::Unblocking(end), AT_ONCE);
+                pending.state = RequestState::Unblocking(end);
+                pending.timer = AT_ONCE;
             }
             pending.client
         });
@@ -215,7 +228,8 @@ impl Group {
         if !self.leads() {
             self.replica.record_cancellations(now, self.id(), &cancelled);
         }
-        let (message, leader) = (PeerMessage::Cancelled(cancelled), self.replica.status().leader);
+        let message = PeerMessage::Cancelled(cancelled);
+        let leader = self.replica.status().leader;
         for node in self.replica.peers().into_iter().filter(|node| Some(*node) != leader) {
             peers.send_if_supported(node, Rule::CancellationReports, &message);
         }

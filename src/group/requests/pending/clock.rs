@@ -37,7 +37,8 @@ impl RequestClock {
     pub(super) fn stop(&mut self, from: Instant, until: Instant) {
         let from = from.max(self.stopped_until);
         if from < until {
-            (self.stopped, self.stopped_until) = (self.stopped + (until - from), until);
+            self.stopped = self.stopped + (until - from);
+            self.stopped_until = until;
         }
     }
 }

@@ -90,7 +90,8 @@ impl Group {
         if self.pending.deferred.is_empty() {
             return None;
         }
-        let (ids, waits) = (unblocked_by(batch)?, &mut self.pending.deferred.waits);
+        let ids = unblocked_by(batch)?;
+        let waits = &mut self.pending.deferred.waits;
         let are_all_deferred = ids.iter().all(|id| waits.iter().any(|wait| wait.id == *id));
         for DeferredWait { reply_to, .. } in waits.extract_if(.., |wait| ids.contains(&wait.id)) {
             self.output.replies.push(Reply { reply_to, response: Response::Done(vec![Value::NilArray]) });
@@ -114,7 +115,8 @@ impl Group {
         if self.pending.deferred.is_empty() {
             return;
         }
-        let (applied, time) = (self.replica.status().applied, self.replica.time(now.monotonic));
+        let applied = self.replica.status().applied;
+        let time = self.replica.time(now.monotonic);
         let DeferredWaits { waits, checked, .. } = &mut self.pending.deferred;
         let has_changed = std::mem::replace(checked, applied) != applied;
         let is_ready =

@@ -186,8 +186,9 @@ impl Group {
             }
         }
         if let Some(reads) = self.reads.take_for_question(now.monotonic) {
-            let (number, batch, asked_at) =
-                (self.pending.next_number(), ClientBatch::default(), now.monotonic);
+            let number = self.pending.next_number();
+            let batch = ClientBatch::default();
+            let asked_at = now.monotonic;
             self.reads.questions.push_back(Question { number, leader, reads, asked_at, answer: None });
             self.pending.add(asked_at, number, Requester::FollowerReads(number), &batch);
             self.submit(now, number, batch, peers);
@@ -216,7 +217,8 @@ mod tests {
 
     #[test]
     fn a_busy_follower_asks_once_for_many_reads_and_forgets_none() {
-        let (mut reads, mut questions) = (FollowerReads::default(), Vec::new());
+        let mut reads = FollowerReads::default();
+        let mut questions = Vec::new();
         // Each of 40 clients reads once in a millisecond, and the leader answers at once.
         for read in 0..1_003 {
             let now = Instant(25 * read as u64);

@@ -30,12 +30,15 @@ impl Group {
         }
         let has_attempts = self.replica.store().version().has(Rule::MarkedAttempts)
             && supported.is_some_and(|it| it.has(Rule::MarkedAttempts));
-        let tracking = match batch.is_write() {
-            false => Tracking::Read,
-            true if has_attempts && batch.admin.is_none() => Tracking::Log,
-            true => Tracking::None,
+        let tracking = if !batch.is_write() {
+            Tracking::Read
+        } else if has_attempts && batch.admin.is_none() {
+            Tracking::Log
+        } else {
+            Tracking::None
         };
-        let (number, term) = (self.pending.next_attempt(request), self.replica.status().term);
+        let number = self.pending.next_attempt(request);
+        let term = self.replica.status().term;
         let message = match &batch.admin {
             Some(admin) => PeerMessage::Admin(number, admin.request.clone(), admin.user.clone()),
             None if batch.is_empty() && supported.is_some_and(|it| it.has(Rule::FollowerReads)) => {
@@ -92,9 +95,10 @@ impl Group {
         } else if self.leads() && self.rejects_write(&request) {
             // If the request has an id, an earlier attempt may still be in the log. So the outcome is
             // unknown.
-            let message = match request.has_token() {
-                true => PeerMessage::Response(number, Response::Dropped),
-                false => PeerMessage::NoSpace(number),
+            let message = if request.has_token() {
+                PeerMessage::Response(number, Response::Dropped)
+            } else {
+                PeerMessage::NoSpace(number)
             };
             peers.send(from, &message);
         } else {
@@ -113,9 +117,10 @@ impl Group {
                     self.has_new_requests = true;
                 }
                 Some(attempt) => {
-                    let response = match values.is_empty() {
-                        true => Response::LargeReply(attempt.batch.request.clone()),
-                        false => Response::to_first(values, &attempt.batch.request.batch),
+                    let response = if values.is_empty() {
+                        Response::LargeReply(attempt.batch.request.clone())
+                    } else {
+                        Response::to_first(values, &attempt.batch.request.batch)
                     };
                     self.pending.respond_after(now, attempt.request, response, executed);
                 }

@@ -107,7 +107,9 @@ impl Group {
                     batch.request.batch = fixed;
                 }
                 let client = self.pending.update(command, |pending| {
-                    (pending.is_idle, pending.deadline, pending.timer) = (true, None, pending.blocks_until);
+                    pending.is_idle = true;
+                    pending.deadline = None;
+                    pending.timer = pending.blocks_until;
                     pending.client
                 });
                 self.pending.outcomes.extend(client.map(|client| (client, Outcome::Blocked)));

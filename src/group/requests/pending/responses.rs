@@ -51,7 +51,12 @@ impl PendingRequests {
     /// A request was forwarded to the leader.
     pub(crate) fn record_forwarded(&mut self, now: Instant, number: RequestNumber, attempt: Attempt) {
         let state = RequestState::Forwarded { leader: attempt.leader, attempt: number };
-        if self.update(attempt.request, |pending| (pending.state, pending.sent_at) = (state, now)).is_some() {
+        let updated = self.update(attempt.request, |pending| {
+            pending.state = state;
+            pending.sent_at = now;
+        });
+
+        if updated.is_some() {
             self.forwarded.add(number, attempt);
         }
     }
@@ -183,7 +188,9 @@ impl PendingRequests {
             Some(index) if is_held => {
                 self.update(number, |pending| {
                     pending.state = RequestState::Held(index, Box::new(outcome));
-                    (pending.is_idle, pending.deadline, pending.timer) = (false, None, Some(now + HOLD_MAX));
+                    pending.is_idle = false;
+                    pending.deadline = None;
+                    pending.timer = Some(now + HOLD_MAX);
                 });
             }
             _ => self.end(number, outcome),

@@ -131,7 +131,9 @@ impl Indexes {
         if let Some(timer) = pending.timer {
             listing.apply(&mut self.timers, (timer, number));
         }
-        if let (Listing::Add, Some(deadline)) = (listing, pending.deadline) {
+        if listing == Listing::Add
+            && let Some(deadline) = pending.deadline
+        {
             self.first_deadline = Some(self.first_deadline.map_or(deadline, |first| first.min(deadline)));
         }
     }
@@ -312,6 +314,9 @@ impl PendingRequests {
 
     /// A request was passed to the replica of this node.
     pub(crate) fn record_local(&mut self, now: Instant, number: RequestNumber) {
-        self.update(number, |pending| (pending.state, pending.sent_at) = (RequestState::Local, now));
+        self.update(number, |pending| {
+            pending.state = RequestState::Local;
+            pending.sent_at = now;
+        });
     }
 }

@@ -121,7 +121,8 @@ fn a_client_that_is_gone_is_removed_at_once() {
 
 #[test]
 fn a_client_that_was_removed_without_a_reason_waits_again() {
-    let (mut pending, command) = (blocked(Instant(5)), Batch::one(&["blpop", "a", "0"]));
+    let mut pending = blocked(Instant(5));
+    let command = Batch::one(&["blpop", "a", "0"]);
     pending.handle_blocking_event(Instant(1), FIRST, BlockingEvent::Removed(command.as_bytes().into()));
     let [(_, Outcome::Partial(values, batch))] = &pending.outcomes[..] else { panic!("it is sent again") };
     assert!(values.is_empty() && batch.request.batch == command && batch.blocks_until == Some(Instant(5)));

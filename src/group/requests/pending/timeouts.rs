@@ -108,16 +108,20 @@ impl PendingRequests {
 
     /// Lets the timeout of a request begin again.
     pub(crate) fn restart_timeout(&mut self, now: Instant, number: RequestNumber) {
-        let (time, timeout) = (self.time(now), self.timeout);
+        let time = self.time(now);
+        let timeout = self.timeout;
         self.update(number, |pending| {
-            (pending.since, pending.deadline) = (time, pending.deadline.map(|it| it.max(time + timeout)));
+            pending.since = time;
+            pending.deadline = pending.deadline.map(|it| it.max(time + timeout));
         });
     }
 
     /// Ends the waits whose time is over: those for an element, and those for an entry that the client can
     /// do without. The removal of a blocked command is requested again after each timeout.
     pub(super) fn run_timers(&mut self, now: Instant) -> Due {
-        let (mut due, time, timeout) = (Due::default(), self.time(now), self.timeout);
+        let mut due = Due::default();
+        let time = self.time(now);
+        let timeout = self.timeout;
         while let Some(&(_, number)) = self.indexes.timers.first().filter(|(at, _)| *at <= now) {
             let pending = &self.requests()[&number];
             if pending.is_blocked() || pending.is_idle {
@@ -127,7 +131,8 @@ impl PendingRequests {
                     pending.timer = Some(now + timeout);
                     if pending.deadline.is_none() && (pending.client != Requester::Nobody || pending.is_idle)
                     {
-                        (pending.since, pending.deadline) = (time, Some(time + timeout));
+                        pending.since = time;
+                        pending.deadline = Some(time + timeout);
                     }
                 });
             } else if pending.early_end.is_some() && !matches!(pending.state, RequestState::Held(..)) {
@@ -219,12 +224,12 @@ impl Group {
 
     /// Checks whether it is worth waiting until this node has executed the confirmed writes.
     pub(crate) fn check_catch_up(&self, catch_up: CatchUp, peers: &Peers) -> Result<(), &'static str> {
-        match self.has_working_leader(peers) {
-            true if self.is_serving(self.id()) => Ok(()),
-            true => Err(BEHIND),
-            false if catch_up == CatchUp::Complete && self.log_state(peers) != LogState::Stuck => Ok(()),
-            false => Err(NO_LEADER),
+        if self.has_working_leader(peers) {
+            return if self.is_serving(self.id()) { Ok(()) } else { Err(BEHIND) };
         }
+
+        let can_await_leader = catch_up == CatchUp::Complete && self.log_state(peers) != LogState::Stuck;
+        if can_await_leader { Ok(()) } else { Err(NO_LEADER) }
     }
 
     /// Whether this node can send requests to a leader that answers them.

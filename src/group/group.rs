@@ -248,10 +248,15 @@ impl Group {
     }
 
     /// Passes a message of another node's consensus core to the replica.
+    ///
+    /// The message is dropped if this node must not follow its sender, or has no room for its entries. To the
+    /// consensus core, that is like a lost packet.
     pub fn receive_raft(&mut self, now: Now, from: NodeId, envelope: Envelope, clocks: ClockReading) {
+        // A node that has yielded to another cluster takes no part in its own (R42).
         if self.is_superseded() {
             return;
         }
+
         // A leader ignores other leaders that are not members: their logs may have another history (R41). If
         // such a leader is legitimate, this node loses its majority, and steps down anyway.
         let is_from_leader = matches!(
@@ -261,10 +266,15 @@ impl Group {
         if is_from_leader && self.leads() && self.membership().get(from).is_none() {
             return;
         }
+
+        // `deliver` tells a candidate if it was removed.
         if matches!(envelope.message, Message::PreVote { .. }) {
             self.removed_candidates.extend(self.replica.removed_at(from).map(|index| (from, index)));
         }
-        // A leader that serves will send a snapshot. Any other may have to commit `_skip`.
+
+        // A halted node executes nothing, so entries collect in its memory. It drops further ones if the
+        // leader serves, because that leader will send a snapshot. Any other leader may need this node to
+        // commit `_skip`.
         let is_full =
             self.integrity.is_full || self.replica.condition().is_halted() && self.replica.is_log_full();
         if is_full && matches!(envelope.message, Message::Append { .. }) && self.is_serving(from) {
@@ -274,12 +284,16 @@ impl Group {
         {
             return;
         }
+
         self.replica.on(now, Event::Peer(envelope));
         self.replica.receive_clocks(now, from, clocks);
     }
 
     /// Handles a message of another node that does not come from its consensus core, such as a forwarded
     /// request or the reply to one.
+    ///
+    /// Most messages only report a fact about their sender, which is stored in its record. Replies to
+    /// requests are collected, and sent by [`Group::deliver`].
     pub fn receive(&mut self, now: Now, from: NodeId, message: PeerMessage, peers: &mut Peers) {
         match message {
             PeerMessage::Request(..) | PeerMessage::Write(..) | PeerMessage::IdleWait(..) => {
@@ -364,13 +378,17 @@ impl Group {
     /// Collects the next log write, the log entries to read, and the messages for other nodes. While the log
     /// worker has not accepted the last write, the turn of the replica is skipped.
     pub fn flush(&mut self, now: Now, storage: &mut StorageRequests) {
+        // A write that is still in `storage` has not been taken by the log worker.
         self.has_flushed = storage.write.is_none();
         if self.has_flushed {
             self.has_new_requests = false;
             self.replica.flush(now, &mut self.output);
+            // While the disk is short of space, the write may have to wait for the snapshot in progress.
             storage.write = self.snapshots.admit(self.output.write.take());
             self.activity += storage.write.as_ref().map_or(0, LogWrite::entry_count);
         }
+
+        // Followers that are behind need data that is only on the disk.
         for StorageRead { to, wanted } in self.output.storage_reads.drain(..) {
             match wanted {
                 StoredData::Entries(first) => {
@@ -382,6 +400,8 @@ impl Group {
                 }
             }
         }
+
+        // All messages of this turn carry the same reading.
         self.clocks = self.replica.clock_reading(now);
     }
 
@@ -396,23 +416,34 @@ impl Group {
     /// the snapshot worker.
     pub fn apply(&mut self, now: Now, storage: &mut StorageRequests) {
         if self.has_flushed {
+            // Expired keys are deleted by log entries, which full disks could not take.
             self.replica.expiry.is_log_full =
                 self.leads() && self.lacks_disk_space() && !self.takes_deletions();
             self.replica.apply(now, &mut self.output);
         }
+
+        // If the memory cannot hold the leader's snapshot beside the present store, it is only stored, and a
+        // restart loads it.
         for chunk in self.output.snapshot_chunks.drain(..) {
             let has_room = self.resources.expect_snapshot(chunk.id);
             let store = if has_room { SnapshotRequest::Store } else { SnapshotRequest::StoreOnly };
             storage.snapshots.push(store(chunk));
         }
+
+        // Large commands, backups and archives need other threads. The id of this node marks the reads for an
+        // archive.
         storage.jobs.extend(self.output.jobs.drain(..).map(Job::from));
         storage.snapshots.append(&mut self.backups.requests);
         for first in self.archives.requests.drain(..) {
             self.resources.log_reads.record_request(self.id);
             storage.reads.push_back((self.id, first));
         }
+
+        // Damaged files are repaired with the entries of other nodes, or by a snapshot. `check_files`
+        // requests that snapshot, so it precedes the schedule.
         self.request_entries(now.monotonic);
         self.check_files(now.monotonic, storage);
+
         let leads = self.leads();
         let mut next = self.snapshots.next(&mut self.replica, leads);
         self.is_disk_full = self.is_log_blocked || self.snapshots.disk.is_log_stopped;
@@ -429,9 +460,11 @@ impl Group {
 
     /// Handles a report of the log worker.
     pub fn log_report(&mut self, now: Now, report: LogReport) {
+        // The result of a read also decides how long memory stays reserved for reads.
         if let LogReport::Read(to, _, range) = &report {
             self.resources.log_reads.record_read(now.monotonic, *to, range.as_ref());
         }
+
         match report {
             LogReport::Written { ack, envelopes, written_bytes, .. } => {
                 self.replica.write_completed(ack);
@@ -439,6 +472,7 @@ impl Group {
                 self.output.peers.extend(envelopes);
                 self.snapshots.log_written(written_bytes);
             }
+            // A node reads entries for itself only for an archive.
             LogReport::Read(to, first, entries) if to == self.id => {
                 if let Some((number, value)) = self.archives.read_completed(first, entries, &self.replica) {
                     self.pending.respond(now.monotonic, number, Response::Done(vec![value]));
@@ -457,11 +491,16 @@ impl Group {
         }
     }
 
-    /// Handles a report of the snapshot worker.
+    /// Handles a report of the snapshot worker. Those about checks, backups and a snapshot that was not
+    /// loaded end here. The schedule gets all others.
     pub fn snapshot_report(&mut self, now: Now, mut report: SnapshotReport, storage: &mut StorageRequests) {
         if let SnapshotReport::Checked(progress) = report {
             return self.snapshots_checked(now.monotonic, progress);
         }
+
+        // The report of a new snapshot says up to where the log is deleted. A short disk and a damaged log
+        // extend that. Archives and followers postpone it, but only if nothing needs the deletion, so they
+        // come last.
         let is_short = self.snapshots.free_log_if_short(&self.replica, &mut report);
         let is_repair = self.file_checks.note_snapshot(&mut report);
         let must_delete = self.is_disk_full || is_short || is_repair;
@@ -469,21 +508,25 @@ impl Group {
             self.archives.note_followers(now.monotonic, &self.replica);
         }
         self.archives.keep_needed_entries(now.monotonic, must_delete, &mut report);
+
         if let SnapshotReport::ReadForBackup { request, bytes } = report {
             self.backups.read_completed(RequestNumber(request));
             let value =
                 bytes.map_or(Value::Error(backup::DELETED.into()), |bytes| Value::Bytes(bytes.into()));
             return self.pending.respond(now.monotonic, RequestNumber(request), Response::Done(vec![value]));
         }
+
         if let SnapshotReport::NotLoaded = report {
             return self
                 .integrity
                 .restart_soon(now.monotonic, "to load the leader's snapshot in place of its data");
         }
+
         storage.snapshots.extend(self.snapshots.report(now, &mut self.replica, report));
     }
 
-    /// Sends the replies and messages of this turn, and ends the requests that have timed out.
+    /// Ends a turn, after its entries were executed: passes on the replies, sends the messages, and handles
+    /// the requests that still wait.
     pub fn deliver(&mut self, now: Now, peers: &mut Peers) {
         self.finish_executed_requests(now, peers);
         // Only now is it known which forwarded writes the executed entries lack.
@@ -557,15 +600,19 @@ impl Group {
     /// Passes replies to the clients of this node, or to the nodes that have forwarded their requests.
     /// `executed`: the last log entry that the replies take into account.
     fn deliver_replies(&mut self, now: Now, executed: Index, replies: &mut Vec<Reply>, peers: &mut Peers) {
+        // A node is told once, before its first response, which entry the responses take into account. It
+        // holds back some of them until it has executed that entry, too.
         let mut informed = SmallVec::<[NodeId; 8]>::new();
         for Reply { reply_to, response } in replies.drain(..) {
             match reply_to {
                 ReplyTo::Local(number) => {
+                    // Without a pause, the request would be submitted to this replica again at once.
                     if let Response::NotLeader(_) = response {
                         self.pending.record_denial(now.monotonic, self.id);
                     }
                     self.pending.respond_after(now.monotonic, number, response, Some(executed));
                 }
+                // The client is on another node, which has forwarded the request.
                 ReplyTo::Peer(node, _) | ReplyTo::Tracked(node, ..) => {
                     if !informed.contains(&node) {
                         informed.push(node);

@@ -1,8 +1,42 @@
 //! One Raft group as one of its nodes sees it: the replica, the connections with the other nodes, and the
 //! requests of this node's clients.
 //!
+//! A replica (`quorate_replica`) orders and executes commands, but assumes much: that requests arrive at the
+//! leader, that its peers are who they claim to be, and that its disk keeps what was written and never fills
+//! up. This crate provides that, or notices when it does not hold.
+//!
+//! For example, a client sends `SET` to a follower:
+//!
+//! 1. The port calls [`ClusterView::submit_for_session`]. `Group::submit` forwards the request to the leader,
+//!    and keeps a copy.
+//! 2. On the leader, [`Group::receive`] passes it to the replica. [`Group::flush`] collects the log write and
+//!    the appends.
+//! 3. When a majority has stored the entry, [`Group::apply`] executes it, and [`Group::deliver`] sends the
+//!    response.
+//! 4. The follower ends the request with an [`Outcome`] for the port. If the leader fails before, the
+//!    follower's own log shows whether the write was executed or has to be repeated.
+//!
+//! Invariant: the crate reads no clock, and touches no socket or thread. The time is an argument, files are
+//! behind `Disk`, and other work is returned as [`Action`] and [`StorageRequests`]. So the simulator runs the
+//! same code as the server.
+//!
 //! The group knows no protocol of clients. Those belong to the ports, which implement [`Port`], and see the
 //! group only through [`ClusterView`].
+//!
+//! | entry | what it answers |
+//! |---|---|
+//! | `group.rs` | What does a [`Group`] hold, and how do messages and reports reach its replica? |
+//! | `steps.rs` | Which steps does the node call in a turn? |
+//! | `timers.rs` | When is the next turn due? |
+//! | `notice.rs` | What is logged for the operator? |
+//! | `requests/` | Where does a request go, when is a forwarded write repeated, and when is it given up? |
+//! | `ports/` | What can a port see and do? |
+//! | [`peers/`](peers) | How do nodes connect, and which processes are accepted? |
+//! | `members/` | How is a member added or replaced, and what may this node do now? |
+//! | `disk/` | When is a snapshot taken, and how does a node start from its files? |
+//! | [`workers/`](workers) | What do the threads for the log and for snapshots do? |
+//! | `repair/` | How are a damaged log, a damaged snapshot and a wrong store repaired? |
+//! | `resources/` | How much memory and disk space does this node have? |
 
 mod disk;
 mod group;

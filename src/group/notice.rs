@@ -103,6 +103,7 @@ pub enum SubscriberLoss {
 }
 
 impl SubscriberLoss {
+    /// The end of the message in the log.
     fn reason(self) -> &'static str {
         match self {
             SubscriberLoss::Slow => {

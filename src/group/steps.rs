@@ -82,8 +82,11 @@ impl Group {
         message: PeerMessage,
         own: Incarnation,
     ) -> Option<PeerMessage> {
+        // Any message shows that its sender is running.
         self.silence.record_message(now.monotonic, from);
+
         match message {
+            // The consensus core could acknowledge this append, although it belongs to another history (R41).
             PeerMessage::Raft(envelope, _) if let Some(index) = self.contradicted_entry(&envelope) => {
                 self.output.invalid.push((from, InvalidMessage::ReplacesCommitted(index)));
             }
@@ -99,6 +102,7 @@ impl Group {
     /// Acts on what the other nodes have shown in this turn about the place of this one in its cluster.
     pub fn end_input(&mut self, now: Now, auto_membership: &mut AutoMembership, peers: &mut Peers) {
         self.trigger_member_checks(now.monotonic, peers);
+        // A settled cluster skips all of this in most turns.
         if !are_members_checked(self) {
             return;
         }
@@ -114,10 +118,12 @@ impl Group {
             self.pending.retain_blocked(&BTreeSet::new());
         }
 
+        // The checks above decide what this node may do, so they come first.
         auto_membership.is_suspended = !self.may(Duty::ChangeMembers, peers);
         auto_membership.turn(now, &mut self.replica, peers);
         self.replica.abstain(now, !self.may(Duty::Vote, peers));
 
+        // Responses on the previous connection of such a node may be lost, and it may have restarted.
         for peer in peers.accepted.drain(..) {
             self.pending.replies_lost(now.monotonic, peer);
             self.records.connected(peer);
@@ -175,7 +181,10 @@ impl Group {
             ids.sort_unstable();
             ids.dedup();
         }
+
         peers.configure(now, &ids, membership);
+
+        // Clients are sent to addresses of their own kind, with or without TLS.
         let members = |uses_tls| {
             let members = membership.members().iter().map(|member| Member {
                 id: member.id,
@@ -189,6 +198,9 @@ impl Group {
         shared.members = members(false);
         shared.members_for_tls = members(true);
         self.configure(&ids);
+
+        // A node that is joining does not count as removed: a removal in its log is that of an earlier member
+        // with the same id.
         let was_removed = shared.is_removed;
         shared.is_removed = self.replica.is_removed() && (was_removed || !self.is_joining(peers));
         // A new member is not in its own configuration at first: the leader sends it a snapshot from before
@@ -199,6 +211,7 @@ impl Group {
             self.pending.retain_blocked(&BTreeSet::new());
             shared.notices.push(Notice::Removed);
         }
+
         if was_removed && !shared.is_removed {
             shared.notices.push(Notice::AddedAgain);
             // The log entry that removed this node was replaced, or a later entry has added the node again.

@@ -75,17 +75,24 @@ impl Archives {
         cluster: ClusterId,
         replica: &Replica,
     ) -> Result<Option<Value>, &'static str> {
+        // The log files cannot be trusted up to a snapshot from the leader.
         if first <= self.received {
             return Ok(Some(Value::Nil));
         }
+
+        // Only entries that are applied and on the disk are final, and can be read from the files.
         let status = replica.status();
         let read = PendingRead { request, first, last: status.applied.min(status.durable), cluster };
+        // From now on, snapshots keep the log for this client; see `keep_needed_entries`.
         if first <= status.applied.next() {
             self.needed = Some((first, now));
         }
+
+        // The client has all entries so far, so there is nothing to read.
         if first > read.last {
             return Ok(Some(read.reply(&[], replica)));
         }
+
         if self.pending_reads.len() >= BACKUP_READS_MAX {
             return Err(BUSY);
         }
@@ -131,13 +138,18 @@ impl Archives {
     ) {
         match report {
             SnapshotReport::Received(id, _) => {
+                // The leader's snapshot replaces the log, so there is nothing left to keep.
                 self.received = self.received.max(id.last.index);
                 self.postponed.clear();
             }
             SnapshotReport::Taken(_, keep_after @ Some(_)) => {
+                // A full disk needs the space more than they need the entries.
                 let by_client = self.needed.filter(|(_, at)| now < *at + IDLE_MAX).map(|(index, _)| index);
                 let needed =
                     by_client.into_iter().chain(self.needed_by_follower).min().filter(|_| !is_disk_full);
+
+                // This deletion joins those that wait. The oldest ones are done now if nobody needs their
+                // entries, or if too many wait.
                 self.postponed.extend(keep_after.take());
                 while self.postponed.front().is_some_and(|oldest| {
                     self.postponed.len() > POSTPONED_MAX || needed.is_none_or(|index| oldest.index < index)
@@ -154,7 +166,9 @@ impl PendingRead {
     /// The reply with those of the `entries` that were applied, and have the same term as the first one.
     fn reply(&self, entries: &[Entry], replica: &Replica) -> Value {
         let term = entries.first().map(|entry| entry.term).unwrap_or_default();
+
         let mut bytes = Vec::with_capacity(entries.iter().map(Entry::size).sum());
+        // The term is sent only once, so the reply ends where it changes.
         let applied = entries.iter().zip(self.first.0..=self.last.0);
         for (entry, index) in applied.take_while(|(entry, _)| entry.term == term) {
             let commands = match &entry.payload {
@@ -170,6 +184,8 @@ impl PendingRead {
             bytes.extend(u32::try_from(commands.len()).expect("entries are bounded").to_le_bytes());
             bytes.extend_from_slice(commands);
         }
+
+        // The module's overview has the form of the reply.
         let numbers = [self.cluster.0, self.last.0, term.0].map(u64::cast_signed).into_iter();
         let numbers = numbers.chain([replica.store().wall_offset().milliseconds]).map(Value::Integer);
         Value::Array(numbers.chain([Value::Bytes(bytes.into())]).collect())

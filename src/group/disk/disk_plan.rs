@@ -246,14 +246,19 @@ impl DiskPlan {
     }
 
     /// Whether the disk needs a snapshot, after the log has grown by `growth` bytes since the last attempt.
+    /// It does if the log has used its share, or if a snapshot fits and would free space or correct the
+    /// capacity. The thresholds are heuristics.
     pub(crate) fn needs_snapshot(&self, growth: u64, memory: u64) -> bool {
         if !self.is_known() {
             return false;
         }
+
         let room = self.space.room();
         let spare = self.spare(memory);
+        // Less growth of the log, or of the spare space, is not worth a snapshot.
         let least = room / MARGIN_DIVISOR / 2;
         let is_old = self.age_seconds > REPEAT_SECONDS + (self.last.snapshot >> 20);
+
         let is_useful = match self.failure {
             // The log of a full disk cannot grow, so more space and less data are reasons of their own.
             Some(spare_before) => spare > spare_before + least,
@@ -267,6 +272,8 @@ impl DiskPlan {
                 has_changed && is_half_full() || is_old && is_overfull() || has_changed && is_last_large
             }
         };
+
+        // The log must not take the space that the snapshot itself needs.
         let is_urgent = growth > least.max(spare / 2) && self.is_short(memory);
         growth > room / GROWTH_DIVISOR
             || is_old && self.is_log_stopped
@@ -283,8 +290,11 @@ impl DiskPlan {
         if !self.is_known() {
             return Waiting::Nothing;
         }
+
+        // The plan has room for two snapshots of the largest size. The log can use what smaller ones leave.
         let planned = 2 * (snapshot_bytes_max(room) + margin);
         let for_next = planned.saturating_sub(2 * snapshot).max(2 * margin).saturating_sub(growth);
+        // The log also must leave space for the rest of this snapshot.
         match self.space.free.saturating_sub(rest + margin + pending_bytes(room)).min(for_next) {
             0 => Waiting::LogWrites,
             allowance if allowance < margin => Waiting::Requests,

@@ -26,17 +26,21 @@ pub fn write_first_snapshot<D: Disk>(
     roster: Option<&Roster>,
     now: WallClock,
 ) -> Result<(), SnapshotError> {
+    // The id, the archive and the backups in the store are those of the old cluster.
     store.raise_revisions(now);
     store.set_unique_id(None);
     store.set_archive(None);
     BackupState::default().save(store);
+
     let (mut snapshots, _) = Snapshots::open(disk, identity.cluster)?;
+
     // The membership contains the index of the log entry that has added the node. Index 0 stands for an
     // initial voter, but the identity file of this node lists no initial voters. So the node would take the
     // voter for an earlier node with the same id, and never start an election.
     let added_at = last.index.max(Index(1));
     let note = roster.map(Roster::to_note).unwrap_or_default();
     let membership = Membership::of_single_voter(identity.node, added_at).with_note(&note);
+
     snapshots.begin(last, &codec::encode(&membership))?;
     store.begin_snapshot(SNAPSHOT_BLOCK_BYTES);
     while let Some(block) = store.next_snapshot_block() {

@@ -187,7 +187,8 @@ impl<D: Disk> Storage<D> {
         Ok((Storage::replay(files, versions, precautions, memory)?, damage))
     }
 
-    /// Applies the committed entries to the snapshot.
+    /// Builds the store from the snapshot and the committed entries after it. The later entries are only
+    /// read, for the consensus core.
     fn replay(
         files: OpenFiles<D>,
         versions: SupportedVersions,
@@ -199,6 +200,9 @@ impl<D: Disk> Storage<D> {
         let (snapshot, state) = loaded.unzip();
         let last_in_snapshot = snapshot.map_or(Position::default(), |snapshot| snapshot.last);
         let wal::RecoveredLog { commit: applied, last, hard_state, torn_tail, .. } = recovered_log;
+
+        // A `_skip` comes later in the log than the entry that it gives up, so the whole log is searched
+        // first.
         let skips = find_skips(&mut writer).map_err(StorageError::Read)?;
         let skipped = skips.iter().map(|skip| skip.entry).filter(|index| *index > last_in_snapshot.index);
         let plan = Plan {
@@ -208,12 +212,14 @@ impl<D: Disk> Storage<D> {
             left_out: skipped.chain(stop_at).collect(),
             memory,
         };
+
         let (replay, failure) =
             replay_committed(state.unwrap_or_default(), plan, &mut writer, &mut journal, || {
                 reload(&mut snapshots, snapshot)
             })?;
         let Replay { state, applied, entries, bytes: replayed_bytes, .. } = replay;
         let ReplicatedState { store, membership } = state;
+
         let versions_in_log = entries.iter().filter_map(|entry| match &entry.payload {
             Payload::Command(bytes) => commands::activated_version(bytes),
             _ => None,
@@ -222,9 +228,11 @@ impl<D: Disk> Storage<D> {
         versions
             .check("this node", store.version_of_data().max(versions_in_log.max()))
             .map_err(StorageError::Version)?;
+
         let recovered =
             Recovered { hard_state, start: applied, entries, snapshot, applied: applied.index, membership };
         let findings = Findings { torn_tail, damaged, failure, journal, duration: Span(0), skips };
+        // The replayed entries count towards the next snapshot, as they did before the restart.
         let written_at_snapshot = writer.written_bytes().saturating_sub(replayed_bytes);
         Ok(Storage { recovered, store, written_at_snapshot, writer, snapshots, findings })
     }
@@ -263,11 +271,15 @@ impl<D: Disk> Storage<D> {
         let Recovered { start, entries, applied, membership, snapshot, .. } = &mut self.recovered;
         let last = Index(start.index.0 + entries.len() as u64);
         let mut failures = Vec::new();
+        // The committed entries are applied already. The others are read from the files again, so only their
+        // `_skip` entries matter here.
         left_out.extend(entries.drain(..).filter_map(|entry| skipped_by(&entry)));
         let journal = &mut self.findings.journal;
         let mut plan = Plan { snapshot: *start, applied: last, last, left_out, memory };
         let mut state =
             ReplicatedState { store: std::mem::take(&mut self.store), membership: membership.take() };
+
+        // Each pass ends at the first entry that fails, and the next one leaves that entry out.
         loop {
             let mut replay =
                 Replay::run(state, &plan, &mut self.writer, journal).map_err(StorageError::Read)?;
@@ -279,6 +291,9 @@ impl<D: Disk> Storage<D> {
                 *membership = replay.state.membership;
                 return Ok(failures);
             };
+
+            // The failed entry may have changed the store in part. So the next pass begins at the snapshot.
+            // The old store is freed first, so that the memory never holds two.
             drop(replay);
             plan.left_out.insert(failure.index);
             plan.snapshot = snapshot.map_or(Position::default(), |id| id.last);
@@ -313,6 +328,8 @@ impl<D: Disk> OpenFiles<D> {
     ) -> Result<(OpenFiles<D>, Option<String>), StorageError> {
         let (mut snapshots, found) =
             Snapshots::open(snapshots, identity.cluster).map_err(StorageError::Snapshots)?;
+
+        // The newest snapshot comes first. If it is damaged, the log may still reach back to an older one.
         let mut loaded = None;
         let mut damaged = found.damaged;
         for id in found.snapshots {
@@ -325,6 +342,9 @@ impl<D: Disk> OpenFiles<D> {
                 Err(error) => return Err(StorageError::Snapshots(error)),
             }
         }
+
+        // A new log may lack entries, which only other nodes can provide. `rebuild` returns `None` if it
+        // cannot do without them.
         let snapshot = loaded.as_ref().map_or(Position::default(), |(id, _)| id.last);
         let rebuild = |old: DamagedLog<D>| old.rebuild(snapshot, has_peers).map_err(StorageError::Log);
         let ((mut log, mut writer), damage) = match log {
@@ -340,6 +360,9 @@ impl<D: Disk> OpenFiles<D> {
                 (rebuild(old)?.ok_or(StorageError::Log(error))?, Some(damage))
             }
         };
+
+        // A new log first gets back what is still readable in the old segments. Without peers, nothing can
+        // replace the rest.
         begin_log_after_snapshot(snapshot, &mut log, &mut writer)?;
         writer.restore_own_entries(&mut log).map_err(StorageError::LogStart)?;
         if writer.lost_end().is_some() && !has_peers {
@@ -373,6 +396,7 @@ pub fn load_snapshot<D: Disk>(
         return Err(SnapshotError::Newer { file: name, version: restorer.version().0.into() });
     }
     let membership = loaded?;
+
     let damaged = |what: String| SnapshotError::Damaged { file: name.clone(), offset: id.bytes, what };
     let store = restorer.finish().map_err(|error| damaged(error.to_string()))?;
     let membership = match &membership[..] {
@@ -430,6 +454,8 @@ fn replay_committed<D: Disk>(
     // Entries that the log has lost may have been executed.
     let has_lost_entries = writer.lost_end().is_some();
     journal.begin_replay(plan.last.max(if has_lost_entries { Index(1) } else { Index(0) }));
+
+    // A second pass is only needed after a failure.
     let mut failure = None;
     loop {
         let mut replay = Replay::run(state, &plan, writer, journal).map_err(StorageError::Read)?;
@@ -438,6 +464,9 @@ fn replay_committed<D: Disk>(
             journal.end_replay();
             return Ok((replay, failure));
         };
+
+        // The failed entry may have changed the store in part. That store is freed before the snapshot is
+        // loaded again, so that the memory never holds two.
         plan.applied = index.previous();
         failure = replay.failure.take();
         drop(replay);
@@ -457,6 +486,7 @@ fn reload<D: Disk>(
 }
 
 impl fmt::Display for StorageError {
+    /// The cause as a message for the operator. That of a gap also says what to do.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             StorageError::Log(error) => error.fmt(formatter),

@@ -79,12 +79,16 @@ struct Gaps {
 }
 
 impl Gaps {
-    /// `awaited`: see [`Gauge::set_awaited`].
+    /// Frees deleted keys, and defragments the store until the gauge is content. `awaited` is what the next
+    /// entry may use; see [`Gauge::set_awaited`].
     fn close(&mut self, store: &mut Store, awaited: Option<usize>) {
         let Gaps { source: Some(source), gauge, pool, headroom, now } = self else { return };
+
+        // Garbage would count as gaps in the measurement.
         while store.databases_mut().free_garbage() {}
         hold_store(pool, store);
         gauge.set_awaited(awaited);
+
         // After a defragmentation, the gauge accepts what remains.
         loop {
             gauge.measure(*now, pool, *source);
@@ -96,6 +100,7 @@ impl Gaps {
             while progress.step(store.databases_mut()) {}
             gauge.end_defragmentation();
         }
+
         *headroom = gauge.headroom(pool);
         headroom.grant(awaited.unwrap_or(0));
     }
@@ -123,7 +128,8 @@ pub(crate) fn find_skips<D: Disk>(writer: &mut Writer<D>) -> Result<Vec<Skip>, R
 }
 
 impl Replay {
-    /// Reads and applies the entries after a snapshot, whose content is `state`.
+    /// Reads the entries after a snapshot, whose content is `state`. Applies them up to `plan.applied`, and
+    /// keeps the later ones in [`Replay::entries`]. Ends early if an entry fails.
     pub(crate) fn run<D: Disk>(
         state: ReplicatedState,
         plan: &Plan,
@@ -137,12 +143,17 @@ impl Replay {
             Replay { state, applied: plan.snapshot, commands, entries, bytes: 0, failure: None, gaps };
         // No client waits for these entries. With any id, blocked readers do not get a reply each.
         replay.state.store.blocked_mut().keep_replies_of(u16::MAX);
+
+        // The log is read in small parts, so that the memory does not depend on its length.
         let mut next = plan.snapshot.index.next();
         while next <= plan.last && replay.failure.is_none() {
             if next <= plan.applied {
+                // The gauge measures at intervals, and a replay has no clock. So the time is estimated from
+                // the bytes.
                 replay.gaps.now = Instant(replay.bytes / BYTES_PER_MICROSECOND);
                 replay.gaps.close(&mut replay.state.store, None);
             }
+
             for entry in writer.read(next, REPLAY_BYTES)?.entries {
                 replay.bytes += entry.size() as u64;
                 if next <= plan.applied {
@@ -153,6 +164,8 @@ impl Replay {
                 next = next.next();
             }
         }
+
+        // The last commands may not have filled a batch.
         replay.execute(journal);
         Ok(replay)
     }
@@ -184,6 +197,9 @@ impl Replay {
             let updates: Vec<(Index, Update<'_>)> = updates.collect();
             let store = &mut self.state.store;
             commands::prefetch(store, updates.iter().map(|(_, update)| update.commands));
+
+            // The journal records each entry before it is executed, so that the next process knows which one
+            // has ended this one (R33).
             self.failure = updates.iter().find_map(|(index, update)| {
                 self.gaps.make_room(store, update.commands.room());
                 let cause = journal.begin_entry(*index).and_then(|()| execute_entry(store, update)).err()?;

@@ -111,15 +111,17 @@ enum SnapshotState {
 }
 
 impl SnapshotSchedule {
-    /// The schedule of a node that has just started. Its last snapshot has `last_bytes`, and was begun when
-    /// `log_bytes_at_start` bytes of log had been written.
+    /// The schedule of a node that has just started. Its last snapshot has `last_bytes`, which is 0 if there
+    /// is none, and was begun when `log_bytes_at_start` bytes of log had been written.
     pub fn new(growth_min: u64, last_bytes: u64, log_bytes_at_start: u64) -> SnapshotSchedule {
         SnapshotSchedule {
             growth_min,
             log_bytes_at_start,
             log_bytes: log_bytes_at_start,
+            // Without a snapshot, the store began empty. Otherwise `next` sets this.
             memory_at_start: (last_bytes == 0).then_some(0),
             disk: DiskPlan::default(),
+            // Which files the disk has is unknown here, so a short disk tries to delete an older one.
             may_have_older: last_bytes > 0,
             block_bytes: 0,
             holds_log: false,
@@ -267,20 +269,28 @@ impl SnapshotSchedule {
         self.log_bytes = bytes;
     }
 
-    /// The next request to the snapshot worker, if there is one now.
+    /// The next request to the snapshot worker, if there is one now. Called in every turn. Also decides anew
+    /// which writes wait for the snapshot. `leads`: whether this node is the leader.
     pub(crate) fn next(&mut self, replica: &mut Replica, leads: bool) -> Option<SnapshotRequest> {
+        // Writes wait only if `limit_writes` says so again below.
         self.set_waiting(Waiting::Nothing, replica);
         if !self.is_in_progress() {
             self.disk.is_log_stopped = self.disk.must_stop_log(memory_of(replica));
         }
+
+        // A store that may be wrong gets into no snapshot. Only its copy for the operator is written.
         self.needs_copy &= replica.condition() == Condition::Diverged;
         if replica.condition() != Condition::Serving && !(self.is_copy && self.is_in_progress()) {
             return self.next_in_doubt(replica);
         }
+
+        // A restart executes the log again, so slow entries make a snapshot due before their size would.
         let Status { applied, snapshot, durable, .. } = replica.status();
         let steps = replica.entry_steps - self.steps_at_start;
         let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
         let is_expensive = has_long_scripts || self.has_slow_entries(replica);
+
+        // The size of the store at the last snapshot is unknown after a start, so the present one is used.
         let memory = memory_of(replica);
         if self.memory_at_start.is_none() {
             self.memory_at_start = Some(memory);
@@ -290,8 +300,10 @@ impl SnapshotSchedule {
         if self.is_in_progress() && durable >= self.awaited {
             self.limit_writes(replica, memory, leads);
         }
+
         match self.state {
             SnapshotState::Writing => None,
+            // The log must reach the snapshot on the disk first; see `awaited`.
             SnapshotState::Ready if durable < self.awaited => None,
             SnapshotState::Idle if self.may_have_older && self.disk.is_short(memory) => {
                 // A follower that receives an older one gets the newest instead. It would need that anyway,
@@ -356,8 +368,8 @@ impl SnapshotSchedule {
             || self.requested.is_some_and(|index| index <= applied)
     }
 
-    /// Handles a report of the snapshot worker. Returns the request that has to follow at once, if there is
-    /// one.
+    /// Handles a report of the snapshot worker: about the snapshot that this node takes, a chunk for a
+    /// follower, or the leader's snapshot. Returns the request that has to follow at once, if there is one.
     pub(crate) fn report(
         &mut self,
         now: Now,
@@ -366,6 +378,7 @@ impl SnapshotSchedule {
     ) -> Option<SnapshotRequest> {
         match report {
             SnapshotReport::Ready => {
+                // The snapshot may have been cancelled since the worker wrote the block.
                 if self.state == SnapshotState::Writing {
                     self.state = SnapshotState::Ready;
                 }
@@ -378,6 +391,8 @@ impl SnapshotSchedule {
                 self.disk.set_snapshot(self.memory_at_start.unwrap_or(0), id.bytes);
                 replica.took_snapshot(id, keep_after);
             }
+            // A copy of a diverged store always ends with this report. Otherwise the disk was full, and the
+            // next attempt waits for more space than there is now.
             SnapshotReport::NotTaken(position) => {
                 self.cancelled = Some(position.index).filter(|_| !self.is_copy);
                 self.disk.measure(memory_of(replica));
@@ -411,6 +426,8 @@ impl SnapshotSchedule {
                 let was_in_progress = self.is_in_progress();
                 self.cancel(self.position, replica);
                 self.complete(id.last, id.bytes);
+
+                // The next snapshot is planned from the new store.
                 let ReplicatedState { store, membership } = *state;
                 replica.install(id, store, membership);
                 self.memory_at_start = Some(memory_of(replica));

@@ -41,17 +41,23 @@ impl Group {
         }
     }
 
-    /// Sends the report on a new connection, after an invalid message, or when this node was superseded.
+    /// Tells a node what is committed, and what it has acknowledged, so that it notices if its directory is
+    /// an older copy (R41). Called on a new connection, after an invalid message, and when this node was
+    /// superseded.
     pub(crate) fn report_commit(&self, to: NodeId, peers: &mut Peers) {
+        // A report only counts for the directory that it names.
         let Some(known) = peers.identities.known(to) else { return };
+
         // A learner has stored its own entry before it became a voter. Earlier entries may have been
         // acknowledged by another directory.
         let recorded = self.records.acknowledged(to).filter(|index| *index >= known.added_by);
         let acknowledged = recorded.or(self.has_voter(to).then_some(known.added_by)).unwrap_or_default();
+
         // No other node may have what a superseded one has committed, and then none could be elected.
         let commit = if self.is_superseded() { Position::default() } else { self.replica.commit_position() };
         let membership = self.replica.applied_membership();
         let members = if self.is_superseded() { &[] } else { membership.members() };
+
         let own = Roster::of(membership).identity(self.id());
         let report = CommitReport {
             directory: known.incarnation,
@@ -73,13 +79,16 @@ impl Group {
         report: CommitReport,
         own: Incarnation,
     ) {
+        // It is meant for another directory with the id of this node.
         if report.directory != own {
             return;
         }
+
         let membership = self.replica.membership();
         self.succession
             .record_removals(from, membership.members().iter().filter(|it| report.has_removed(it)));
 
+        // Only a voter can keep this node from voting, or have its log counted as damaged.
         if self.has_voter(from) {
             self.replica.record_commit(now, report.commit);
             if self.replica.status().last.index < report.acknowledged && !self.lacks_entries() {
@@ -102,6 +111,8 @@ impl Group {
             peers.incoming.is_connected(*from) && !is_confirmed
         });
 
+        // What the remaining voters have reported limits the votes of this node. A limit ends with its
+        // report.
         let of_voters = self.open_reports.iter().filter(|(from, _)| self.has_voter(**from));
         let commit = of_voters.map(|(_, open)| open.report.commit).max();
         self.replica.replace_reported_commit(now, commit.unwrap_or_default());

@@ -73,6 +73,7 @@ impl BusyHeartbeats {
 
     /// Takes the buffers of the connections. `peers` must not be used until [`BusyHeartbeats::end`].
     pub fn begin(&mut self, now: Now, replica: &Replica, peers: &mut Peers) {
+        // The start is recorded, because `tick` cannot read the clocks of the node.
         self.cluster = peers.cluster();
         self.began = (now.monotonic, replica.clock_reading(now));
         self.last_tick = now.monotonic;
@@ -80,10 +81,13 @@ impl BusyHeartbeats {
         self.busy_time_max =
             BUSY_TIME_MAX + Span((replica.store().script_steps_max() / STEPS_PER_MICROSECOND) as u64);
         self.output_bytes_max = peers.output_bytes_max;
+
         // Nothing may be sent before new identities of other nodes are stored.
         if !peers.storing.is_empty() {
             return;
         }
+
+        // The consensus core cannot be asked during the execution, so each heartbeat is prepared now.
         replica.heartbeats_while_busy(now.monotonic, |heartbeat| {
             if let Some(outgoing) = peers.outgoing.get_mut(heartbeat.to)
                 && let Some(connection) = outgoing.connection().filter(|_| outgoing.is_connected())
@@ -98,18 +102,24 @@ impl BusyHeartbeats {
     /// Adds a heartbeat to the output of each connection, if the execution takes long. Returns whether it
     /// does.
     pub fn tick(&mut self, now: Now) -> bool {
+        // A short execution needs no heartbeat. One that takes too long counts as hanging, so that the other
+        // nodes replace this one.
         let (began, clocks) = self.began;
         let elapsed = now.monotonic - began;
         if elapsed < self.interval() || elapsed > self.busy_time_max {
             return false;
         }
+
         let gap = now.monotonic - std::mem::replace(&mut self.last_tick, now.monotonic);
         // A long gap is a pause of the whole process, which the node must notice.
         if gap <= self.election_timeout.divided(2) {
             self.busy_time = self.busy_time + gap;
         }
+
+        // The cluster time, in milliseconds, advances although the node has no turn.
         let time = clocks.time.map(|(term, time)| (term, ClusterTime(time.0 + elapsed.0 / 1_000)));
         for Link { version, outbox, heartbeat, .. } in &mut self.links {
+            // A node that does not read its messages must not fill the memory.
             if outbox.excess(self.output_bytes_max).is_some() {
                 continue;
             }

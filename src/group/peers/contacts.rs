@@ -105,6 +105,7 @@ impl Peers {
         let own = &self.contacts[&self.id];
         let clients = own.clients.clone().unwrap_or_default();
         let sentinel = own.sentinel.clone();
+        // Earlier releases store only one address for each node.
         if self.supports(to, Rule::SeveralClientAddresses) {
             self.send(to, &PeerMessage::ClientAddresses(clients));
         } else {
@@ -114,6 +115,8 @@ impl Peers {
                 &PeerMessage::ClientAddress(clients.first().into()),
             );
         }
+
+        // This must follow the addresses above, which clear those of the Sentinel at the receiver.
         if let Some([server, sentinel]) = sentinel {
             self.send_if_supported(
                 to,
@@ -121,6 +124,7 @@ impl Peers {
                 &PeerMessage::SentinelAddresses(server, sentinel),
             );
         }
+
         let url = self.etcd_url(self.id).into();
         self.send_if_supported(to, Rule::NodeAnnouncements, &PeerMessage::EtcdUrl(url));
     }

@@ -21,6 +21,8 @@ impl Group {
     /// Adapts the limits to the free memory. To be called at the end of each turn.
     pub(crate) fn limit_replication(&mut self, now: Instant, peers: &mut Peers) {
         self.adapt_to_pool(now, peers);
+
+        // A write that is queued again no longer counts. Only one that has ended shows progress.
         let requests = self.pending.requests();
         let was_full = self.has_forwarded_enough();
         let mut has_finished = false;
@@ -29,6 +31,8 @@ impl Group {
             has_finished |= pending.is_none();
             pending.is_some_and(|pending| pending.attempt().is_some())
         });
+
+        // The queue needs another turn if there is room again.
         self.has_new_requests |= was_full && !self.has_forwarded_enough();
         if was_full && has_finished {
             // The queue advances, so its requests must not time out.

@@ -181,14 +181,19 @@ impl PeerStream {
         let body_bytes_max = if is_accepted { FRAME_BYTES_MAX } else { HANDSHAKE_FRAME_BYTES };
         let mut frames = Frames::new(input, key.cluster, body_bytes_max);
         frames.version_max = self.accepted.unwrap_or_default().0;
+
+        // Messages are passed on only after the caller was accepted. A step of the handshake ends the call,
+        // because it decides how the next frames are read.
         while let Some(body) = frames.next() {
             let message = decode(body.map_err(|error| error.to_string())?)?;
             match (self.hello(), message) {
+                // A node may only send the Raft messages that name it as their sender.
                 (Some(hello), PeerMessage::Raft(envelope, clocks))
                     if is_accepted && envelope.from == hello.from =>
                 {
                     take(envelope.from, PeerMessage::Raft(envelope, clocks));
                 }
+                // The first hello, or a later one of the same process.
                 (_, PeerMessage::Hello(greeting))
                     if self.greeting.as_ref().is_none_or(|earlier| greeting.repeats(earlier)) =>
                 {
@@ -202,6 +207,8 @@ impl PeerStream {
                     self.is_proven = true;
                     return Ok((frames.used, Step::Proof(mac)));
                 }
+                // A hello of another process, a forged sender, or a message that only the receiver of a
+                // connection sends.
                 (
                     _,
                     PeerMessage::Hello(_)
@@ -281,7 +288,9 @@ pub fn cluster_of_caller(input: &[u8], id: NodeId, secret: &[u8]) -> Result<Opti
     Ok(hello_of_caller(input, id, secret)?.map(|(cluster, _)| cluster))
 }
 
-/// Like [`cluster_of_caller`], and also returns the hello.
+/// For the node `id`, which waits to be added and does not know its cluster yet: returns the cluster and the
+/// hello of a caller. `None` if the hello is not complete. Fails if the bytes are no hello, or it is not
+/// meant for this node.
 pub fn hello_of_caller(
     input: &[u8],
     id: NodeId,
@@ -294,6 +303,8 @@ pub fn hello_of_caller(
         let reason = "the caller is not a node, or runs another release".to_owned();
         return Err(NotForUs { reason, reply: Vec::new() });
     };
+
+    // The secret is checked first, so that a stranger does not learn the id of this node.
     let NodeId(from) = greeting.hello.from;
     let NodeId(to) = greeting.hello.to;
     let NodeId(id) = id;

@@ -167,7 +167,8 @@ pub struct PeerIdentities {
 }
 
 impl PeerIdentities {
-    /// Starts with the recorded identities. The configuration follows with [`PeerIdentities::configure`].
+    /// Starts with the identities that an earlier process has recorded. The configuration follows with
+    /// [`PeerIdentities::configure`].
     pub fn new(
         node: NodeId,
         incarnation: Incarnation,
@@ -177,11 +178,14 @@ impl PeerIdentities {
         let peers = BTreeMap::new();
         let voters = BTreeSet::new();
         let versions = NodeVersions::default();
+
         PeerIdentities {
             node,
             incarnation,
             is_founder,
             added_by: None,
+            // The record under the id of this node is special: it has the first entry that may add this node,
+            // or is `LOST`.
             first_entry: recorded.get(&node).map_or(Index(0), |own| own.added_by),
             is_first_entry_stored: true,
             peers,
@@ -202,6 +206,8 @@ impl PeerIdentities {
     pub fn configure(&mut self, peers: &[NodeId], membership: &Membership) -> Vec<NodeId> {
         let own_record = self.recorded.get(&self.node).copied();
         self.ignore_lone_predecessor(membership);
+
+        // First: which entry has added this node?
         let added_by = |id: NodeId| membership.get(id).map(|member| member.since);
         // A node that was removed and added again first receives old log entries. In them, its id belongs to
         // the founder that it replaces, which was added at index 0.
@@ -209,14 +215,21 @@ impl PeerIdentities {
         let own = own.filter(|added_by| *added_by >= self.first_entry);
         // Keep the value when the node is removed: the removal may be uncommitted, and can be truncated.
         self.added_by = own.or(self.added_by);
+
+        // If the roster names another directory for that entry or a later one, this node is not that member.
         self.roster = Roster::of(membership);
         let other = self.other_directory();
         self.added_by.take_if(|own| other.is_some_and(|other| other.added_by >= *own));
+        // A founder that has lost its disk counts again when a later entry adds it.
         self.has_lost_disk &= self.added_by <= Some(Index(0));
+
+        // Second: who are the peers?
         let voters = membership.members().iter().filter(|member| !member.role.is_learner());
         self.voters = voters.map(|member| member.id).collect();
         self.peers = peers.iter().map(|id| (*id, added_by(*id))).collect();
-        // `peers` contains a removed member until its removal is committed.
+
+        // Third: which records are no longer needed? `peers` contains a removed member until its removal is
+        // committed.
         let keeps_own = self.has_lost_disk || self.first_entry > Index(0) || self.began_empty();
         let keeps_other = |id: &NodeId| self.keeps_records || self.peers.contains_key(id);
         let is_kept = |id: &NodeId| if *id == self.node { keeps_own } else { keeps_other(id) };
@@ -225,6 +238,8 @@ impl PeerIdentities {
         if self.recorded.get(&self.node) != own_record.as_ref() {
             changed.push(self.node);
         }
+
+        // Last: record the directories that the roster names.
         for id in peers.iter().filter(|id| **id != self.node) {
             if let Some(known) = self.known(*id)
                 && self.recorded.insert(*id, known) != Some(known)
@@ -398,10 +413,15 @@ impl PeerIdentities {
         if hello.to != self.node {
             return Err(Rejection::OtherNode { wanted: hello.to, found: self.node });
         }
+
+        // Each node must support the version that is active in the cluster of the other one.
         let own_versions = self.versions;
         let other_versions = hello.versions;
         other_versions.supported.check(&format!("node {}", hello.from.0), own_versions.active)?;
         own_versions.supported.check(&format!("node {}", self.node.0), other_versions.active)?;
+
+        // Is this node the member that the sender takes it for? Not if it is a founder that has lost its
+        // disk.
         if self.has_lost_disk && hello.known.is_some_and(|known| known.added_by == Index(0)) {
             return Err(Rejection::DiskReplaced(self.node));
         }
@@ -415,6 +435,8 @@ impl PeerIdentities {
                 None => Rejection::NotAddedYet { by: hello.from, node: self.node },
             });
         }
+
+        // Is the sender the member that this node takes it for?
         let added_by = self.added_by(hello.from);
         let is_valid = match self.known(hello.from) {
             // Both nodes may have lost the entry that replaced this member, and need each other's files. A
@@ -488,6 +510,7 @@ fn lost_data_reason(id: NodeId) -> String {
 }
 
 impl fmt::Display for Rejection {
+    /// The reason that is logged, and sent to the rejected node.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Rejection::OtherNode { wanted, found } => {

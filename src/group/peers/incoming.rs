@@ -143,6 +143,7 @@ impl Incoming {
     /// cannot prevent a node from connecting.
     pub(super) fn add(&mut self, connection: ConnectionId, pending_max: usize, actions: &mut Vec<Action>) {
         let is_authenticated = |caller: &Caller| caller.stream.is_accepted() || caller.stream.is_pending();
+
         let unauthenticated = || self.callers.iter().filter(|(_, caller)| !is_authenticated(caller));
         // Connections have ascending numbers, so the lowest is the oldest.
         let oldest =
@@ -153,6 +154,7 @@ impl Incoming {
             self.callers.remove(oldest);
             actions.push(Action::Close(oldest, Vec::new()));
         }
+
         let caller = Caller {
             buffers: Buffers::default(),
             stream: PeerStream::default(),
@@ -316,6 +318,9 @@ impl Incoming {
 
     /// Processes what the callers have sent, and passes their messages to `take`. `may_connect` says whether
     /// a node that is not a member may connect: only a few of them can at the same time.
+    ///
+    /// Accepts or rejects the callers that have completed the handshake, and closes the connections that have
+    /// ended. Returns these changes.
     pub(super) fn turn(
         &mut self,
         now: Instant,
@@ -337,6 +342,9 @@ impl Incoming {
             alive: BTreeSet::new(),
             changes: Changes::default(),
         };
+
+        // The decisions that concern other connections of the same node are collected in `turn`, and follow
+        // when all input is processed.
         let rejections = &mut self.rejections;
         self.callers.retain(|connection, caller| {
             let processed = caller.process(connection, &mut turn, take);
@@ -356,6 +364,7 @@ impl Incoming {
             actions.push(action);
             false
         });
+
         let Turn { connected, challenged, alive, mut changes, .. } = turn;
         self.replace_earlier_connections(&mut changes, &connected, identities, actions, notices);
 
@@ -452,7 +461,8 @@ impl Caller {
         self.is_readable && !self.has_ended && self.waits_until.is_none() && !self.stream.is_pending()
     }
 
-    /// Processes the received messages. An error is the reason to close the connection.
+    /// Processes the received messages, and takes the steps of the handshake: a hello gets a challenge, and
+    /// the right answer gets the caller accepted. An error is the reason to close the connection.
     fn process(
         &mut self,
         connection: ConnectionId,
@@ -463,6 +473,7 @@ impl Caller {
             let (used, step) = self.stream.parse(self.buffers.input(), turn.key, take)?;
             self.buffers.consume(used);
             self.fit_input(used);
+
             match (step, self.stream.hello()) {
                 // An accepted caller repeats its hello when it learns which entry added it.
                 (Step::Hello, Some(hello)) if self.stream.is_accepted() => {
@@ -487,6 +498,8 @@ impl Caller {
                         return Ok(());
                     }
                     accept(turn.identities, turn.storing, hello)?;
+                    // A new identity must be on the disk before the first message is processed (R18). A later
+                    // turn continues here.
                     if turn.storing.contains(&hello.from) {
                         return Ok(());
                     }
@@ -648,11 +661,14 @@ fn note_rejection(
         last.reported_at = now;
         reason.clone_into(&mut last.reason);
     } else {
+        // Callers choose their ids, so the table is bounded. After it was cleared, reasons are only reported
+        // again.
         if rejections.len() >= REJECTIONS_MAX {
             rejections.clear();
         }
         let reason = reason.to_owned();
         rejections.insert(from, Rejections { reason, reported_at: now, count: 1 });
     }
+
     notices.push(Notice::Rejected { from, reason: reason.to_owned() });
 }

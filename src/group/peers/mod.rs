@@ -1,5 +1,12 @@
 //! Connections with the other nodes: one in each direction for each of them.
 //!
+//! Raft assumes that a message comes from the node that it names, and that this node still has its disk. A
+//! TCP connection proves neither, and can also stall or fill the memory. For example, node 2 returns with an
+//! empty disk, and calls node 1. The [`handshake`] shows that it has the secret, but [`identities`] has
+//! recorded another directory for it, so it is rejected before it can vote.
+//!
+//! Invariant: no message reaches the group before its sender is accepted, and a new identity is on the disk.
+//!
 //! A node sends on the connections that it has opened (`Outgoing`), and receives on those that others have
 //! opened (`Incoming`). So two nodes never have to agree on which of two connections counts, and a
 //! connection that fails in one direction affects only that direction. Each connection begins with a
@@ -164,6 +171,7 @@ impl Peers {
         let timeouts = Timeouts::new(election_timeout);
         let own = addresses.iter().find(|(other, _)| *other == id);
         let notices = Vec::from_iter(identities.has_lost_disk().then_some(Notice::DiskLost));
+
         Peers {
             incoming: Incoming::new(key.clone(), timeouts.answer, prng.next_u64()),
             key,
@@ -255,14 +263,21 @@ impl Peers {
     pub fn configure(&mut self, now: Instant, peers: &[NodeId], membership: &Membership) {
         let own_added_by_before = self.identities.own_added_by();
         self.has_roster_news = true;
+        // Changed identities are stored before anything is sent.
         self.storing.extend(self.identities.configure(peers, membership));
         self.addresses.configure(membership, self.identities.roster());
         self.forget_contacts();
+
+        // The other nodes record the directory of this one when its hello names the entry that has added it.
         if self.identities.own_added_by() != own_added_by_before {
             self.repeat_hellos();
         }
+
+        // An accepted caller may have been replaced by this configuration.
         let Peers { identities, storing, actions, notices, .. } = self;
         self.incoming.check_again(identities, storing, actions, notices);
+
+        // Without an address, an existing connection is kept.
         for id in peers {
             match self.addresses.find(*id) {
                 Some(address) => self.connect(now, *id, address),
@@ -365,6 +380,7 @@ impl Peers {
         if self.incoming.remove(connection) {
             return;
         }
+
         let Some((to, outgoing)) = self.outgoing_at(connection) else { return };
         let is_lost = outgoing.is_connected();
         // A connection that was not reported as open counts as a failed attempt to connect.
@@ -374,6 +390,7 @@ impl Peers {
             let cause = cause.to_owned();
             self.notices.push(Notice::Disconnected { from: to, address, was_connected, cause });
         }
+
         if is_lost {
             self.lost.push(to);
         }
@@ -411,10 +428,12 @@ impl Peers {
         }
     }
 
-    /// Opens the connections whose pause is over, and gives up attempts that take too long. Reports the nodes
-    /// that accept this node again after a rejection.
+    /// Takes the steps of outgoing connections whose time has come: gives up attempts that take too long,
+    /// reports the nodes that accept this node again after a rejection, and opens the connections whose pause
+    /// is over.
     pub fn open_connections(&mut self, now: Instant, next_id: &mut impl FnMut() -> ConnectionId) {
         self.inquiries.open_connections(now, next_id, &mut self.actions);
+
         for (id, outgoing) in self.outgoing.iter_mut() {
             if let OutgoingState::Opening(connection, until) | OutgoingState::Greeting(connection, until) =
                 outgoing.state
@@ -430,6 +449,7 @@ impl Peers {
                 self.actions.push(Action::Close(connection, Vec::new()));
                 outgoing.close(now, &self.timeouts, &mut self.prng);
             }
+
             if let OutgoingState::Connected(_, until) = outgoing.state
                 && until <= now
                 && !outgoing.is_connection_reported()
@@ -440,6 +460,7 @@ impl Peers {
                 let address = outgoing.address.clone();
                 self.notices.push(Notice::Connected { to: id, address, attempts: 1 });
             }
+
             if matches!(outgoing.state, OutgoingState::Closed(at) if at <= now) {
                 let connection = next_id();
                 // After a failed attempt, try the next address.
@@ -454,9 +475,12 @@ impl Peers {
         }
     }
 
-    /// Processes the input from the other nodes, and passes their messages to `take`.
+    /// Processes the input from the other nodes, and passes their messages to `take`. Relayed addresses are
+    /// handled here instead.
     pub fn turn(&mut self, now: Instant, take: &mut impl FnMut(NodeId, PeerMessage)) {
         if self.incoming.has_input() {
+            // The connections are borrowed while messages are parsed. So what changes them is collected, and
+            // handled afterwards.
             let mut answered = SmallVec::<[_; 8]>::new();
             let mut addresses = Vec::new();
             let mut take = |from: NodeId, message: PeerMessage| {
@@ -466,6 +490,7 @@ impl Peers {
                 answered.extend(replied_to(&message).map(|sent_at| (from, sent_at)));
                 take(from, message);
             };
+
             let Peers { identities, storing, outgoing, incoming, actions, notices, .. } = self;
             // Only a few nodes that are not members can be connected at the same time.
             let may_connect = |id: NodeId, identities: &PeerIdentities| {
@@ -479,17 +504,24 @@ impl Peers {
                 &mut take,
                 (&mut *actions, &mut *notices),
             );
+
             // A reply shows that the answered message, and all that were sent before it, have arrived.
             for (id, sent_at) in answered {
                 if let Some(outgoing) = self.outgoing.get_mut(id) {
                     outgoing.unanswered = outgoing.unanswered.filter(|last| *last > sent_at);
                 }
             }
+
             self.apply_changes(now, &changes);
             self.sending_large = changes.sending_large;
             self.record_addresses(now, addresses);
         }
+
+        // The connections that this node has opened only bring challenges, rejections and copies of
+        // heartbeats.
         self.process_responses(now, take);
+
+        // A hello or a rejection above may have shown that this node has lost its disk.
         if std::mem::take(&mut self.identities.is_loss_new) {
             self.leave_after_loss(now);
         }
@@ -517,10 +549,14 @@ impl Peers {
         if *changes == Changes::default() {
             return;
         }
+
         for hello in changes.accepted.values() {
             self.accepted.push(hello.from);
+            // The node sends its setting `peers` again on this connection.
             self.contacts.entry(hello.from).or_default().list = None;
             self.forget_contacts();
+
+            // Other nodes may have no other way to learn the address.
             let is_new = self.addresses.record(hello.from, &hello.address);
             if is_new {
                 self.send_to_all(&PeerMessage::Address(hello.from, hello.address.clone()));
@@ -533,6 +569,7 @@ impl Peers {
             }
             self.connect_back(now, hello.from, changes.restarted.contains(&hello.from));
         }
+
         // Report a restarted node as connected again, even if the connection to its old process still appears
         // to be open: entries that the old process has received may be lost.
         self.connected.extend(changes.restarted.iter().filter(|id| self.outgoing.contains_key(**id)));
@@ -607,12 +644,15 @@ impl Peers {
         }
     }
 
-    /// Processes the responses of the other nodes on the connections that this node has opened.
+    /// Processes the responses of the other nodes on the connections that this node has opened: challenges,
+    /// which complete the handshake, copies of heartbeats, and rejections.
     fn process_responses(&mut self, now: Instant, take: &mut impl FnMut(NodeId, PeerMessage)) {
         let mut closed = Vec::new();
         for (id, outgoing) in self.outgoing.iter_mut().filter(|(_, outgoing)| outgoing.has_input()) {
             let was_connected = outgoing.is_connected();
             let response = outgoing.process(&self.key);
+
+            // The handshake is complete when this node has answered the first challenge.
             if !was_connected && outgoing.is_connected() {
                 self.connected.push(id);
                 let address = outgoing.address.clone();
@@ -622,6 +662,7 @@ impl Peers {
                     self.notices.push(Notice::Connected { to: id, address, attempts });
                 }
             }
+
             match response {
                 // Heartbeats are only processed if the node's identity was verified, which happens on the
                 // connection that it has opened.
@@ -630,6 +671,7 @@ impl Peers {
                     heartbeats.for_each(|(heartbeat, clocks)| take(id, PeerMessage::Raft(heartbeat, clocks)));
                 }
                 Response::Heartbeats(_) => {}
+                // Without a reason, the process may have ended. `fail` lets the next attempt show that soon.
                 Response::Closed => {
                     if outgoing.is_connection_reported() {
                         let address = outgoing.address.clone();
@@ -644,10 +686,12 @@ impl Peers {
                     outgoing.fail(now, &self.timeouts, &mut self.prng);
                 }
                 Response::Rejected(reason) => {
+                    // The reason can be the first sign that this node has lost its disk (R18).
                     if Rejection::is_about_lost_data(&reason, self.id) {
                         self.has_lost_data = true;
                         self.identities.learn_from_rejection(id);
                     }
+                    // A rejection repeats with each attempt, so only a new reason is logged.
                     if outgoing.record_rejection(&reason, &self.timeouts) {
                         let address = outgoing.address.clone();
                         self.notices.push(Notice::RejectedBy { by: id, address, reason });
@@ -663,6 +707,8 @@ impl Peers {
                 }
             }
         }
+
+        // `close` needs all of `self`, so it follows the loop.
         closed.into_iter().for_each(|id| self.close(now, id));
     }
 

@@ -89,12 +89,15 @@ impl Outbox {
             .max(own.checked_sub(bytes_max.saturating_add(self.longest)))
     }
 
-    /// Appends a message in a frame of this version.
+    /// Appends a message in a frame of this version. The content of a single large entry is not copied, but
+    /// shared with the log until it is sent.
     pub(super) fn push(&mut self, version: ClusterVersion, cluster: ClusterId, message: &PeerMessage) {
         self.refill();
         if self.is_empty() {
             self.longest = 0;
         }
+
+        // The order is kept: behind a shared entry, new output waits until that entry is sent.
         let output = self.shared.back_mut().map_or(self.buffers.output(), |last| &mut last.following);
         let Some(content) = large_entry(message) else {
             let start = output.len();
@@ -108,6 +111,8 @@ impl Outbox {
             self.longest = self.longest.max(output.len() - start);
             return;
         };
+
+        // Only the start of the frame is written now. Its length and its checksum cover the rest, too.
         let (before, following) = encode_around(message, content);
         append_frame_start(version.0, output, cluster, |it| it.extend(before), &[&content[..], &following]);
         self.shared.push_back(SharedEntry { content: Arc::clone(content), copied: 0, following });

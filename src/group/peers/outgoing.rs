@@ -122,6 +122,7 @@ pub(super) enum Response {
 }
 
 impl Outgoing {
+    /// A connection that is not open yet. The first attempt is due at once.
     pub(super) fn new(address: Address, added_by: Option<Index>, timeouts: &Timeouts) -> Outgoing {
         Outgoing {
             address,
@@ -324,6 +325,9 @@ impl Outgoing {
             return Response::Rejected(reason.into());
         }
         self.outbox.buffers().consume(responses.used);
+
+        // Each challenge gets its answer: the first one completes the handshake, and a later one asks whether
+        // this process is still running. Its MAC proves that the other node has the secret.
         let untrusted = || Response::Invalid(UNTRUSTED.to_owned());
         for challenge @ (_, latest_of_other, _) in responses.challenges {
             let Some(greeting) = &self.greeting else { return untrusted() };
@@ -335,6 +339,7 @@ impl Outgoing {
                 self.was_refused = false;
             }
         }
+
         if self.has_ended { Response::Closed } else { Response::Heartbeats(responses.heartbeats) }
     }
 }

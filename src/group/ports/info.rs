@@ -100,9 +100,11 @@ impl ClusterView<'_> {
         }
     }
 
-    /// The state of this node, for commands such as INFO.
+    /// The state of this node, for commands such as INFO. It is collected anew in each call, from the parts
+    /// that own it.
     pub fn info(&self, now: Now) -> NodeInfo {
         let clients = &self.shared.clients;
+        // These facts are shown with the statistics, which the result shares.
         clients.statistics.borrow().set_archive(self.store().archive());
         show_empty_shard(&clients.statistics.borrow(), self.group.is_empty_shard());
         show_group(

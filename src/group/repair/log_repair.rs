@@ -90,22 +90,27 @@ impl Group {
         self.wants_entries().then_some(self.log_repair.next_request)
     }
 
-    /// Asks for entries if that is due.
+    /// Asks for the entries that this log lacks, while there is no leader to send them: all nodes once in a
+    /// heartbeat interval, and in between the node whose last reply has helped.
     pub(crate) fn request_entries(&mut self, now: Instant) {
         self.log_repair.needed_by_others.take_if(|(_, until)| *until <= now);
         if !self.wants_entries() {
             return;
         }
+
         let is_due = self.log_repair.next_request <= now;
         if is_due {
             self.log_repair.next_request = now + self.integrity.heartbeat;
         }
-        // Entries must not collect in memory.
+
+        // Entries must not collect in memory, so the earlier ones have to be stored and executed first.
         let status = self.replica.status();
         if status.durable < status.last.index || status.applied < status.commit && self.replica.is_log_full()
         {
             return;
         }
+
+        // This node asks itself, too, because its old segments may still have some of the entries.
         let nodes = match self.log_repair.source.take() {
             _ if is_due => self.log_repair.peers.iter().copied().chain([self.id()]).collect(),
             source => Vec::from_iter(source),
@@ -124,11 +129,13 @@ impl Group {
         }
     }
 
-    /// Handles a message of another node, or of this one.
+    /// Handles a request for log entries, or the reply to one. It comes from another node, or from this one.
     pub(crate) fn receive_repair(&mut self, now: Instant, from: NodeId, message: RepairMessage) {
         let election_timeout = self.integrity.election_timeout;
         let own_id = self.id();
         match message {
+            // The sender votes only for a log that reaches its lost end. So for an election timeout, this
+            // node asks for the entries up to there, too.
             RepairMessage::Request(outline, lost_end) => {
                 let repair = &mut self.log_repair;
                 let needed = lost_end.map(|end| (end, now + election_timeout));
@@ -138,6 +145,7 @@ impl Group {
                 if needed.is_some() && from != own_id && !repair.peers.contains(&from) {
                     repair.peers.push(from);
                 }
+
                 // A leader sends the entries by itself, to the nodes that can have it as their leader.
                 if self.replica.status().leader.is_none() && repair.reading.insert(from) {
                     self.log_requests.push_back(LogRequest::ReadFragment(from, outline));
@@ -174,11 +182,16 @@ impl Group {
         for (to, message) in repair.outbox.drain(..) {
             peers.send_if_supported(to, Rule::LogRepair, &PeerMessage::Repair(message));
         }
+
+        // While the log was damaged, this node has kept all identities, and has connected to all nodes in its
+        // settings. Applying the members again ends that.
         let was_incomplete = std::mem::replace(&mut repair.was_incomplete, lost_end.is_some());
         if was_incomplete && lost_end.is_none() {
             notices.push(Notice::LogRepaired);
             self.output.members_changed = true;
         }
+
+        // A leader sends the missing entries by itself, so the warning is only due after a time without one.
         if let Some(end) = lost_end {
             let status = self.replica.status();
             let election_timeout = self.integrity.election_timeout;
@@ -189,6 +202,7 @@ impl Group {
                 notices.push(Notice::EntriesMissing { first: status.last.index.next(), last: end.index });
             }
         }
+
         FileHealth { lacks_entries: lost_end.is_some(), ..self.file_checks.report(notices) }
     }
 }

@@ -30,7 +30,8 @@ impl Group {
         self.replica.enable_follower_lease(process);
     }
 
-    /// Executes the commands of a batch with this follower's lease, if it can. Returns whether it does.
+    /// Executes the commands of a batch with this follower's lease, if it can, and takes them out of `batch`.
+    /// Returns whether it does. Also counts the reads for the statistics.
     pub(crate) fn read_with_lease(
         &mut self,
         now: Instant,
@@ -39,6 +40,7 @@ impl Group {
         peers: &mut Peers,
     ) -> bool {
         let Some(leases) = self.replica.leases().filter(|_| batch.only_reads()) else { return false };
+        // The replica of a leader uses its lease by itself.
         if self.leads() {
             self.lease_use.reads += 1;
             self.lease_use.remote_reads += u64::from(!leases.has_lease(now));
@@ -62,6 +64,7 @@ impl Group {
             self.replica.read_locally(permit, now + PATIENCE, number, std::mem::take(&mut batch.request));
             return true;
         }
+
         self.lease_use.remote_reads += 1;
         // The request may be OBJECT IDLETIME for a key that its client has just read.
         self.report_accesses(peers);
@@ -71,11 +74,16 @@ impl Group {
     /// Sends the messages about leases that this turn has caused, and updates the statistics.
     pub fn maintain_leases(&mut self, now: Instant, peers: &mut Peers, shared: &mut Shared) {
         let Some(leases) = self.replica.leases() else { return };
+
+        // A leader that has asked a successor to take over has no lease for the rest of its term. The
+        // operator is told once if that transfer has failed.
         let is_suspended = leases.has_asked_successor() && !leases.is_transferring_leadership();
         let was_suspended = std::mem::replace(&mut self.lease_use.is_suspended, is_suspended);
         if is_suspended && !was_suspended {
             shared.notices.push(Notice::LeasesSuspended);
         }
+
+        // A node whose turn was skipped waits for its disk, and would delay writes with a lease.
         let is_able = self.has_flushed && self.may(Duty::ShareLease, peers);
         let time = self.replica.time(now);
         self.replica.take_lease_messages(now, is_able, |to, message| {
@@ -84,12 +92,16 @@ impl Group {
             }
             peers.send_if_supported(to, Rule::FollowerLeases, &PeerMessage::Lease(message, time));
         });
+
+        // The leader evicts by the use of keys, but does not see the reads here. They are reported in
+        // batches.
         if self.replica.store.databases_mut().has_collected_accesses() {
             self.lease_use.report_at.get_or_insert(now + ACCESS_REPORT_DELAY);
         }
         if self.lease_use.report_at.is_some_and(|at| at <= now) {
             self.report_accesses(peers);
         }
+
         self.show_leases(now, shared);
     }
 

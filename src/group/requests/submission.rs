@@ -25,23 +25,28 @@ impl Group {
         peers: &mut Peers,
     ) -> RequestNumber {
         let number = self.pending.next_number();
+
         // With an id, an earlier attempt may be in the log, which only the leader knows.
         if batch.request.once.is_none() {
             self.replica.reject_oversized(&mut batch.request.batch);
         }
+
         if batch.blocks_until.is_some() {
             // The store must know which client waits.
             let id = BlockedId { node: self.id().0, request: number.0 };
             batch.request.batch = quorate_commands::blocking(id, &batch.request.batch);
         }
+
         // Commands that change what this node reads itself, such as settings and users, end their batch.
         let changes_node =
             batch.admin.is_some() || batch.changes_users || batch.is_complete && batch.blocks_until.is_none();
         self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
         self.note_unshared_change(number, &batch.request.batch);
+        // The reply to such a write waits until this node has executed it.
         if reads_own_node || changes_node && batch.is_write() {
             self.pending.update(number, |pending| pending.reads_own_node = true);
         }
+
         match batch.blocks_until {
             Some(_) => self.submit_blocking(now, (client, number), batch, peers),
             None => self.submit(now, number, batch, peers),
@@ -63,8 +68,8 @@ impl Group {
         number
     }
 
-    /// Sends a request to the leader, or queues it until there is one. Only requests to copy a snapshot (see
-    /// [`backup`]) or to repair the cluster are handled by this node itself.
+    /// Decides where a pending request goes: this node answers it, the leader gets it, or it waits. A request
+    /// that has waited, or has come back, passes here again.
     pub(crate) fn submit(
         &mut self,
         now: Now,
@@ -241,7 +246,8 @@ impl Group {
         }
     }
 
-    /// Handles a request of a client that copies a snapshot; see [`backup`].
+    /// Handles a request of a client that copies a snapshot or log entries; see [`backup`]. Requests that
+    /// need the disk end later, with the report of a worker.
     fn back_up(
         &mut self,
         now: Instant,
@@ -279,6 +285,7 @@ impl Group {
                 _ => return self.pending.fail(number, backup::NOT_TAKEN),
             },
         };
+
         self.pending.respond(now, number, Response::Done(vec![value]));
     }
 

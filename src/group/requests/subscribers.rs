@@ -40,10 +40,14 @@ impl Group {
         let own = self.id();
         let due = self.leadership.as_mut().filter(|it| it.is_check_due(now.monotonic, self.silence.timeout));
         let Some(leadership) = due else { return };
+
+        // Silence is counted in checks, not in time, so that a pause of this leader removes nobody.
         let nodes = || self.replica.store().subscribers().nodes();
         let with_subscribers = nodes().filter(|(_, it)| !it.is_empty()).map(|(id, _)| NodeId(id));
         let silent = with_subscribers.filter(|node| self.silence.is_silent(now.monotonic, *node));
         leadership.record_check(now.monotonic, silent);
+
+        // A node that is connected in either direction may only be paused, so it gets more time.
         let mut removals = Vec::new();
         for (id, subscribers) in nodes() {
             let node = NodeId(id);
@@ -53,6 +57,8 @@ impl Group {
                 removals.push(subscriber_counts::forgetting(id, subscribers.series()));
             }
         }
+
+        // The numbers are part of the store, so only a log entry can change them.
         for batch in removals {
             self.request(now, Requester::Nobody, ClientBatch::new(batch), peers);
         }

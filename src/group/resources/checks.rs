@@ -68,9 +68,13 @@ impl Group {
         self.resources.arriving.is_none() && self.replica.condition() == Condition::Serving
     }
 
+    /// Measures the memory if that is due, tells the replica what has to wait for memory, and updates the
+    /// report for the other nodes.
     fn measure_memory(&mut self, now: Instant, read: fn() -> ProcessInfo) {
         self.resources.arriving.take_if(|last| *last <= self.replica.status().applied);
         let is_steady = self.reports_measured_memory();
+
+        // The accounts must be up to date, because the gauge compares the measurement with them.
         let replica = &mut self.replica;
         let resources = &mut self.resources;
         let Resources { pool, gauge, source, .. } = resources;
@@ -80,6 +84,8 @@ impl Group {
             gauge.discard_measurement();
         }
         gauge.measure(now, pool, |trims| source.map_or_else(|| measurement_of(read()), |it| it(trims)));
+
+        // A node that loads a snapshot or is halted has no usual use of memory, so it reports only its total.
         let running = || {
             (replica.free_garbage().then_some(Task::Deletion))
                 .or(replica.large.has_job().then_some(Task::LargeCommand))
@@ -91,8 +97,13 @@ impl Group {
             (Pressure::None, MemoryReport::nominal(pool.total()))
         };
         replica.set_headroom(gauge.headroom(pool), pressure);
+
+        // What has waited for memory needs a turn when the pressure falls.
         let earlier_pressure = std::mem::replace(&mut resources.pressure, pressure);
         self.has_new_requests |= earlier_pressure > pressure;
+
+        // Each report is a message to all nodes, so small changes are left out. A node without a limit sends
+        // no first report.
         let tolerance = (pool.free() / 16).max(REPORTED_CHANGE_BYTES_MIN);
         let must_report = match resources.own.memory {
             Some(last) => last.differs(report, tolerance),
@@ -156,12 +167,15 @@ impl Group {
     pub fn check_disk(&mut self, now: Instant, peers: &mut Peers, notices: &mut Vec<Notice>) {
         let disk = &mut self.snapshots.disk;
         let resources = &mut self.resources;
+        // Other programs also change the free space, so it is measured once per second.
         let is_due = resources.disk_measured_at.is_none_or(|at| now - at >= INTERVAL);
         if is_due {
             disk.measure(self.replica.store().databases().memory() as u64);
             disk.age_seconds += 1;
             resources.disk_measured_at = Some(now);
         }
+
+        // The replica computes the limits from the reports of all nodes, which also expire with time.
         set_own_disk(&mut self.replica, to_usize(disk.capacity_of(disk.whole_room)));
         let capacity = Some(disk.capacity()).filter(|bytes| *bytes > 0);
         if std::mem::replace(&mut resources.own.disk, capacity) != capacity || is_due {
@@ -169,6 +183,7 @@ impl Group {
             self.pass_reports(now);
             self.warn_of_limits(notices);
         }
+
         if std::mem::take(&mut self.resources.has_news) {
             self.announce(peers);
         }

@@ -112,7 +112,9 @@ impl Gauge {
         self.last.map_or_else(Headroom::default, |last| Headroom::new(pool, last.free))
     }
 
-    /// Measures if that is due, and updates the pool.
+    /// Measures if that is due, and updates the pool. It is due when the free memory could have filled up,
+    /// when the accounts have changed by an eighth of it, and after a defragmentation. `source` is a
+    /// [`MeasureMemory`].
     pub(crate) fn measure(&mut self, now: Instant, pool: &mut Pool, source: impl Fn(bool) -> Measurement) {
         let change = |pool: &Pool| (pool.free() / 8).max(CHANGE_BYTES_MIN);
         let has_ended = self.freeing.is_some_and(|freeing| freeing.is_defragmented);
@@ -122,6 +124,9 @@ impl Gauge {
         if !has_ended && !self.last.is_none_or(is_due) {
             return;
         }
+
+        // New excess may only be memory that the allocator keeps. Returning that takes time, so it is done
+        // only after the excess has grown.
         let mut excess = self.record(now, pool, source(has_ended));
         if excess > self.trimmed_excess + change(pool) {
             excess = self.record(now, pool, source(true));
@@ -145,15 +150,18 @@ impl Gauge {
         excess
     }
 
-    /// Decides what waits. `running` returns the task that is in progress, other than a defragmentation.
+    /// Chooses the task that has to free memory, if any, and returns what waits for it. `running` returns the
+    /// task that is in progress, other than a defragmentation.
     pub(crate) fn judge(
         &mut self,
         now: Instant,
         pool: &mut Pool,
         running: impl FnOnce() -> Option<Task>,
     ) -> Pressure {
+        // The next entry may use more than is free.
         let lacks_room = self.awaited.is_some_and(|bytes| !self.headroom(pool).covers(bytes));
-        // A room leaves an eighth of the free memory, so less than that is not the cause of its lack.
+        // A task starts when it could free half as much as is free, or an eighth if an entry waits. A room
+        // leaves an eighth of the free memory, so less than that is not the cause of its lack.
         let tolerated = pool.free() / if lacks_room { 8 } else { 2 };
         let old_values = pool.held(Account::OldValues);
         let task = if old_values > pool.limit(Account::OldValues) || lacks_room && old_values > tolerated {
@@ -164,12 +172,15 @@ impl Gauge {
             self.freeing = None;
             return Pressure::None;
         };
+
         // The next entry may store a value of that size, however little is free.
         let pressure = match pool.free().saturating_sub(SINGLE_BYTES_MIN) {
             free if free == 0 || lacks_room => Pressure::PausesExecution,
             free if free < pool.working_bytes() / 2 => Pressure::DelaysWrites,
             _ => Pressure::None,
         };
+
+        // Nothing waits for good. After a defragmentation or the deadline, the excess counts as overhead.
         let earlier = self.freeing.and_then(|freeing| freeing.waits_since);
         let waits_since = (pressure > Pressure::None).then(|| earlier.unwrap_or(now));
         let has_ended = self.freeing.is_some_and(|freeing| freeing.is_defragmented)

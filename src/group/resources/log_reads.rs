@@ -74,6 +74,7 @@ impl LogReads {
         unsent: usize,
         promised: impl FnOnce() -> Option<usize>,
     ) -> Option<usize> {
+        // Without a deadline, there is no reservation.
         let is_due = now >= self.deadline?;
         if is_due && !self.is_waiting {
             if self.requested.is_empty() {
@@ -87,6 +88,9 @@ impl LogReads {
         // The worker has one record at a time, and each reader an entry. More than this cannot become free.
         let bytes = ((1 + self.readers.len()) * self.record_bytes).min(pool.spare() / 3 * 2);
         pool.hold(Account::LogReads, bytes.saturating_sub(unsent));
+
+        // The worker continues when the read leaves enough for the entries in the log, or after the longest
+        // wait.
         let is_free = || {
             pool.free() >= pool.execution_bytes_min()
                 && promised().is_none_or(|bytes| bytes <= for_entry(pool.free()))

@@ -1,5 +1,14 @@
 //! Measures the memory and the disk of this node, and exchanges the results with the other nodes. The replica
 //! computes the limits from them.
+//!
+//! Every node executes every write, so the leader must refuse what the smallest node cannot hold. The
+//! accounts of the pool are not enough for that, because they miss the allocator's gaps and other programs.
+//!
+//! For example, many keys are deleted, but the process does not shrink. `gauge` finds the excess, and starts
+//! a defragmentation. What remains lowers the capacity that `checks` reports. If a write is then refused,
+//! `refusals` names the node and the setting in its error.
+//!
+//! Invariant: a measurement can delay a log entry, but never changes its result.
 
 mod checks;
 pub(crate) mod gauge;

@@ -59,6 +59,7 @@ impl ClusterView<'_> {
     }
 }
 
+/// Why writes are refused when this resource is used up, and what the operator can do about it.
 fn cause(resource: Resource) -> String {
     match resource {
         Resource::Maxmemory => "used memory > 'maxmemory'".to_owned(),
@@ -84,6 +85,8 @@ fn cause(resource: Resource) -> String {
     }
 }
 
+/// The error with its cause and a remedy. `None` if it is no refusal for lack of space, or the cause is
+/// unknown. The kinds are told apart by their texts, because that is all that the result of a log entry has.
 fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
     let kind = Refusal::of(error)?;
     let tightest = bottleneck.tightest.0;
@@ -100,10 +103,13 @@ fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
             "{error}; node {tightest} has no memory for it, so divide it, or {MORE_MEMORY}"
         ));
     }
+
     if !matches!(kind, Refusal::Write | Refusal::Script | Refusal::LargeRequest) {
         return None;
     }
+
     if error.contains(TOO_LARGE) {
+        // One request needs too much, so a smaller one may pass.
         let text = match bottleneck.keys? {
             resource if bottleneck.is_full => format!("{TOO_LARGE}; divide it. Also, {}", cause(resource)),
             Resource::Maxmemory => {
@@ -115,6 +121,8 @@ fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
         };
         return Some(error.replacen(TOO_LARGE, &text, 1));
     }
+
+    // The data has reached a limit. The error names `maxmemory` for any limit of the memory.
     let [of_any_limit, of_disks] = FULL;
     let is_about_disks = error.contains(of_disks);
     let phrase = if is_about_disks { of_disks } else { of_any_limit };

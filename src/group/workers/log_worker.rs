@@ -163,7 +163,8 @@ impl<D: Disk> LogWorker<D> {
         }
     }
 
-    /// Writes the next batch or prepares the next segment, and executes one read.
+    /// Takes one step: writes the next batch or prepares the next segment. Then executes at most one read,
+    /// one fragment and one check, so that the next write never waits for long.
     ///
     /// # Errors
     ///
@@ -176,6 +177,9 @@ impl<D: Disk> LogWorker<D> {
         } else {
             self.steps_since_write < STEPS_BETWEEN_BATCHES && self.writer.is_preparation_behind()
         };
+
+        // Otherwise writes come first. Only a preparation that has fallen behind delays them, for a few
+        // steps.
         let prepares = !self.is_next_segment_ready && (!self.has_writes() || is_urgent);
         let outcome = if prepares {
             self.steps_since_write += 1;
@@ -186,10 +190,13 @@ impl<D: Disk> LogWorker<D> {
         } else {
             Ok(())
         };
+
         self.last_step_failed = outcome.is_err();
         if let Err(error) = outcome {
             self.handle_error(&error, report)?;
         }
+
+        // Reads are possible while the disk is full.
         self.read(report)?;
         self.read_fragment(report)?;
         self.check(report)
@@ -224,20 +231,24 @@ impl<D: Disk> LogWorker<D> {
         }
     }
 
-    /// Writes and syncs the next batch.
+    /// Writes and syncs the next batch, and reports it together with the messages that have waited for it.
     fn write(&mut self, report: &mut impl FnMut(LogReport)) -> Result<(), WriteError> {
         let (start, _) = self.writer.range();
         let durable = self.writer.write(&mut self.writes);
+        // A read that has met damage can be answered once the log starts after it. This is checked even if
+        // the write has failed.
         if self.writer.range().0 != start {
             self.retry_blocked_reads();
         }
         let durable = durable?;
+
         // Even on a full disk, a write succeeds if it fits into the current segment. Only a prepared segment
         // shows that there is space again.
         self.is_next_segment_ready = self.writer.is_next_segment_ready();
         if self.is_next_segment_ready {
             self.report_space_available(report);
         }
+
         report(LogReport::Written {
             ack: durable.ack,
             envelopes: durable.then_send,
@@ -263,7 +274,8 @@ impl<D: Disk> LogWorker<D> {
         self.blocked_reads.drain(..).rev().for_each(|read| self.reads.push_front(read));
     }
 
-    /// Executes the next read.
+    /// Executes the next read for a follower or an archive. One that meets damage or too large a record is
+    /// kept, and repeated after the repair or the reservation of memory.
     fn read(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
         let Some((to, first)) = self.reads.pop_front() else { return Ok(()) };
         let result = match self.writer.read_within(first, self.read_bytes_max, self.record_bytes_max) {
@@ -276,6 +288,7 @@ impl<D: Disk> LogWorker<D> {
             }
             Err(error) => return Err(io::Error::other(error.to_string())),
         };
+
         if !matches!(result, LogReport::Read(..)) {
             // A follower waits for one read only. The archives of this node wait for each of theirs.
             self.blocked_reads.retain(|(other, _)| *other != to || to == self.writer.node());

@@ -135,7 +135,8 @@ impl<D: Disk> SnapshotWorker<D> {
         self.snapshots.ids()
     }
 
-    /// Executes a request.
+    /// Executes a request, and returns its report, if it has one. A full disk only cancels the snapshot. Any
+    /// other failure of the disk is an error, which ends the process.
     pub fn work(&mut self, request: SnapshotRequest) -> WorkResult {
         match request {
             SnapshotRequest::Begin(last, membership) => {
@@ -157,6 +158,7 @@ impl<D: Disk> SnapshotWorker<D> {
             SnapshotRequest::FinishDiverged => match self.snapshots.finish_as_diverged() {
                 Ok(()) => {
                     warn!("kept the diverged data of this node in the file snapshots/{DIVERGED_NAME}");
+                    // The copy is only for the operator, and must not let the log shrink.
                     Ok(Some(SnapshotReport::NotTaken(self.last_begun)))
                 }
                 Err(error) => self.report_cancellation(&error),
@@ -171,6 +173,8 @@ impl<D: Disk> SnapshotWorker<D> {
             }
             SnapshotRequest::Read { to, id, offset } => self.read(to, id, offset),
             SnapshotRequest::ReadForBackup { request, last, offset, bytes_max } => {
+                // A backup knows only the last entry of its snapshot. The pin keeps the file for the next
+                // chunks.
                 let id = self.snapshots.ids().find(|id| id.last == last);
                 if let Some(id) = id {
                     self.snapshots.pin(id);

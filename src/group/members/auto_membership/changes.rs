@@ -83,16 +83,22 @@ impl Changes<'_> {
         }
     }
 
-    /// The answer to a node that is no member.
+    /// The answer to a node that is no member. It is added in up to three inquiries: the first one reserves a
+    /// seat, the second one gets [`Answer::Join`], and the third one shows that the node has stored that
+    /// answer.
     fn add(&mut self, inquiry: &Inquiry) -> Answer {
         let node = inquiry.from;
         let mut roster = Roster::of(self.replica.membership());
+        // Only a committed membership proves that the node is no member.
         let Some(removed_at) = self.replica.removed_at(node) else { return Answer::InProgress };
+
+        // A node with data that this cluster does not know was removed, and its seat is forgotten.
         let is_stranger =
             roster.demand(node) == Demand::Unknown && *self.replaced != Some(node) && has_data(inquiry);
         if is_stranger && self.has_roster() {
             return refused(REMOVED);
         }
+
         // The log may contain entries that have added an earlier directory with this id.
         if inquiry.directory.is_some_and(|directory| directory.first_entry > removed_at) {
             let change = Change::AddVoter { id: node, note: (&*inquiry.address).into(), replaces: None };
@@ -108,8 +114,10 @@ impl Changes<'_> {
             );
             return self.begin(&change, &roster, Some(Notice::Adding { node }));
         }
+
         let join = Answer::Join(self.peers.cluster(), removed_at.next());
         let voters = self.replica.membership().members().iter().filter(|it| it.role != MemberRole::Learner);
+        // A node that was removed on purpose returns only with an empty directory.
         match (roster.demand(node), inquiry.directory) {
             (Demand::Wanted, _) => join,
             (Demand::Removed, Some(_)) => refused(REMOVED),
@@ -123,7 +131,8 @@ impl Changes<'_> {
         }
     }
 
-    /// The answer to a node with the id of a member: removes the member if it has another directory.
+    /// The answer to a node with the id of a member. If it has another directory, and the member is down, the
+    /// member is removed. The node is then added at one of its next inquiries.
     fn replace(&mut self, inquiry: &Inquiry, member: &Member) -> Answer {
         let node = member.id;
         let known = self.peers.identities.known(node).filter(|known| known.added_by == member.since);
@@ -133,6 +142,7 @@ impl Changes<'_> {
             (None, Some(directory)) => member.role.is_learner() || directory.added_by >= Some(member.since),
             (None, None) => false,
         };
+
         if is_member {
             Answer::InProgress
         } else if member.role == MemberRole::Learner {
@@ -144,6 +154,7 @@ impl Changes<'_> {
             refused("a member with its id is running, and has another data directory")
         } else {
             let mut roster = Roster::of(self.replica.membership());
+            // The seat remembers that the node is wanted, also if the leader changes.
             roster.reserve(node);
             *self.replaced = Some(node);
             self.begin(&removing(Some(node)), &roster, Some(Notice::Replacing { node }))
@@ -174,6 +185,8 @@ pub(crate) fn administrate(
     replica: &mut Replica,
 ) -> Option<Reply> {
     if let AdminRequest::Change(Change::PromoteAndRemove { promote, remove }) = &request {
+        // A node that only has a seat is no member, so Raft could not remove it. It is taken out of the
+        // change, and its seat is given up in the same entry.
         let mut roster = Roster::of(replica.membership());
         let mut members = remove.clone();
         members.retain(|id| !roster.give_up(*id));
@@ -192,6 +205,7 @@ pub(crate) fn administrate(
             return Some(Reply { reply_to, response });
         }
     }
+
     replica.on(now, Event::Admin(reply_to, request));
     None
 }

@@ -85,20 +85,26 @@ impl Inquirer {
         }
     }
 
-    /// Begins a round if one is due.
+    /// Begins a round if one is due, and returns an inquiry for each other node. `directory` describes the
+    /// data directory of this node, unless it is empty.
     pub(super) fn begin_round(&mut self, now: Instant, directory: Option<Formatted>) -> Vec<Question> {
         if self.answers.is_some() || now < self.next_step {
             return Vec::new();
         }
+
         let InquirySettings { id: from, incarnation, name, peers, key, election_timeout } = &self.settings;
         let until = now + election_timeout.times(2).max(ANSWER_TIMEOUT_MIN);
         self.answers = Some(Answers::new());
         self.next_step = until;
+
         let own = peers.iter().find(|(id, _)| id == from).map(|(_, address)| address.to_string());
         let callers = self.callers.iter().filter_map(|(id, address)| Some((*id, address.clone()?)));
+
         // The last address of a node counts.
         let nodes: BTreeMap<_, _> = callers.chain(self.leader.take()).chain(peers.iter().cloned()).collect();
         let others = nodes.into_iter().filter(|(id, _)| id != from);
+
+        // The nonce links each answer to its inquiry, so that the answers of earlier rounds are ignored.
         let ask = |(to, address)| {
             let inquiry = Inquiry {
                 nonce: self.prng.next_u64(),

@@ -1,5 +1,6 @@
 //! The setting `auto-membership`: nodes create the cluster, join it, and replace their lost disks by
-//! themselves (R40).
+//! themselves (R40). Otherwise each of these steps needs an operator, who must never bootstrap a second
+//! cluster by mistake.
 //!
 //! A node that has no leader sends an [`Inquiry`](message::Inquiry) to each node in its setting `peers`, on a
 //! connection of its own. A node without data is a [`Newcomer`], and any other has an [`AutoMembership`].
@@ -13,7 +14,7 @@
 //! Inquiry    ->             adds the node, which becomes a voter when it has caught up
 //! ```
 //!
-//! All of these are ordinary membership changes, so they need a majority, and cannot cost it.
+//! Invariant: all of these are ordinary membership changes, so they need a majority, and cannot cost it.
 
 pub(crate) mod changes;
 mod inquirer;

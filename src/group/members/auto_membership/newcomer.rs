@@ -97,6 +97,7 @@ impl Newcomer {
     pub fn turn(&mut self, now: Instant) -> Vec<Question> {
         let has_waited = *self.started_at.get_or_insert(now) + self.creation_delay <= now;
         if let Some(answers) = self.inquirer.end_round(now) {
+            // Only the lowest id creates the cluster, and only after two equal rounds in a row.
             let empty = self.all_empty(&answers);
             let is_confirmed = std::mem::replace(&mut self.empty, empty.clone()) == empty;
             let InquirySettings { id, incarnation, peers, .. } = &self.inquirer.settings;
@@ -142,21 +143,26 @@ impl Newcomer {
 
     /// Returns what to send back for the inquiry of another node.
     pub fn answer(&mut self, bytes: &[u8]) -> Vec<u8> {
+        // A probe is no inquiry, but it shows that a cluster with data exists.
         if let Some((member, address)) = inviter(bytes, &self.inquirer.settings.key) {
             self.record_call(member, &address);
         }
+
         let own = &self.inquirer.settings;
         let inquiry = match Inquiry::decode(bytes, own) {
             Ok(inquiry) => inquiry,
             Err(refusal) => return refusal,
         };
+
+        // A node that has decided to format its directory no longer counts as empty.
         let answer = match self.first_start {
             Some(_) => Answer::NoLeader,
             None => Answer::Empty(own.incarnation, own.ids()),
         };
         let bytes = answer.encode(inquiry.nonce, &own.key);
-        // That node may have lost its disk. A delayed answer from before that could name a cluster that no
-        // other node knows.
+
+        // The node that creates clusters has a new directory, so it may have lost its disk. Its delayed
+        // answer from before that could name a cluster that no other node knows.
         if inquiry.from == own.peers[0].0
             && self.creator.replace(inquiry.incarnation) != Some(inquiry.incarnation)
         {

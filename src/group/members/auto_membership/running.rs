@@ -50,6 +50,7 @@ impl AutoMembership {
 
     /// Answers the inquiries that have arrived, and takes the next steps of this node.
     pub fn turn(&mut self, now: Now, replica: &mut Replica, peers: &mut Peers) {
+        // The leader compares these lists with the roster. They are sent once on each new connection.
         for peer in peers.connected.clone() {
             peers.send_if_supported(
                 peer,
@@ -57,10 +58,15 @@ impl AutoMembership {
                 &PeerMessage::Listed(self.list().unwrap_or_default()),
             );
         }
+
+        // Each inquiry has its own connection, which ends with the answer.
         for (connection, bytes) in std::mem::take(&mut peers.inquiries.received) {
             let answer = self.answer(now, &bytes, replica, peers);
             peers.actions.push(crate::Action::Close(connection, answer));
         }
+
+        // The leader updates the roster even without the setting, because the roster also names the
+        // directories of the members.
         let own = self.inquirer.settings.id;
         let is_active = self.is_active();
         if replica.status().leader == Some(own) {
@@ -73,9 +79,11 @@ impl AutoMembership {
                 changes.remove_unlisted();
             }
         }
+
         if is_active {
             self.ask(now.monotonic, replica, peers);
         }
+        // Replies that `ask` has not taken are of no use any more.
         peers.inquiries.replies.clear();
     }
 
@@ -94,7 +102,8 @@ impl AutoMembership {
         self.asks_from.filter(|_| self.is_active()).map(|from| from.max(self.inquirer.deadline()))
     }
 
-    /// Sends inquiries while this node has no leader.
+    /// Sends inquiries while this node has no leader, or is no member. They get it added again if it was
+    /// removed or replaced.
     fn ask(&mut self, now: Instant, replica: &Replica, peers: &mut Peers) {
         let InquirySettings { id, election_timeout, .. } = self.inquirer.settings;
         let is_listed = replica.membership().get(id).is_some();
@@ -110,9 +119,13 @@ impl AutoMembership {
             }
             return;
         }
+
+        // An ordinary election should end without any inquiry.
         if now < *self.asks_from.get_or_insert(now + election_timeout.times(TIMEOUTS)) {
             return;
         }
+
+        // The leader adds this node when a later inquiry shows that it has stored `first_entry`.
         for reply in std::mem::take(&mut peers.inquiries.replies) {
             if let Some(Answer::Join(cluster, first_entry)) = self.inquirer.receive(reply)
                 && cluster == peers.cluster()
@@ -120,9 +133,12 @@ impl AutoMembership {
                 peers.expect_addition(first_entry);
             }
         }
+
         if let Some(answers) = self.inquirer.end_round(now) {
             peers.notices.extend(self.waiting.of_running_node(now, &answers).map(Notice::NotAdded));
         }
+
+        // A member that has sent a probe may not be in the setting `peers`, so it is asked, too.
         if let Some((member, address)) = peers.inquiries.prober.take() {
             self.inquirer.suggest(member, &address);
         }
@@ -144,22 +160,29 @@ impl AutoMembership {
         }
     }
 
+    /// The answer to a valid inquiry. Any node can refuse another cluster, and confirm a founder. Everything
+    /// else is a membership change, which only the leader can make.
     fn decide(&mut self, now: Now, inquiry: &Inquiry, replica: &mut Replica, peers: &mut Peers) -> Answer {
         let unique_id = replica.store().unique_id().map(|unique| unique.id);
         let is_foreign = |directory: Formatted| {
             directory.cluster != peers.cluster()
                 || directory.unique_id.zip(unique_id).is_some_and(|(a, b)| a != b)
         };
+
         // `restore --if-empty` asks with a directory of no cluster, and has to know whether it can join.
         if inquiry.directory.is_some_and(|it| it.cluster == INQUIRIES) && replica.status().leader.is_none() {
             return Answer::NoLeader;
         }
+
         if inquiry.directory.is_some_and(is_foreign) {
             return refused(OTHER_CLUSTER);
         }
+
+        // A founder must get its answer without a leader, because the first election may need its vote.
         if let Some(answer) = self.answer_founder(inquiry, peers) {
             return answer;
         }
+
         match replica.status().leader {
             None => Answer::NoLeader,
             Some(_) if self.is_suspended => Answer::NoLeader,

@@ -40,6 +40,9 @@ impl Waiting {
         let has_leader =
             nodes(answers, |answer| matches!(answer, Answer::AskLeader(..) | Answer::InProgress));
         let other_list = nodes(answers, |answer| matches!(answer, Answer::Empty(_, ids) if ids != peers));
+
+        // A refusal says the most. Otherwise an existing cluster explains more than differing settings, and
+        // these more than nodes that cannot be reached.
         let reason = refusal(answers).or_else(|| match (with_data, has_leader, other_list) {
             (_, Some(_), _) => failures(answers).map(|text| format!("waiting for the leader: {text}")),
             (Some(with_data), ..) => Some(format!(

@@ -4,6 +4,9 @@
 //! do not reply, and report all that. They run in every turn until the cluster is *settled*: it has a leader,
 //! all nodes are connected and reply, and a whole turn has changed none of that. From then on, they run when
 //! their input changes, and after each heartbeat interval.
+//!
+//! For example, a follower loses its connection. That is news, so the checks run in each turn until it is
+//! back. Invariant: a turn skips the checks only if they would find nothing.
 
 mod turn;
 

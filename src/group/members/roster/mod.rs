@@ -1,6 +1,10 @@
 //! What the log says about the nodes of a cluster beside their roles: the data directory of each member, and
 //! which nodes should be members (R18, R40).
 //!
+//! Settings and files can differ between nodes, so the log decides. For example, a member loses its disk. The
+//! leader removes it, but keeps its seat, so that any later leader adds the node again. Invariant: a member
+//! never gets another directory.
+//!
 //! The roster is the note of the membership, as JSON. Raft copies that note when an administrator changes the
 //! members, so [`Roster::of`] adapts it to the members.
 //!
@@ -119,10 +123,13 @@ impl Roster {
         Roster { lineage: Some(lineage), replaces, ..Roster::default() }
     }
 
-    /// The roster of a membership. Before cluster version 8, it names no directories.
+    /// The roster of a membership: its note, adapted to the members that were added or removed since the note
+    /// was written. Before cluster version 8, it names no directories.
     pub fn of(membership: &Membership) -> Roster {
         let mut roster: Roster = serde_json::from_str(membership.note()).unwrap_or_default();
-        // The seat of a member that leaves may be vacant already.
+
+        // A member without a seat was added by an administrator. One that leaves gets none, because its seat
+        // may be vacant already.
         for member in membership.members().iter().filter(|member| member.role != MemberRole::Leaving) {
             let seat = roster.seats.entry(member.id).or_insert(Seat::VACANT);
             if seat.since != Some(member.since) {
@@ -130,6 +137,9 @@ impl Roster {
                 seat.since = Some(member.since);
             }
         }
+
+        // A seat whose member is gone, and that was not reserved for the next one, shows a removal by an
+        // administrator. Only a limited number of such seats is kept.
         let mut former = 0;
         roster.seats.retain(|id, seat| {
             if membership.get(*id).is_some() || seat.since.is_none() && seat.is_wanted() {

@@ -27,6 +27,7 @@ impl Group {
     }
 
     #[inline]
+    /// Whether one obstacle applies at present. Each fact is read from the part that owns it.
     pub(crate) fn has_obstacle(&self, obstacle: Obstacle, peers: &Peers) -> bool {
         let is_halted = || self.replica.condition().is_halted();
         match obstacle {
@@ -43,6 +44,8 @@ impl Group {
             Obstacle::Halted => is_halted(),
             Obstacle::DataUnusable => !self.is_serving(self.id()),
             Obstacle::LeaderDataUnusable => self.status().leader.is_some_and(|it| !self.is_serving(it)),
+            // Old users must not grant access. A halted node lacks the later changes only if a leader can
+            // make some.
             Obstacle::LacksUsers => {
                 self.lacks_old_entries(peers) || is_halted() && self.has_working_leader(peers)
             }

@@ -2,6 +2,9 @@
 //!
 //! [`Standing`] stores only the phases of the process. Other facts are read from their owners when a duty
 //! depends on them, so no copy can be outdated. What the log itself allows is decided by the consensus core.
+//!
+//! For example, a node with a full disk may still vote, but must not hold a read lease. Invariant: each part
+//! of the node gets the same answer, because only this table gives one.
 
 mod facts;
 #[cfg(test)]

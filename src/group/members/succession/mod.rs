@@ -1,5 +1,8 @@
 //! Decides which node yields when two clusters meet: the one that comes later (R42).
 //!
+//! For example, a cluster is recovered from one node while the others are cut off. When these return, the
+//! same addresses have two clusters, and clients could write to both.
+//!
 //! A node sends a probe to the address of a member that rejects it, and learns which cluster runs there. A
 //! *successor* was recovered or restored from the data of this cluster. It counts only if it answers at the
 //! address of a present member, so a rehearsal at other addresses stops nothing.
@@ -162,7 +165,7 @@ impl Succession {
         self.searches.values().map(|search| search.next_probe(self.interval)).min()
     }
 
-    /// Returns the probes that are due, and forgets all other targets.
+    /// Returns the probes that are due for these targets, and forgets all other targets.
     fn ask(
         &mut self,
         now: Instant,
@@ -171,18 +174,22 @@ impl Succession {
         key: &ClusterKey,
     ) -> Vec<Question> {
         self.searches.retain(|known, _| targets.iter().any(|(target, _)| target == known));
+
         let mut questions = Vec::new();
         for (target, address) in targets {
             let last = self.searches.get(&target);
             if last.is_some_and(|search| now < search.next_probe(self.interval)) {
                 continue;
             }
+
+            // The last result remains valid, unless that probe got no answer in time.
             let is_foreign = last.is_some_and(|search| search.is_foreign && search.open.is_none());
             let purpose = match target {
                 Target::Replaced(_) => Purpose::Supersede,
                 Target::Missing(_) => Purpose::Invite,
                 Target::Member(_) | Target::Listed(_) => Purpose::Ask,
             };
+
             let nonce = self.prng.next_u64();
             let bytes = Probe { purpose, nonce, ..own.probe.clone() }.encode(key);
             let open = Some((nonce, address.clone()));
@@ -192,7 +199,8 @@ impl Succession {
         questions
     }
 
-    /// Handles the end of a connection that this node has opened. Returns whether it had carried a probe.
+    /// Handles the end of a connection that this node has opened, and yields if the answer shows a successor.
+    /// Returns whether the connection had carried a probe, and not an inquiry.
     fn receive_answer(
         &mut self,
         now: Instant,
@@ -211,6 +219,8 @@ impl Succession {
         search.is_foreign = answer.as_ref().is_some_and(|answer| answer.cluster != own.probe.cluster);
         let Some(answer) = answer else { return true };
 
+        // A successor counts only in the place of a present member. Unless the operator has declared it, this
+        // node yields only if it has had no leader since its start.
         if own.probe.is_restore_beside(&answer) {
             self.supersede(Successor::PeerOfRestore(answer.from));
         } else if let Target::Member(id) = target

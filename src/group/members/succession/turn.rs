@@ -96,6 +96,8 @@ impl Group {
         }
     }
 
+    /// Handles the answers to the probes of this node, answers those of other nodes, and sends those that are
+    /// due.
     fn exchange_probes(&mut self, now: Now, peers: &mut Peers) {
         let targets = self.probe_targets(now, peers);
         if targets.is_empty() && peers.inquiries.received.is_empty() && self.succession.searches.is_empty() {
@@ -108,6 +110,9 @@ impl Group {
             roster: peers.identities.roster(),
             directory_of: &|id| peers.identities.known(id).map(|known| known.incarnation),
         };
+
+        // Probes share their connections with inquiries. What is no probe stays in the lists, for
+        // `auto_membership`.
         let key = peers.key_for(INQUIRIES);
         let succession = &mut self.succession;
         let mut callers = Vec::new();
@@ -115,6 +120,7 @@ impl Group {
             let answer = bytes.as_ref().ok().and_then(|bytes| Probe::decode(bytes, &key));
             !succession.receive_answer(now.monotonic, *nonce, answer, &own)
         });
+
         for (connection, bytes) in std::mem::take(&mut peers.inquiries.received) {
             let Some(probe) = Probe::decode(&bytes, &key) else {
                 peers.inquiries.received.push((connection, bytes));
@@ -130,6 +136,7 @@ impl Group {
             }
             peers.actions.push(Action::Close(connection, succession.answer(&probe, &own).encode(&key)));
         }
+
         succession.interval = self.integrity.election_timeout.divided(2).min(INTERVAL_MAX);
         peers.inquiries.questions.extend(succession.ask(now.monotonic, targets, &own, &key));
         callers.into_iter().for_each(|id| peers.connect_back(now.monotonic, id, false));
@@ -155,13 +162,17 @@ impl Group {
         }
     }
 
+    /// The addresses at which another cluster may run, or that must learn of this one, each with the reason.
+    /// A superseded node has yielded already, and sends no probes.
     fn probe_targets(&self, now: Now, peers: &Peers) -> Vec<(Target, Address)> {
         if self.is_superseded() {
             return Vec::new();
         }
+
         let membership = self.replica.membership();
         let roster = peers.identities.roster();
-        // A node that was added, but has never joined, may have been running a rehearsal all along.
+        // Members that reject this node may belong to another cluster. One that was added, but has never
+        // joined, may have been running a rehearsal all along, so it is not taken for a successor.
         let target = |id| {
             let has_never_joined =
                 membership.get(id)?.role.is_learner() && peers.identities.known(id).is_none();
@@ -169,14 +180,21 @@ impl Group {
         };
         let mut targets: Vec<_> =
             peers.rejecting().filter_map(|(id, address)| Some((target(id)?, address.clone()))).collect();
+
+        // A missing node is invited, because it may not have the address of any member.
         targets
             .extend(roster.missing().filter_map(|id| Some((Target::Missing(id), peers.first_address(id)?))));
+
+        // A recovered or restored cluster begins with one member. The other nodes in its settings may still
+        // have the old data.
         if roster.has_predecessor() || membership.members().len() == 1 && !self.leads() {
             let unknown = peers
                 .listed()
                 .filter(|id| roster.demand(*id) == Demand::Unknown && membership.get(*id).is_none());
             targets.extend(unknown.filter_map(|id| Some((Target::Listed(id), peers.first_address(id)?))));
         }
+
+        // The nodes that the operator has named with `--replaces` are told to yield, for a limited time.
         let began_at = || roster.lineage(peers.cluster(), self.replica.store()).began_at();
         if !roster.replaces().is_empty() && now.wall.0.saturating_sub(began_at().0) < DECLARATION_MILLISECONDS
         {

@@ -100,6 +100,9 @@ impl Group {
         self.announce_to(|_| true, None, peers);
     }
 
+    /// Sends the facts about this node to the connected nodes for which `is_receiver` holds. Each gets only
+    /// those that it lacks. `unresponsive` is `None` unless this node leads, and has just checked its
+    /// followers.
     fn announce_to(
         &mut self,
         is_receiver: impl Fn(NodeId) -> bool,
@@ -120,6 +123,7 @@ impl Group {
             version_max: Some(version_max),
         };
 
+        // A fact counts as sent only if there was room for it, so the next call repeats the others.
         for (node, record) in self.records.records.iter_mut().filter(|(node, _)| is_receiver(*node)) {
             let Some(supported) = peers.version(node) else { continue };
             record.sent.update(&facts, |fact| send(fact, node, supported, active, peers));

@@ -1,5 +1,8 @@
 //! What a node knows about each node of its group: one record for each, including itself.
 //!
+//! For example, node 2 reports a full disk. The leader stores that in its record, and no longer counts it
+//! among the nodes with space. No such fact may outlive what it describes, so these rules hold:
+//!
 //! * A record ends when its node is neither a peer nor connected. A node that joins gets reports before its
 //!   log names their senders, and these are not repeated.
 //! * What describes a running process ends earlier, with the connection to it. The rest must remain, because

@@ -1,5 +1,9 @@
 //! Nodes compare their stores, and repair those that are wrong (R32, R33).
 //!
+//! Raft makes the logs equal, but a bug or bad memory can still make a store differ. For example, node 3
+//! finds that a majority has another digest after entry 900. It halts, keeps a copy of its store, and gets
+//! the leader's snapshot. Invariant: a node answers no request from a store that it knows to be wrong.
+//!
 //! Each node sends a [`StateReport`] to all others, and judges only itself. The leader acts on the reports:
 //! it sends snapshots to halted followers. If it is halted itself, it hands over the leadership, or proposes
 //! to skip the entry at which all voters have failed.
@@ -94,12 +98,16 @@ impl Group {
     /// Called after the commands of a turn. Checks this node's store if that is due, and acts on the result.
     pub fn check_integrity(&mut self, now: Now, peers: &mut Peers, notices: &mut Vec<Notice>) {
         self.take_incidents(now.monotonic, notices);
+
+        // News from another node only causes a check. A report follows when it is due, or when the condition
+        // has changed.
         let Integrity { next_check, has_news, must_report, ref sent, .. } = self.integrity;
         let before = sent.0.condition;
         let is_due = next_check <= now.monotonic || must_report || before != self.replica.condition();
         if !is_due && !has_news {
             return;
         }
+
         let mut own = self.judge(now.monotonic);
         if own.condition == Condition::Diverged && before != Condition::Diverged {
             self.snapshots.keep_copy();
@@ -108,12 +116,17 @@ impl Group {
             // The next turn begins the copy.
             self.has_new_requests = true;
         }
+
         self.lead_repairs(now, &own);
         if own.condition != before {
             notices.extend(Notice::about_condition(before, own.condition, own.applied));
         }
+
+        // A halted node executes nothing, so it must stop taking entries at some point.
         self.integrity.is_full =
             own.condition.is_halted() && self.replica.unapplied_bytes() > UNAPPLIED_BYTES_MAX;
+
+        // The check has needed all checkpoints. The others get only the latest, and none of a halted store.
         let kept = if own.condition.is_halted() { 0 } else { REPORTED_CHECKPOINTS };
         own.checkpoints.drain(..own.checkpoints.len().saturating_sub(kept));
         if is_due || own.condition != before {
@@ -133,6 +146,7 @@ impl Group {
                 Incident::Repaired { .. } => self.integrity.repairs += 1,
                 Incident::EntryFailed { .. } | Incident::RequestFailed { .. } => self.integrity.panics += 1,
             }
+
             let is_in_doubt =
                 matches!(incident, Incident::EntryFailed { .. }) && self.replica.has_failed_after_execution();
             notices.push(Notice::Incident(incident));
@@ -188,12 +202,14 @@ impl Group {
         own
     }
 
-    /// On a leader, does what the halted nodes need.
+    /// On a leader, does what the halted nodes need. `own` is the report of this node.
     fn lead_repairs(&mut self, now: Now, own: &StateReport) {
         if !self.leads() {
             return;
         }
+
         if own.condition == Condition::Serving {
+            // A halted follower gets a snapshot, which may have to be taken first.
             for (node, report) in self.records.states().filter(|(_, report)| report.wants_snapshot) {
                 if let Some(index) = self.replica.repair_follower(now, node, report.applied) {
                     self.snapshots.request(index);
@@ -201,6 +217,8 @@ impl Group {
                 self.has_new_requests = true;
             }
         } else if own.condition.is_halted() {
+            // This leader cannot repair itself. A voter that serves takes over and does so. If all voters
+            // have failed at an entry, that entry is skipped.
             let reports = self.reports(own);
             let successors = reports.successors().collect::<Vec<_>>();
             let entry = reports.entry_to_skip();
@@ -262,6 +280,8 @@ impl Group {
         }
     }
 
+    /// Executes `RAFT.SKIP`: lets the entry at `index` be skipped although a node may have executed it. The
+    /// error says which other condition is not met.
     fn allow_skip(&mut self, index: Index) -> Result<(), String> {
         let own = StateReport { may_skip: true, ..self.own_report() };
         if own.condition != Condition::Failed || own.applied.next() != index {

@@ -53,8 +53,12 @@ impl Reports<'_> {
         })
     }
 
-    /// R32: the condition of this node. `own.confirmed` must be [`Reports::majority`].
+    /// The condition of this node (R32): diverged if a majority has another digest, disputed if a voter has
+    /// another one and no majority decides, and serving otherwise. `own.confirmed` must be
+    /// [`Reports::majority`].
     pub(super) fn compare(&self) -> Condition {
+        // The latest checkpoint of a majority is right. Another node may have seen a later one than this
+        // node.
         let relayed = self.others.states().filter_map(|(_, report)| report.confirmed);
         let comparable = relayed.filter(|checkpoint| self.own.digest_at(checkpoint.index).is_some());
         // Of several for the same entry, the last one counts.
@@ -65,6 +69,8 @@ impl Reports<'_> {
         if is_wrong(self.own) {
             return Condition::Diverged;
         }
+
+        // Now for the differences that no majority has decided.
         let mut condition = Condition::Serving;
         for other in self.voters().filter_map(|(node, report)| report.filter(|_| node != self.me)) {
             // Only the latest checkpoint that both nodes have counts.
@@ -76,9 +82,12 @@ impl Reports<'_> {
             if own_digest == other_digest {
                 continue;
             }
+            // The majority has decided against the other node, or has confirmed this one since.
             if is_wrong(other) || right.is_some_and(|right| right.index >= index) {
                 continue;
             }
+
+            // Only an administrator can decide, with `RAFT.TRUST` on one of the two.
             match (self.own.is_trusted, other.is_trusted) {
                 (true, false) => {}
                 (false, true) => return Condition::Diverged,
@@ -94,7 +103,9 @@ impl Reports<'_> {
         let reports = || self.voters().filter_map(|(_, report)| report);
         let failed = || reports().filter(|report| report.condition == Condition::Failed);
         let applied = failed().map(|report| report.applied).max().ok_or(NoSkip::NoFailure)?;
+        // An administrator has decided with `RAFT.SKIP`.
         let is_forced = failed().any(|report| report.applied == applied && report.may_skip);
+
         // Only a failure at this entry is final. Any other halted node may have been repaired since its
         // report.
         let is_in_the_way = |report: &StateReport| {
@@ -107,9 +118,13 @@ impl Reports<'_> {
         if let Some((node, _)) = self.voters().find(|(_, report)| report.is_some_and(is_in_the_way)) {
             return Err(NoSkip::MayExecute(node));
         }
+
+        // Voters without a report are not in the way, so a majority must have one.
         if !self.membership.has_quorum(|node| self.of(node).is_some()) {
             return Err(NoSkip::NoMajority);
         }
+
+        // A client may have got the reply from a node that has executed the entry.
         match self.possible_witness(applied) {
             Some(node) if !is_forced => Err(NoSkip::Unknown(node)),
             _ => Ok(applied.next()),

@@ -55,6 +55,7 @@ impl PendingRequests {
                 pending.timer = AT_ONCE.filter(|_| pending.is_sent());
             }
         });
+
         // No replica has the command, so it is dropped. The port closes a blocked client that has left.
         if end == End::Shutdown && self.take_batch(number).is_some() {
             self.end(number, Outcome::Blocked);
@@ -194,6 +195,8 @@ impl Group {
         if let Some(leader) = self.replica.status().leader {
             self.pending.set_leader(leader);
         }
+
+        // The numbers are sent in batches of the usual size.
         let due = self.pending.run_timers(now.monotonic);
         self.has_stale_caches |= due.has_stale_caches;
         for numbers in due.removals.chunks(CLIENT_BATCH_OPERATIONS_MAX) {
@@ -201,9 +204,13 @@ impl Group {
             let batch = ClientBatch::new(quorate_commands::unblocking(self.id().0, numbers));
             self.request(now, Requester::Nobody, batch, peers);
         }
+
+        // The rest is the work of a leader with blocked commands.
         if self.replica.store().blocked().is_empty() && self.pending.deferred.is_empty() || !self.leads() {
             return;
         }
+
+        // An element must not go to a client that has probably left with its node.
         let membership = self.replica.membership();
         let is_lost = |node: &NodeId| {
             let is_cut_off = !peers.is_connected(*node) || self.silence.is_silent(now.monotonic, *node);

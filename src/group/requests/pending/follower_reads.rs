@@ -123,7 +123,9 @@ impl Group {
         leader: NodeId,
         peers: &Peers,
     ) -> Option<ClientBatch> {
-        // Earlier releases would only send the commit index with their next heartbeat.
+        // The leader gets the read if this node is behind or has no usable data, or if the leader needs to
+        // know which keys are used. So does one of an earlier release, which would only send the commit index
+        // with its next heartbeat.
         let is_supported = peers.supports(leader, Rule::FollowerReads);
         let is_paused = now < self.reads.paused_until && !self.reads.too_long.contains(&number);
         let has_data = self.is_serving(self.id()) && !self.is_empty_shard();
@@ -131,10 +133,13 @@ impl Group {
         if !is_supported || is_leader_needed || !can_follower_execute(&batch) {
             return Some(batch);
         }
+
+        // Questions are paced by the clients that read, so only their requests wait for one.
         let Some(client) = self.pending.requests().get(&number).and_then(|pending| pending.client.client())
         else {
             return Some(batch);
         };
+
         self.pending.update(number, |pending| pending.state = RequestState::AwaitsReadIndex(Box::new(batch)));
         self.reads.add(now, client, number);
         None
@@ -161,6 +166,7 @@ impl Group {
 
     /// Handles the answer of the leader, and asks it again if reads are waiting.
     pub fn continue_reads(&mut self, now: Now, peers: &mut Peers) {
+        // The questions are requests of this node itself, so their outcomes go to no port.
         let is_answer =
             |(client, _): &mut (Requester, Outcome)| matches!(client, Requester::FollowerReads(_));
         for (client, outcome) in self.pending.outcomes.extract_if(.., is_answer) {
@@ -168,6 +174,8 @@ impl Group {
                 self.reads.set_answer(number, outcome);
             }
         }
+
+        // Questions are handled in their order. The reads of one that got no answer are submitted anew.
         let leader = self.replica.status().leader;
         // A new leader does not know the question.
         let is_over = |question: &mut Question| question.answer.is_some() || question.leader != leader;
@@ -179,12 +187,17 @@ impl Group {
                 self.submit_all(now, reads, peers);
             }
         }
+
+        // This node has not reached the read index in time. It is behind, so the leader gets the reads for a
+        // while.
         for (number, request) in self.replica.take_late_reads(now.monotonic) {
             self.reads.paused_until = now.monotonic + PAUSE;
             if self.is_pending(number) {
                 self.submit(now, number, request.into(), peers);
             }
         }
+
+        // A request without commands asks for the read index.
         if let Some(reads) = self.reads.take_for_question(now.monotonic) {
             let number = self.pending.next_number();
             let batch = ClientBatch::default();

@@ -28,6 +28,9 @@ impl Group {
         if let Some(version) = supported.filter(|version| batch.request.batch.version() > *version) {
             return self.pending.fail_too_new(request, version);
         }
+
+        // If both nodes mark attempts in the log, this node can learn the outcome of a write without a
+        // response.
         let has_attempts = self.replica.store().version().has(Rule::MarkedAttempts)
             && supported.is_some_and(|it| it.has(Rule::MarkedAttempts));
         let tracking = if !batch.is_write() {
@@ -37,6 +40,9 @@ impl Group {
         } else {
             Tracking::None
         };
+
+        // The commands are moved into the message, and back after it was encoded, so that they are not
+        // copied.
         let number = self.pending.next_attempt(request);
         let term = self.replica.status().term;
         let message = match &batch.admin {
@@ -52,19 +58,24 @@ impl Group {
             }
             None => PeerMessage::Request(number, std::mem::take(&mut batch.request)),
         };
+
         if !peers.send(leader, &message) {
             return self.pending.fail(request, BUSY);
         }
+
         if let PeerMessage::Write(.., sent)
         | PeerMessage::IdleWait(.., sent)
         | PeerMessage::Request(_, sent) = message
         {
             batch.request = sent;
         }
+        // The batch is kept, because the attempt may have to be repeated.
         self.pending.record_forwarded(now, number, Attempt { request, batch, leader, term, tracking });
     }
 
-    /// Handles a request that another node has forwarded. With a term, that node looks for it in the log.
+    /// Handles a request that another node has forwarded: passes it to the replica, unless it is invalid,
+    /// needs no log entry, or cannot be taken now. With a term, that node looks for the request in its log,
+    /// so it may only be appended in that term.
     pub(crate) fn receive_request(
         &mut self,
         now: Now,
@@ -79,6 +90,8 @@ impl Group {
             _ => unreachable!("the message contains a request"),
         };
         let reply_to = term.map_or(ReplyTo::Peer(from, number), |term| ReplyTo::Tracked(from, number, term));
+
+        // `NotLeader` returns a request to its node, which keeps it and tries again.
         if request.batch.size() > FORWARDED_BYTES_MAX || request.batch.len() > FORWARDED_COMMANDS_MAX {
             peers.reject_sender(from, "invalid message: it forwards a request that is too large");
         } else if let Some(response) = self.end_deferred(&request.batch) {
@@ -112,11 +125,13 @@ impl Group {
         let executed = Some(self.replica.status().applied);
         for OwnEntry { attempt, values, is_large, is_sealed } in self.replica.attempts.own_entries.drain(..) {
             match self.pending.forwarded.get(attempt) {
+                // The slot was sealed before the entry, which therefore had no effect.
                 Some(_) if is_sealed => {
                     self.pending.repeat(now, attempt);
                     self.has_new_requests = true;
                 }
                 Some(attempt) => {
+                    // Without values, the first reply was too large for the entry.
                     let response = if values.is_empty() {
                         Response::LargeReply(attempt.batch.request.clone())
                     } else {
@@ -124,11 +139,14 @@ impl Group {
                     };
                     self.pending.respond_after(now, attempt.request, response, executed);
                 }
+                // The request has ended already. Freeing a large reply would delay this thread.
                 None if is_large => self.output.jobs.push(Job::Free(Vec::new(), values)),
                 None => {}
             }
         }
 
+        // A snapshot has replaced entries, so the log no longer shows whether the open attempts were
+        // executed.
         if std::mem::take(&mut self.replica.attempts.has_gap) {
             self.pending.forwarded.entries_skipped();
         }

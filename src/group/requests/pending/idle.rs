@@ -94,18 +94,24 @@ impl Group {
         self.submit(now, number, batch, peers);
     }
 
-    /// Submits the commands whose read index this node has executed, or has failed to get.
+    /// Submits the blocking commands whose read index this node has executed, or has failed to get, in the
+    /// order of their arrival. Those that would still wait become idle waits.
     pub(crate) fn finish_idle_checks(&mut self, now: Now, peers: &mut Peers) {
         while let Some(&IdleCheck { command, barrier }) = self.pending.idle.checks.front()
             && !self.is_pending(barrier)
         {
             self.pending.idle.checks.pop_front();
             let Some(mut batch) = self.pending.take_batch(command) else { continue };
+
+            // The store shows that the command would wait only if this node has really caught up.
             let is_ending = self.pending.requests()[&command].early_end.is_some();
             if self.pending.idle.caught_up >= Some(barrier) && !is_ending && self.can_be_idle(now, &batch) {
+                // An id such as `$` means the end of the stream now, and not when the entry is appended.
                 if let Some(fixed) = with_fixed_ids(self.replica.store(), &batch.request.batch) {
                     batch.request.batch = fixed;
                 }
+
+                // Its client counts as blocked from now on, so only its own timeout applies.
                 let client = self.pending.update(command, |pending| {
                     pending.is_idle = true;
                     pending.deadline = None;

@@ -1,4 +1,9 @@
-//! The requests of this node's clients, from their submission to their outcome.
+//! The requests of this node's clients that are in progress.
+//!
+//! A request can wait for many things, and each wait can fail. For example, `BLPOP` on a follower is `Queued`
+//! until there is a leader, then `Forwarded`, `Blocked` in the replicated queue, and at its timeout
+//! `Unblocking`, until the log has removed it. Invariant: a request is in exactly one state, and the indexes
+//! in `table` always match it.
 //!
 //! Each request is one [`Pending`] in [`PendingRequests`], and its [`RequestState`] says what it waits for.
 //! It ends with an [`Outcome`]. An error says whether the request may have been executed: "nothing was done"

@@ -76,12 +76,16 @@ impl PendingRequests {
         executed: Option<Index>,
     ) {
         let Some(number) = self.request_of(attempt, from) else { return };
+
+        // A request that the leader has returned can safely be sent again. So can a read whose response was
+        // dropped.
         let had_no_effect = match response {
             Response::NotLeader(_) | Response::Overwritten => true,
             // The pause lets the leader send the output that waits for this node.
             Response::Dropped => self.requests().get(&number).is_some_and(|it| !it.may_take_effect()),
             _ => false,
         };
+
         if had_no_effect {
             self.record_denial(now, from);
             self.repeat(now, attempt);
@@ -105,7 +109,8 @@ impl PendingRequests {
         self.respond_after(now, number, response, None);
     }
 
-    /// Handles the response to a request. `executed`: the last log entry that it takes into account.
+    /// Handles the response to a request: ends it with the replies or an error, or queues it again if the
+    /// replica has returned it. `executed`: the last log entry that the response takes into account.
     pub(crate) fn respond_after(
         &mut self,
         now: Instant,
@@ -124,6 +129,8 @@ impl PendingRequests {
                 let outcome = Outcome::Partial(values, Box::new(rest.into()));
                 self.end_executed(now, number, outcome, executed);
             }
+            // The next command was not executed, because its reply is too large for its entry. The port
+            // submits the rest again.
             Response::LargeReply(request) if request.batch.is_empty() => self.fail(number, BUSY),
             Response::LargeReply(request) => {
                 let rest = Box::new(ClientBatch { has_large_reply: true, ..request.into() });
@@ -172,16 +179,22 @@ impl PendingRequests {
         executed: Option<Index>,
     ) {
         let Some(pending) = self.requests().get(&number) else { return };
+
+        // A wait at the barrier has got the read index. It ends when this node has executed that entry.
         if let Some(index) = pending.catch_up.and_then(|_| outcome.read_index()) {
             self.update(number, |pending| pending.state = RequestState::Held(index, Box::new(outcome)));
             return;
         }
+
         if let Some(end) = pending.early_end.filter(|_| pending.is_idle)
             && matches!(&outcome, Outcome::Done(values) if values[..] == [Value::NilArray])
         {
             // The leader has dropped the deferred command.
             return self.end_wait(number, end);
         }
+
+        // The client may next read from this node what the leader has answered, so this node must catch up
+        // first. The outcome is certain, so `HOLD_MAX` takes the place of the timeout.
         let is_held = pending.reads_own_node && pending.attempt().is_some();
         self.read_at.extend(executed.filter(|_| !pending.is_write).map(|index| (pending.client, index)));
         match executed {

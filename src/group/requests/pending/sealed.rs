@@ -49,6 +49,8 @@ impl Group {
         mut batch: ClientBatch,
     ) -> Option<ClientBatch> {
         self.note_seal(now);
+        // A seal usually ends within milliseconds. `check_sealed` queues the request again when the digest of
+        // the shard has changed.
         if !self.pending.is_seal_old(now) {
             if self.pending.indexes.sealed.is_empty() {
                 self.pending.shard_digest = self.replica.store().shard_digest();
@@ -56,11 +58,15 @@ impl Group {
             self.pending.update(number, |pending| pending.state = RequestState::Sealed(Box::new(batch)));
             return None;
         }
+
+        // The move takes too long. Only the commands for sealed slots are refused, so that the others do not
+        // wait.
         let Some(rest) = without_sealed(self.replica.store(), &batch.request.batch) else {
             self.pending.fail(number, STILL_MOVING);
             return None;
         };
         batch.request.batch = rest;
+        // The remaining commands may only read.
         self.pending.update(number, |pending| pending.is_write = batch.is_write());
         Some(batch)
     }

@@ -98,6 +98,8 @@ impl Listing {
 }
 
 impl Indexes {
+    /// Adds a request to all indexes that its state calls for, or removes it from them. One function does
+    /// both, so that they cannot differ.
     fn change(&mut self, listing: Listing, number: RequestNumber, pending: &Pending) {
         match &pending.state {
             RequestState::Queued(batch) => {
@@ -117,6 +119,8 @@ impl Indexes {
             RequestState::Held(index, _) => listing.apply(&mut self.held, (*index, number)),
             _ => {}
         }
+
+        // The other indexes do not follow from the state alone.
         if pending.reads_own_node
             && matches!(pending.state, RequestState::Forwarded { .. } | RequestState::Held(..))
         {
@@ -131,6 +135,8 @@ impl Indexes {
         if let Some(timer) = pending.timer {
             listing.apply(&mut self.timers, (timer, number));
         }
+
+        // This is only a lower bound, so a removal leaves it. `enforce_timeouts` computes it anew.
         if listing == Listing::Add
             && let Some(deadline) = pending.deadline
         {
@@ -214,10 +220,11 @@ impl PendingRequests {
         self.last_number
     }
 
-    /// Adds a request that a client has sent.
+    /// Adds a request that a client has sent, and starts its timeout. The caller then submits `batch`.
     pub fn add(&mut self, now: Instant, number: RequestNumber, client: Requester, batch: &ClientBatch) {
         let since = self.clock.time(now);
         let is_blocking_read = batch.blocks_until.is_some() && batch.request.batch.is_blocking_read();
+
         let pending = Pending {
             client,
             state: RequestState::Unsent,

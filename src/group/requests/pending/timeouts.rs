@@ -122,9 +122,12 @@ impl PendingRequests {
         let mut due = Due::default();
         let time = self.time(now);
         let timeout = self.timeout;
+
         while let Some(&(_, number)) = self.indexes.timers.first().filter(|(at, _)| *at <= now) {
             let pending = &self.requests()[&number];
             if pending.is_blocked() || pending.is_idle {
+                // Its wait is over, or its removal is due again. The client gets the reply after the removal,
+                // which has a timeout of its own.
                 self.unblock(number, End::Timeout);
                 self.update(number, |pending| {
                     due.removals.push(number.0);
@@ -136,11 +139,15 @@ impl PendingRequests {
                     }
                 });
             } else if pending.early_end.is_some() && !matches!(pending.state, RequestState::Held(..)) {
+                // It was cancelled on its way to the queue. The removal follows it there.
                 due.removals.push(number.0);
                 self.update(number, |pending| pending.timer = None);
             } else if pending.catch_up.is_some() {
+                // A brief wait at the barrier gives up.
                 self.fail(number, pending.timeout_error());
             } else {
+                // A held reply is delivered although this node is still behind, so cached values may be
+                // outdated.
                 due.has_stale_caches = true;
                 self.end_held(number);
             }
@@ -210,12 +217,16 @@ impl Group {
         let has_backlog = self.has_flushed && self.replica.has_backlog();
         self.pending.has_waited |= has_backlog && self.leads();
         self.report_delays(now, peers);
+
         if self.is_disk_full && !self.pending.indexes.held.is_empty() {
             // The entries for which they wait at the barrier cannot be stored.
             let is_stuck = |it: &Pending| it.catch_up.is_some() && matches!(it.state, RequestState::Held(..));
             self.pending.find(is_stuck).into_iter().for_each(|number| self.pending.fail(number, BEHIND));
         }
+
         if has_backlog {
+            // This node still executes committed entries. The clock for requests stands still until the next
+            // turn.
             self.pending.backlog_at = Some(now);
         } else {
             self.pending.enforce_timeouts(now, self.log_state(peers));
@@ -255,11 +266,15 @@ impl Group {
             return;
         }
         self.pending.next_notice = now + self.pending.timeout.divided(NOTICES_PER_TIMEOUT);
+
+        // Long commands delay all requests, so all nodes stop their clocks.
         if std::mem::take(&mut self.pending.has_waited) && self.leads() {
             for node in self.replica.peers() {
                 peers.send_if_supported(node, Rule::ExecutingNotices, &PeerMessage::Executing);
             }
         }
+
+        // Large commands and eviction delay only some requests. Each node gets one message with its own.
         let mut forwarded: BTreeMap<NodeId, Vec<RequestNumber>> = BTreeMap::new();
         for reply_to in self.replica.delayed_requests() {
             match *reply_to {

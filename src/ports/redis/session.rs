@@ -257,7 +257,8 @@ impl Session {
         output: &mut Vec<u8>,
     ) -> Handled {
         if let Err(error) = many_arguments::check(request, node) {
-            self.reject(&error, output);
+            self.last_command = None;
+            self.write_wanted(output, |session, output| session.reject(&error, output));
             return Handled::Done;
         }
 

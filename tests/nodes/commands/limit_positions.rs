@@ -322,6 +322,9 @@ fn a_copy_that_does_not_fit_stops_the_deletion_of_its_source_in_its_own_log_entr
             assert!(replies[1].is_error("OOM") && replies[2].is_error(AFTER_REFUSAL), "{replies:?}");
             assert_eq!(replies[3..], [1, 1].map(Reply::Integer));
         }
+
+        let lines = format!("multi|copy old new|set a {}|exec|del old", "x".repeat(100_000));
+        assert!(run(&mut nodes.client(id), &lines).is_error(AFTER_REFUSAL));
     }
 }
 

@@ -263,10 +263,17 @@ impl Session {
     /// Records the sources of the transaction at this position of the batch. It is undone as a whole, so all
     /// of them count if one result does not fit.
     fn note_sources(&mut self, position: usize, commands: &commands::Batch) {
+        let mut reads_or_copies = false;
         for it in commands.commands() {
             self.fence.sources.add(position, it.database, it.command, &it.arguments());
+            let is_script = matches!(it.command.run, Run::Script { .. });
+            reads_or_copies |= !is_script && !commands::has_short_reply(it.command);
         }
-        self.fence.sources.note_write(position, commands.size());
+
+        // Otherwise its result can be the cause of a lack of memory, however large the request is.
+        if !reads_or_copies {
+            self.fence.sources.note_write(position, commands.size());
+        }
     }
 
     /// The reply to a command of a transaction that this node answers by itself.

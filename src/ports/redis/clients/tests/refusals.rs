@@ -110,3 +110,13 @@ fn a_request_that_is_too_large_by_itself_stops_nothing() {
         assert!(replies.starts_with("-ERR ") && replies.ends_with(" :1"), "{replies}");
     }
 }
+
+#[test]
+fn a_client_without_replies_gets_no_error_for_too_many_arguments() {
+    let mut server = server();
+    server.node.modes.request_bytes_max.set(Some(100_000));
+    let deletion = format!("DEL{}", " a".repeat(5_000));
+
+    assert!(server.ask(1, &deletion).starts_with("-OOM nothing was done"));
+    server.check(1, &format!("CLIENT REPLY SKIP; {deletion}; SCARD a"), ":1");
+}

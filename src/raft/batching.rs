@@ -73,7 +73,9 @@ impl Raft {
     /// When the follower with this priority gets its next batch.
     fn batch_due_at(&self, leader: &Leader, priority: usize, interval: Span) -> Instant {
         let follower = &leader.followers[priority];
+        // The interval counts from the last append with low latency, and otherwise from the last message.
         let began = if self.is_low_latency { follower.batch_at } else { follower.sent_at };
+        // Its clients must not wait for the interval, so the batch is due already.
         if follower.clients_need_entries() {
             return began;
         }
@@ -126,6 +128,7 @@ impl Raft {
     pub(super) fn confirmation_at(&self, priority: usize) -> Option<Instant> {
         let leader = self.as_leader()?;
         let follower = &leader.followers[priority];
+        // Nothing is due unless a round has started after the last one that the follower was asked for.
         let asked =
             if self.is_low_latency { follower.round_requested } else { follower.reply_requested.round };
         let started = leader.reads.started_after(asked)?;

@@ -113,6 +113,9 @@ impl Raft {
     }
 
     /// Handles a message about a lease. Returns whether it has given this node a lease.
+    ///
+    /// A leader gets requests, receipts and releases. A follower gets grants and revocations, which count
+    /// only if they come from its leader and are meant for this process.
     pub fn receive_lease_message(&mut self, from: NodeId, message: LeaseMessage) -> bool {
         let LeaseMessage { term, process, step } = message;
         match (&mut self.role, &mut self.holder) {

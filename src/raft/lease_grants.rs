@@ -189,6 +189,7 @@ impl Raft {
             };
             let is_suitable = !must_end && (it.grant.is_some() || it.is_asking && keeps_up());
 
+            // A revocation takes the place of a grant. A request is considered only once.
             let revocation = it.revoke(now, must_end, &self.config);
             let step = revocation.or_else(|| is_suitable.then(|| it.grant(now, end, self.commit))?);
             it.is_asking = false;

@@ -271,7 +271,8 @@ impl Log {
 
         let bytes = append.iter().flat_map(|append| &append.entries).map(Entry::size).sum::<usize>();
         let write_time = Span((bytes / BYTES_PER_MICROSECOND) as u64);
-        // The time that a fast disk has saved on completed writes does not carry over.
+        // The disk does one write after the other, so this one begins when the earlier ones should have
+        // ended. The time that a fast disk has saved on completed writes does not carry over.
         let latest = now + Span((self.pending_bytes / BYTES_PER_MICROSECOND) as u64);
         let earlier_writes_end = self.writes.back().map_or(now, |write| write.expected_by.clamp(now, latest));
 

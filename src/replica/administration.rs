@@ -95,7 +95,8 @@ impl Replica {
     /// it starts, `finish_transfer` replies when it has ended. In all other cases, the reply is sent at once.
     pub(super) fn request_transfer(&mut self, now: Now, reply_to: ReplyTo, to: Option<NodeId>) {
         if !self.raft.is_leader() {
-            // `Response::NotLeader` is only for requests with commands.
+            // This tells the sender that nothing was done. `Response::NotLeader` would have to return
+            // commands.
             self.reply(reply_to, Response::Overwritten);
         } else if to == Some(self.raft.id()) {
             self.reply(reply_to, done());

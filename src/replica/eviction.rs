@@ -42,6 +42,7 @@ impl Replica {
         let usage = self.memory_limit().usage();
         self.store.databases_mut().track_usage(usage);
         if usage.is_some() {
+            // OBJECT IDLETIME depends on whether this node sees all reads, and since when.
             let is_leading = self.raft.is_leader() && self.has_applied_term();
             self.store.databases_mut().see_all_reads(is_leading.then(|| self.clock.time(now.monotonic)));
         }

@@ -71,9 +71,11 @@ fn response_to_entry(
             let batch = whole.map_or(rest, |whole| *whole);
             Response::NotLeader(Request { once: update.once.clone(), ..Request::new(batch) })
         }
+        // Not even the first reply has fit, so the client's node sends the request again with more room.
         (whole, rest) if values.is_empty() && !rest.is_empty() => {
             Response::LargeReply(Request::new(whole.map_or(rest, |whole| *whole)))
         }
+        // The commands that have no reply yet go back to the client's node, which submits them next.
         (Some(whole), _) => Response::to_first(values, &whole),
         (None, rest) if rest.is_empty() => Response::Done(values),
         (None, rest) => Response::Partial(values, Request::new(rest)),
@@ -110,6 +112,8 @@ impl Replica {
                 return;
             }
 
+            // This entry has no commands, and the collected ones before it are applied. Only a change of the
+            // membership needs a reply.
             let reply_to = self.complete(index, entry.term).map(|write| write.reply_to);
             if let Payload::Membership(membership) = entry.payload {
                 self.finish_change(reply_to, &membership);

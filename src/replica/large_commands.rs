@@ -298,6 +298,7 @@ impl Replica {
     pub(super) fn prepare_entry(&mut self, index: Index, commands: Commands<'_>) -> bool {
         if let Some(position) = self.large.results.iter().rposition(|found| found.index == index) {
             let EntryResults { results, is_final, .. } = self.large.results.swap_remove(position);
+            // A final job has begun directly before the entry, so another one would have the same results.
             if is_final || large::are_current(&self.store, &results, commands) {
                 // A replay has no results, so the time of the job counts towards the next snapshot.
                 for invocation in commands {

@@ -101,6 +101,8 @@ impl Replica {
     }
 
     /// Decides whether this follower can answer these commands by itself. They have arrived before `now`.
+    ///
+    /// If so, returns the entry that must be applied first, and an upper bound of the leader's cluster time.
     pub fn admit_local_read(&mut self, now: Instant, batch: &Batch) -> Option<LocalRead> {
         if !self.raft.has_lease(now) || !self.is_serving() {
             return None;

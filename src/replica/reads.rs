@@ -161,6 +161,8 @@ impl Replica {
 
         match outcome {
             Ok(Some(bytes)) => return bytes,
+            // The reply depends on the time; see `try_read`. Only the leader knows that exactly, and can
+            // delete overdue keys.
             Ok(None) if read.is_local => self.pass_to_leader(now, read),
             Ok(None) => self.wait_for_expiry(now, read),
             Err(cause) => self.reply_with_failure(read.reply_to, &read.request.batch, cause),
@@ -242,6 +244,9 @@ impl Replica {
     /// Executes the commands of a read until their replies reach `reply_bytes_max`, a command is large, or
     /// the turn has taken too long. The response returns the remaining commands, to be sent again. It is
     /// `None` if the first command is large and needs a job. The number is the size of the values, in bytes.
+    ///
+    /// With the highest limit (`takes_any_size`), the client has reserved memory for any reply. With a lower
+    /// one, a reply that does not fit is left out, and the client asks again with more room.
     fn read_batch(&mut self, batch: &Batch, reply_bytes_max: usize) -> (Option<Response>, usize) {
         if !batch.is_read_only() {
             // When these writes arrived, they would have changed nothing. The first one that would change

@@ -110,6 +110,7 @@ impl Replica {
         let is_stale =
             is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
 
+        // An empty batch asks for the read index. A read that needs an entry is admitted only now.
         if batch.is_empty() || is_read && !is_stale {
             let id = self.add_read(reply_to.without_entry(), request);
             self.pending_reads.back_mut().expect("it was just added").known = known;
@@ -149,6 +150,8 @@ impl Replica {
             return false;
         }
 
+        // The replies hold only until a key that they have seen expires. This discards what earlier reads
+        // saw.
         self.store.databases_mut().take_seen_expiry();
         let Some(values) = commands::known_replies(&self.store, batch) else { return false };
 
@@ -184,6 +187,7 @@ impl Replica {
             return None;
         }
 
+        // `growth` estimates what the entry adds to the data. `first` is `None` if it gets the whole request.
         let (count, growth) = self.part_within_window(&request, count);
         let first =
             (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));

@@ -47,7 +47,9 @@ impl Replica {
         self.upgrade(now, version);
     }
 
-    /// Like [`Replica::activate`]. Returns each note only once.
+    /// Proposes to activate this cluster version, if this replica leads and the data fits. All members must
+    /// support it. Returns a note for the operator if `maxmemory` is raised, or the first time that the
+    /// version has to wait.
     pub fn upgrade(&mut self, now: Now, version: ClusterVersion) -> Option<UpgradeNote> {
         self.supports_later_version = version > ClusterVersion::default();
         let is_due = self.raft.is_leader() && version > self.version();

@@ -143,7 +143,8 @@ impl Archives {
                 self.postponed.clear();
             }
             SnapshotReport::Taken(_, keep_after @ Some(_)) => {
-                // A full disk needs the space more than they need the entries.
+                // `keep_after` is the position up to which the log is deleted. `needed` is the first entry
+                // that an active client or a follower still needs. A full disk needs the space more.
                 let by_client = self.needed.filter(|(_, at)| now < *at + IDLE_MAX).map(|(index, _)| index);
                 let needed =
                     by_client.into_iter().chain(self.needed_by_follower).min().filter(|_| !is_disk_full);

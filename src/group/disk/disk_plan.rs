@@ -257,6 +257,7 @@ impl DiskPlan {
         let spare = self.spare(memory);
         // Less growth of the log, or of the spare space, is not worth a snapshot.
         let least = room / MARGIN_DIVISOR / 2;
+        // Repeating a snapshot needs a pause: a few seconds, and one more for each MiB of the last one.
         let is_old = self.age_seconds > REPEAT_SECONDS + (self.last.snapshot >> 20);
 
         let is_useful = match self.failure {

@@ -451,7 +451,8 @@ fn replay_committed<D: Disk>(
     mut reload: impl FnMut() -> Result<ReplicatedState, StorageError>,
 ) -> Result<(Replay, Option<FailedEntry>), StorageError> {
     plan.applied = plan.left_out.iter().map(|index| index.previous()).fold(plan.applied, Index::min);
-    // Entries that the log has lost may have been executed.
+    // To the journal, an end of 0 means that nothing was ever executed. Entries that the log has lost may
+    // have been, so the end is at least 1 then.
     let has_lost_entries = writer.lost_end().is_some();
     journal.begin_replay(plan.last.max(if has_lost_entries { Index(1) } else { Index(0) }));
 

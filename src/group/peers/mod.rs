@@ -374,7 +374,8 @@ impl Peers {
         }
     }
 
-    /// A connection has failed, or could not be opened.
+    /// A connection has failed, or could not be opened. An incoming one is only forgotten. For an outgoing
+    /// one, the operator is told, and the next attempt is scheduled.
     pub fn disconnected(&mut self, now: Instant, connection: ConnectionId, cause: &str) {
         self.inquiries.disconnected(connection, cause);
         if self.incoming.remove(connection) {
@@ -382,8 +383,10 @@ impl Peers {
         }
 
         let Some((to, outgoing)) = self.outgoing_at(connection) else { return };
+        // The group must learn of each connection that was open, because messages on it may be lost.
         let is_lost = outgoing.is_connected();
-        // A connection that was not reported as open counts as a failed attempt to connect.
+        // After a rejection, the operator is not told at once that a connection is open. For the operator,
+        // such a connection is a failed attempt, which is reported only once for each address and cause.
         let was_connected = outgoing.is_connection_reported();
         if was_connected || outgoing.record_failure(cause) {
             let address = outgoing.address.clone();

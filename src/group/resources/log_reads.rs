@@ -65,8 +65,10 @@ impl LogReads {
         }
     }
 
-    /// Updates the account, and returns the worker's new limit if it needs one. `unsent`: the bytes that were
-    /// read, and are in another account now. `promised`: what the entries in the log may use.
+    /// Updates the memory that is reserved in `pool` for reads of large entries. Returns the size of the
+    /// largest record that the log worker may read, if that changes: it rises when there is memory for the
+    /// read that waits, and falls when the reservation ends unused. `unsent`: the bytes that were read, and
+    /// are in another account now. `promised`: what the entries in the log may use.
     pub(super) fn update(
         &mut self,
         now: Instant,

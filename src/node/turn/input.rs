@@ -71,7 +71,6 @@ impl Node {
         // they may need `peers`, which is borrowed meanwhile.
         let mut others = Vec::new();
         let directory = self.peers.identities.incarnation();
-        // Most messages are for the replica and go there directly.
         self.peers.turn(now.monotonic, &mut |from, message| {
             if let PeerMessage::Raft(envelope, _) = &message {
                 self.leaders.receive(envelope);

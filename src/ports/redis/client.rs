@@ -5,6 +5,11 @@
 //! in progress at a time. So replies are in order, a read sees the writes before it, and the longer a batch
 //! takes, the more commands the next one has.
 //!
+//! For example, a client sends `SET a 1`, and then two `GET`s while that write waits for the log. The reads
+//! stay in the input. After `+OK` is written, they become the next batch together.
+//!
+//! Invariant: the next batch is submitted only after the previous one has its outcome.
+//!
 //! A request passes `input`, `reading`, `batches`, `next_step` and `output`. One [`State`] says what the
 //! connection waits for, and one [`Pipeline`] has the commands that wait with it.
 //!

@@ -1,4 +1,12 @@
 //! All client connections: which of them are read from, the requests that they send, and the replies.
+//!
+//! Thousands of connections share one thread and a limited memory, and most of them are idle. So a turn
+//! serves only those in the queue `busy`, and each gets a share of the memory. For example, a client sends a
+//! value that is larger than its share. It claims a reservation, and is not read from until `budget` grants
+//! that. The other clients continue meanwhile.
+//!
+//! Invariant: a connection is in `busy` at most once, and those that a turn has served move to its end. So no
+//! client can keep the others from their turn.
 
 mod batches;
 mod budget;

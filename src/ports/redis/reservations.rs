@@ -139,6 +139,8 @@ impl Reserved {
         let part = supply.spare / (2 * REPLY_COPIES * CLIENT_PERMITS_MAX);
         let longest = supply.reply_max;
         let short = part.min(if part < REPLY_BYTES_MAX { READ_REPLY_BYTES - 1 } else { longest });
+        // The command waits until it can have `least`, and gets at most `most`. A reply needs `REPLY_COPIES`
+        // times its size while it is encoded.
         let (least, most, is_allowed) = match size {
             ReplySize::Short => (short, short, supply.allows_short),
             // A string can exceed the limit, so only one reply at a time gets less than the longest.

@@ -2,6 +2,12 @@
 //!
 //! Replies are written in the order of the commands. While a command waits for the store, the replies to all
 //! later commands wait in a queue.
+//!
+//! This node answers some commands at once, and the store answers the others much later. For example, in the
+//! pipeline `GET a`, `PING`, the `GET` goes into the batch, and leaves a place for its value in the queue.
+//! `PONG` is encoded at once, and waits behind that place.
+//!
+//! Invariant: no reply is written while that of an earlier command is still in the queue.
 
 mod catch_up;
 mod databases;
@@ -845,6 +851,7 @@ impl Session {
     ) {
         let user = self.state.user.as_ref().map(commands::AuthenticatedUser::id);
         let access = commands::Access { users: &node.users, user };
+        // `add` ends the batch after this command, which is undone below if it is not necessary.
         let was_complete = batch.is_complete;
         let is_allowed = commands::allows_request(access, self.state.database, command, words);
 

@@ -77,6 +77,9 @@ impl SubscriberReports {
 impl RedisPort {
     /// Holds the replies to new subscriptions, and sends the next report about the numbers of subscribers
     /// through the log. Scripts count them there.
+    ///
+    /// `current` has the new subscribers in the report in progress, and `later` those for the next one. While
+    /// the log takes no reports, they get their replies anyway, and are *uncounted*.
     pub(crate) fn report_subscribers(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let added = self.clients.subscriptions.borrow_mut().take_new_subscribers();
         self.reports.is_in_use |=
@@ -153,6 +156,10 @@ impl RedisPort {
 
     /// Submits the next report, if there is anything to report. Changes that do not fit into one report wait
     /// in `rest`, and are sent before any newer ones.
+    ///
+    /// A report has the numbers of subscribers that have changed. Reports are numbered within a
+    /// *series*. `later` has the clients whose subscriptions are in no report yet, and `current` those in
+    /// this one; they are `held` until it is in the log, or were confirmed `uncounted`.
     fn send_next_report(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let node = cluster.id().0;
         if self.reports.rest.is_empty() {

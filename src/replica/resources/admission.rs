@@ -67,6 +67,7 @@ impl Gate<'_> {
         } else if self.large.holds_back(self.store, batch) {
             Admission::Wait(WaitReason::Job)
         } else if is_write && batch.is_read_only() {
+            // Every write in the batch was replaced, so it needs no log entry.
             Admission::Refuse
         } else {
             Admission::Append

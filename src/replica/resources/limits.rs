@@ -101,6 +101,10 @@ pub(crate) struct Limits {
 impl Limits {
     /// The limits for keys, requests and replication that follow from the reports of the voters (`bounds`),
     /// and from the settings and the data (`usage`). `docs/internals/memory.md` explains the fractions.
+    ///
+    /// The keys have several capacities; see [`Capacities::of`]. The lowest one decides whether the store is
+    /// full. Then writes are refused in stages, by [`fullness_at`]. `spare` is the memory that can become
+    /// free beside the keys and sessions, and limits single entries and the replication.
     pub(crate) fn of(bounds: &Bounds, usage: Usage) -> Limits {
         let Usage { maxmemory, can_evict, keys, sessions, .. } = usage;
         let smallest = Pool::new(bounds.total.map_or(UNLIMITED, |total| total.bytes));
@@ -230,6 +234,8 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
     let smallest = Pool::new(bounds.present_total.map_or(UNLIMITED, |total| total.bytes));
     // The copies are not taken from a measurement, which may contain them.
     let beside_copies = |count: usize| smallest.spare().saturating_sub(count * usage.longest_string);
+    // `earlier` is the capacity in cluster version 7. `as_before` is the part of it beside which one copy
+    // fits.
     let earlier = earlier_capacity(&smallest, usage);
     let as_before = beside_copies(1).min(earlier);
     // The length is rounded down, and the log and the other blocks of a snapshot need memory meanwhile.
@@ -239,6 +245,7 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
     // fitted.
     let most = beside_work.max(as_before).max(smallest.reserve());
 
+    // A measured capacity also loses what requests are guaranteed, but not below `earlier`.
     let for_keys = |Bound { bytes, node }| {
         let bytes = beside_guarantees(bytes, &smallest, usage).max(bytes.min(earlier));
         Bound { bytes: bytes.min(most).saturating_sub(usage.sessions).max(1), node }

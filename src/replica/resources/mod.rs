@@ -366,7 +366,9 @@ impl Replica {
         let Resources { bounds, limits, .. } = &self.resources;
         let databases = self.store.databases();
         let keys = databases.memory() as u64;
-        // The present keys count with their real size, and only the growth with its counted one.
+        // `allowed` is the size to which a script or a transaction may raise the keys. Unless the store is
+        // full, twice the request's size is added. The present keys count with their real size, and only the
+        // growth with its counted one.
         let allowed = limits.script_keys.map_or(u64::MAX, |bytes| {
             let own = if limits.fullness.is_some() { 0 } else { 2 * request_bytes };
             ((bytes + own) as u64 + self.store.charged_bytes()).saturating_sub(keys)

@@ -104,6 +104,10 @@ pub(crate) struct Bounds {
 impl Bounds {
     /// Combines the reports of the voters. Memory is bounded by the smallest voter, because each executes
     /// every entry. Disks and the memory that other programs take only count on a majority.
+    ///
+    /// Each bound names the node that sets it. In the helpers, `size` picks one number from a report:
+    /// `lowest` finds its minimum, `shared` what a majority has beside other programs, and `level` the lower
+    /// of both.
     pub(crate) fn of(reports: &[NodeReport], membership: &Membership) -> Bounds {
         type Size<'a> = &'a dyn Fn(&NodeReport) -> Option<usize>;
         let all = |size: Size<'_>| -> Vec<Bound> {

@@ -135,7 +135,10 @@ impl WriteWindow {
         }
     }
 
-    /// Records that a log entry was executed, with the memory before and after it.
+    /// Records that a log entry was executed, with the memory of the keys before and after it, in bytes. Its
+    /// write leaves the window, and what it has really added becomes `unpaid`: a debt that freeing memory
+    /// pays off. Growth beyond its estimate corrects the estimate for unpredictable commands, such as
+    /// scripts.
     pub(crate) fn record_applied(&mut self, index: Index, before: usize, after: usize) {
         let added = after.saturating_sub(before);
 

@@ -136,6 +136,7 @@ impl Changes<'_> {
     fn replace(&mut self, inquiry: &Inquiry, member: &Member) -> Answer {
         let node = member.id;
         let known = self.peers.identities.known(node).filter(|known| known.added_by == member.since);
+        // Whether the inquiry comes from the member itself, and not from another directory with its id.
         let is_member = match (known, inquiry.directory) {
             (Some(known), _) => known.incarnation == inquiry.incarnation,
             // Only a learner can lack the entry that has added it.

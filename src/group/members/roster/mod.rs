@@ -273,6 +273,10 @@ impl Roster {
     }
 
     /// Follows the setting `peers` where a majority agrees. `list_of` returns that of a node, if it is known.
+    ///
+    /// Each node has a seat with a [`Wish`]. It becomes `Listed` when a majority of the voters has the node
+    /// in that setting, and `Unlisted` when a majority no longer has. An unlisted node that is no member any
+    /// more returns only if one of the members that had left it out lists it again.
     pub(crate) fn follow_lists<'a>(
         &mut self,
         membership: &Membership,

@@ -3,6 +3,8 @@
 //! For example, a cluster is recovered from one node while the others are cut off. When these return, the
 //! same addresses have two clusters, and clients could write to both.
 //!
+//! Invariant: a node that yields deletes nothing, so the operator can undo the decision.
+//!
 //! A node sends a probe to the address of a member that rejects it, and learns which cluster runs there. A
 //! *successor* was recovered or restored from the data of this cluster. It counts only if it answers at the
 //! address of a present member, so a rehearsal at other addresses stops nothing.

@@ -1,7 +1,7 @@
 //! What a node knows about each node of its group: one record for each, including itself.
 //!
 //! For example, node 2 reports a full disk. The leader stores that in its record, and no longer counts it
-//! among the nodes with space. No such fact may outlive what it describes, so these rules hold:
+//! among the nodes with space. Invariant: no such fact outlives what it describes. So:
 //!
 //! * A record ends when its node is neither a peer nor connected. A node that joins gets reports before its
 //!   log names their senders, and these are not repeated.

@@ -109,6 +109,7 @@ impl Group {
         }
 
         let mut own = self.judge(now.monotonic);
+        // The store has just turned out to be wrong. A copy of it is kept for the operator.
         if own.condition == Condition::Diverged && before != Condition::Diverged {
             self.snapshots.keep_copy();
             // The leader's snapshot must not replace the store before the copy is complete.
@@ -134,7 +135,8 @@ impl Group {
         }
     }
 
-    /// Tells the operator about panics and skipped entries.
+    /// Handles the panics, skipped entries and repairs that the replica has recorded: counts them, and tells
+    /// the operator. Restarts the node if an entry that is now skipped has left its store broken.
     fn take_incidents(&mut self, now: Instant, notices: &mut Vec<Notice>) {
         for incident in std::mem::take(&mut self.replica.health.incidents) {
             match incident {
@@ -147,6 +149,8 @@ impl Group {
                 Incident::EntryFailed { .. } | Incident::RequestFailed { .. } => self.integrity.panics += 1,
             }
 
+            // An earlier process may have sent the result of the failed entry to a client. Then it is not
+            // skipped automatically, and the operator has to decide.
             let is_in_doubt =
                 matches!(incident, Incident::EntryFailed { .. }) && self.replica.has_failed_after_execution();
             notices.push(Notice::Incident(incident));

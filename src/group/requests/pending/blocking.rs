@@ -49,7 +49,9 @@ impl PendingRequests {
                 pending.timer = AT_ONCE;
             }
             RequestState::Unblocking(_) | RequestState::Held(..) => {}
+            // The request cannot block, or was cancelled before.
             _ if pending.blocks_until.is_none() || pending.early_end.is_some() => {}
+            // It is not in the queue yet. If a replica has it, its removal is requested at once.
             _ => {
                 pending.early_end = Some(end);
                 pending.timer = AT_ONCE.filter(|_| pending.is_sent());

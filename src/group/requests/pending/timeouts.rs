@@ -211,15 +211,18 @@ impl Group {
         self.pending.clock.stop(now, now + self.pending.timeout.divided(STOPS_PER_TIMEOUT));
     }
 
-    /// Applies the rule for timeouts at the end of a turn.
+    /// At the end of a turn, gives up the requests that have waited for the timeout, unless this node is
+    /// still executing committed entries. Also tells other nodes why their requests are delayed here.
     pub(crate) fn check_timeouts(&mut self, now: Instant, peers: &mut Peers) {
-        // A replica whose turns are skipped waits for its disk.
+        // A backlog counts only if the replica had its turn: otherwise it waits for its disk, which may hang.
+        // `has_waited` makes `report_delays` tell the followers, so that their requests do not time out
+        // either.
         let has_backlog = self.has_flushed && self.replica.has_backlog();
         self.pending.has_waited |= has_backlog && self.leads();
         self.report_delays(now, peers);
 
         if self.is_disk_full && !self.pending.indexes.held.is_empty() {
-            // The entries for which they wait at the barrier cannot be stored.
+            // These requests wait until this node has executed an entry, which its full disk cannot store.
             let is_stuck = |it: &Pending| it.catch_up.is_some() && matches!(it.state, RequestState::Held(..));
             self.pending.find(is_stuck).into_iter().for_each(|number| self.pending.fail(number, BEHIND));
         }

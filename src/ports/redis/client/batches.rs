@@ -64,11 +64,13 @@ impl Client {
         let is_write = batch.is_write();
         let may_block = batch.blocks_until.is_some();
 
-        // The second entry of a blocking command is its removal.
+        // `own_log_end` counts the entries of this client, so that `is_too_late` can tell whether others have
+        // written since it has closed its side. The second entry of a blocking command is its removal.
         let entries = if may_block { 2 } else { u64::from(is_write) };
         let before = self.own_log_end.filter(|_| self.input.has_closed()).unwrap_or(log_end);
         self.own_log_end = Some(Index(before.0 + entries));
 
+        // Such a batch has no commands of the client, and so no replies: it only waits for this node.
         if batch.catch_up.is_some() {
             self.state = State::CatchingUp(submit(batch, &mut self.pipeline));
             return;
@@ -158,7 +160,8 @@ impl Client {
         step
     }
 
-    /// Writes the replies of a step. The rest of a batch is submitted when the client has read them.
+    /// Writes the replies that a batch has got, unless CLIENT REPLY has turned them off. If it was executed
+    /// only in part, keeps the rest, which is submitted when the client has read these replies.
     #[inline]
     pub(crate) fn take_step(&mut self, step: NextStep, shared: &SharedReplies) {
         let output = self.output.buffer.writer();
@@ -169,6 +172,8 @@ impl Client {
             }
             NextStep::Repeat(values, Repetition { batch, room, later }) => {
                 self.session.write_wanted(output, |session, output| session.write_some(values, output));
+                // `batch` is submitted next, with `room` for its reply. `later` has the commands that follow
+                // it.
                 if let Some(later) = later {
                     self.pipeline.put_later(later);
                 }
@@ -180,6 +185,7 @@ impl Client {
             NextStep::Block => {}
         }
 
+        // The session has left large values out of the buffer, so that they are not copied.
         if !self.session.large_replies.is_empty() {
             self.output.insert_large(std::mem::take(&mut self.session.large_replies), shared);
         }

@@ -63,7 +63,8 @@ impl Client {
             return;
         }
 
-        // A command that is repeated with more room keeps its place.
+        // Claims are granted in the order of `reserved_at`. A new request goes to the end of that queue, but
+        // a command that is repeated with more room keeps its place.
         let is_repeated = matches!(new.claim, Some(Claim::Reply(ReplySize::Long | ReplySize::Longest)));
         let has_ended = old.reply_bytes.is_some() || new.request_bytes < old.request_bytes;
         if old == Reservation::default() || has_ended && !is_repeated {

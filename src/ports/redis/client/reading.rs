@@ -51,6 +51,9 @@ impl Client {
     /// Returns how many bytes to read from the socket now. If there is a backlog, takes the next input from
     /// there instead, or lets it grow by up to `room` bytes, and subtracts these. The last `reserve` bytes
     /// of the room are for stalled connections, which cannot continue without them.
+    ///
+    /// The *backlog* holds input that cannot be parsed yet: the client waits for an element, or is *stalled*,
+    /// which means that it does not read its replies.
     pub(crate) fn prepare_read(&mut self, room: &mut usize, reserve: usize) -> usize {
         let budget = self.read_budget();
         if self.needs_backlog() {
@@ -73,6 +76,7 @@ impl Client {
             return budget;
         }
 
+        // The backlog is older than the bytes in the socket, so it is used up first.
         if budget > 0 {
             self.session.barrier.reset();
             self.input.take_from_backlog(budget, self.has_room_for_request());

@@ -55,6 +55,10 @@ impl Clients {
 
     /// Handles the requests of one connection, and submits its batch. Returns whether they need other
     /// connections or other nodes. `node_for_tls` is `node` with the addresses for TLS, created on first use.
+    ///
+    /// A batch is not submitted if it must first get room for its reply. The connection is closed instead if
+    /// the batch could take an element for a client that has left, or if this node is cut off and the client
+    /// should try another one.
     #[inline]
     fn serve(
         &mut self,

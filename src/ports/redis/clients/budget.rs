@@ -110,6 +110,9 @@ impl Clients {
 
     /// Lets the connections continue for which there is memory now. A young claim gets only memory that is
     /// really available. The longer the oldest claim has waited, the more of these cautions are dropped.
+    ///
+    /// A *claim* is the memory that a connection waits for, for a large request or reply. `since` is the time
+    /// of the oldest one.
     pub(super) fn grant_claims(&mut self, now: Instant) {
         let Some((since, _)) = self.reservations.first_waiting() else { return };
         let mut supply = self.supply();

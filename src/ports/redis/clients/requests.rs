@@ -25,6 +25,10 @@ fn locate(id: u64, ids_of: Option<NodeId>) -> Option<(Option<NodeId>, u64)> {
 impl Clients {
     /// Executes the command of a client, and replies, unless other nodes have to be asked first. Also asks
     /// the questions that its commands of this turn have caused.
+    ///
+    /// This is a command about connections, such as CLIENT LIST or CLIENT KILL. At a listener with the role
+    /// `single`, it covers the clients of all nodes, so the result here waits for their answers. Without such
+    /// a command, the questions only hold back the client's output.
     pub(super) fn begin_request(&mut self, now: Now, caller: ConnectionId, node: &NodeInfo) {
         let Some(client) = self.get_mut(caller) else { return };
         let request = client.session.clients_request.take();

@@ -67,6 +67,9 @@ impl RedisPort {
     }
 
     /// Sends the questions of a client to the other nodes, and records whose answers it waits for.
+    ///
+    /// A `Confirm` is for the nodes that count the clients of this one, and a `Redirect` for one node. A
+    /// command to execute goes to nodes that do not respond, too, but nobody waits for these.
     fn begin_round(&mut self, now: Instant, mut need: Need, cluster: &mut ClusterView<'_>) {
         let others = &mut self.others;
         let mut awaited = Vec::new();

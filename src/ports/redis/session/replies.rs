@@ -253,6 +253,7 @@ impl Session {
         let size = value.size();
         let mut writer = ReplyWriter::new(output, protocol);
 
+        // Many blocked clients can get the same reply at once, so sharing has its own threshold for them.
         let shared_min = lower_limits::for_large(if self.expects_equal_replies {
             EQUAL_BYTES_MIN
         } else {
@@ -263,6 +264,7 @@ impl Session {
         }
 
         self.large_replies.push(match value {
+            // The output gets the framing of a string, and its content is sent from the value.
             Value::Bytes(bytes) => (writer.bulk_without_content(bytes.len()), bytes),
             Value::Encoded(bytes) => (output.len(), bytes.into()),
             value => match encode(&value, size, protocol) {

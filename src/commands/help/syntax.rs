@@ -32,7 +32,8 @@ impl Argument {
     /// Whether it is repeated, or one of its parts.
     pub(crate) fn has_list(&self) -> bool {
         self.is_repeated
-            || matches!(&self.form, Form::OneOf(parts) | Form::Block(parts) if parts.iter().any(Self::has_list))
+            || matches!(&self.form, Form::OneOf(parts) | Form::Block(parts)
+                if parts.iter().any(Self::has_list))
     }
 }
 

@@ -99,8 +99,8 @@ impl Scripts {
         self.scripts.iter().filter(|(_, script)| script.is_shared).map(|(hash, _)| *hash)
     }
 
-    /// Adds a script, or marks it as shared. Removes old scripts if there are too many: first all that are not
-    /// shared. This is the rule before cluster version 10.
+    /// Adds a script, or marks it as shared. Removes old scripts if there are too many: first all that are
+    /// not shared. This is the rule before cluster version 10.
     pub fn add(&mut self, hash: ScriptHash, text: &[u8], is_shared: bool) {
         let known = self.scripts.get(&hash);
         if known.is_some_and(|known| known.is_shared || !is_shared) {

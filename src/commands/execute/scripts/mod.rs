@@ -114,8 +114,8 @@ fn find_source<'a>(
 }
 
 /// Stores the text of a script that EVAL calls, so that EVALSHA finds it. A script that is called by its hash
-/// (`text` is `None`) is marked as shared instead, which makes the store keep it longer. So is an old one whose
-/// text is sent again.
+/// (`text` is `None`) is marked as shared instead, which makes the store keep it longer. So is an old one
+/// whose text is sent again.
 fn keep(store: &mut Store, hash: ScriptHash, text: Option<&[u8]>) -> Result<(), CommandError> {
     match text {
         Some(text) if store.scripts().get(&hash).is_none() => {

@@ -36,6 +36,7 @@
 //! | `notifications` | what a log entry reports to its node, beside the replies |
 //! | `memory` | sizes, limits, eviction and defragmentation |
 //! | [`etcd`], [`shards`] | the state for the etcd API, and that of a shard |
+//! | `script_clock` | the time that scripts see |
 //! | `snapshot` | saves and loads the store |
 //! | [`version`], `rules` | cluster versions, and their differences |
 //! | `bytes`, `value`, `types` | binary data, replies, ids and times |
@@ -94,11 +95,10 @@ pub use object::{
     stream,
 };
 pub use rules::Rule;
-pub use script_clock::ScriptTime;
 pub use snapshot::{KeyReader, Restorer, find_shard};
 pub use state_machine::Store;
 pub use transactions::old_items::OldItems;
 pub use transactions::undo::MovedBytes;
-pub use types::{ClientId, ClusterTime, Database, Origin, RequestId, Token, WallOffset};
+pub use types::{ClientId, ClusterTime, Database, Origin, RequestId, ScriptTime, Token, WallOffset};
 pub use value::Value;
 pub use version::{ClusterVersion, NodeVersions, SupportedVersions, UnsupportedVersion};

@@ -4,22 +4,13 @@
 //! `TIME` as the unique member of a sorted set. So each call in the log gets a later microsecond than the one
 //! before ([`Rule::DistinctScriptTimes`]). Keys expire by the time of the entry alone.
 
-use crate::{ClusterTime, Database, Rule, Store};
+use crate::{ClusterTime, Database, Rule, ScriptTime, Store};
 
 const MICROSECONDS_PER_MILLISECOND: u64 = 1_000;
-
-/// The cluster time that the last script or function in the log has got, in microseconds. 0 before the first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub struct ScriptTime(pub(crate) u64);
 
 impl ScriptTime {
     fn of(time: ClusterTime) -> ScriptTime {
         ScriptTime(time.0.saturating_mul(MICROSECONDS_PER_MILLISECOND))
-    }
-
-    /// Decodes the content of a snapshot block. `None` if its length is wrong.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<ScriptTime> {
-        Some(ScriptTime(u64::from_le_bytes(bytes.try_into().ok()?)))
     }
 
     /// Gives a call in the log its time, when it first asks for it. That stays if the call is undone.

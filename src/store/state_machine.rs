@@ -7,10 +7,9 @@ use quorate_base::limits::SCRIPT_STEPS_MAX_V5;
 use quorate_base::lower_limits;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::script_clock::ScriptTime;
 use super::shards::{Relay, Shard, ShardError, Versions};
 use super::snapshot::{Block, Header};
-use super::types::{ClusterTime, Database, Origin, RequestId, WallOffset};
+use super::types::{ClusterTime, Database, Origin, RequestId, ScriptTime, WallOffset};
 use super::value::Value;
 use super::version::ClusterVersion;
 use crate::clients::blocked::BlockedClients;
@@ -683,3 +682,15 @@ impl PartialEq for Store {
 }
 
 impl Eq for Store {}
+
+impl BackupState {
+    /// The reports in a store.
+    pub fn of(store: &Store) -> BackupState {
+        store.backups
+    }
+
+    /// Replaces the reports in a store.
+    pub fn save(self, store: &mut Store) {
+        store.backups = self;
+    }
+}

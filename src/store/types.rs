@@ -101,3 +101,14 @@ impl WallOffset {
         WallOffset { milliseconds: bits.cast_signed() >> 1, is_doubtful: bits & 1 == 1 }
     }
 }
+
+/// The cluster time that the last script or function in the log has got, in microseconds. 0 before the first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub struct ScriptTime(pub(crate) u64);
+
+impl ScriptTime {
+    /// Decodes the content of a snapshot block. `None` if its length is wrong.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<ScriptTime> {
+        Some(ScriptTime(u64::from_le_bytes(bytes.try_into().ok()?)))
+    }
+}

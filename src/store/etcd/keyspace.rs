@@ -7,11 +7,10 @@ use quorate_base::codec;
 use super::snapshot::{EtcdSnapshot, Part};
 use super::{EtcdKeys, KeyVersion, LeaseId};
 use crate::hash_table::table::Table;
-use crate::keys::entry::EntryRef;
+use crate::keys::entry::{EntryRef, RESTORED_MIN};
 use crate::keys::extension::{Extension, ExtensionSnapshot};
 use crate::metadata::settings::Settings;
-use crate::transactions::restored::RESTORED_MIN;
-use crate::{Bytes, ClusterTime, ClusterVersion, Database, Key, Keyspace, Object, Rule, Store};
+use crate::{Bytes, ClusterTime, ClusterVersion, Key, Keyspace, Object, Rule};
 
 /// The value of an entry as the etcd API sees it, which only has strings.
 fn string(entry: Option<EntryRef<'_>>) -> Option<Bytes> {
@@ -151,29 +150,5 @@ impl Keyspace {
     /// nodes that have executed the same commands. Leases do not count: their renewals have no revision.
     pub fn etcd_hash(&self) -> u32 {
         u32::try_from(self.digest >> 32).expect("32 bits")
-    }
-}
-
-impl Store {
-    /// Whether the id of a member in the etcd API is that of its node plus 1.
-    pub fn has_short_member_ids(&self) -> bool {
-        // A new cluster goes from the default version, which has no etcd API, to the latest one.
-        let is_earlier =
-            self.version() > ClusterVersion::default() && !self.version().has(Rule::LongEtcdMemberIds);
-        is_earlier || self.databases().settings().keeps_short_member_ids
-    }
-
-    /// Must be called before a log entry activates this version, so that no member changes its id.
-    pub fn keep_member_ids(&mut self, version: ClusterVersion) {
-        if version.has(Rule::LongEtcdMemberIds) && self.has_short_member_ids() {
-            let mut settings = *self.databases().settings();
-            settings.keeps_short_member_ids = true;
-            self.change_settings(settings);
-        }
-    }
-
-    /// When the next lease of the etcd API ends.
-    pub fn next_lease_end(&self) -> Option<ClusterTime> {
-        self.databases().get(Database::ETCD).extension_expiry()
     }
 }

@@ -30,6 +30,7 @@
 mod at_revision;
 mod change;
 mod change_index;
+mod cluster;
 mod history;
 mod keyspace;
 mod leases;

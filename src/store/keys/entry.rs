@@ -20,6 +20,9 @@ use crate::version::ClusterVersion;
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Revision(pub u64);
 
+/// Only a restored cluster has such a high revision.
+pub(crate) const RESTORED_MIN: u64 = 1 << 44;
+
 impl Revision {
     /// Higher than the revision of any change. For a key that does not exist, WATCH remembers this number
     /// plus the latest revision. So a single number says that the key was missing, and at which revision.

@@ -10,6 +10,7 @@
 //! ([`Keyspace::with_hidden_fields`]), and writes first delete those that they name
 //! ([`Keyspace::expire_fields`]).
 
+mod copies;
 mod flushed;
 mod old_values;
 

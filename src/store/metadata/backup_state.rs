@@ -5,8 +5,6 @@
 use quorate_base::time::WallClock;
 use serde::{Deserialize, Serialize};
 
-use crate::Store;
-
 /// The latest reports; see [`Rule::BackupReports`](crate::Rule::BackupReports).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct BackupState {
@@ -35,16 +33,6 @@ pub struct BackupAlert {
 }
 
 impl BackupState {
-    /// The reports in a store.
-    pub fn of(store: &Store) -> BackupState {
-        store.backups
-    }
-
-    /// Replaces the reports in a store.
-    pub fn save(self, store: &mut Store) {
-        store.backups = self;
-    }
-
     /// From when on a backup is missing. `None` if none is expected.
     pub fn due(self) -> Option<WallClock> {
         let BackupAlert { since, age_max } = self.alert?;

@@ -5,6 +5,8 @@
 //! removed, and clients send them again. Those that were only sent with EVAL, and never called by their hash,
 //! have a smaller limit of their own, so that they cannot displace the others.
 
+mod keeping;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,9 +19,9 @@ use quorate_lua::{Machine, Script as CompiledScript};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+pub use self::keeping::{keep, must_be_kept};
 use crate::bytes::Bytes;
 pub use crate::notifications::script_calls::{ScriptCall, ScriptCalls};
-use crate::{Rule, Store};
 
 /// Scripts that are not shared can take this many bytes from those that are.
 const UNSHARED_BYTES_MAX: usize = SCRIPTS_BYTES_MAX / 4;
@@ -307,23 +309,6 @@ impl Scripts {
             }
         }
         Ok(decoded)
-    }
-}
-
-/// Whether a call with the text of this script has to store it, so that a call by its hash can follow.
-pub fn must_be_kept(store: &Store, hash: &ScriptHash) -> bool {
-    let scripts = store.scripts();
-    let Some(script) = scripts.scripts.get(hash) else { return true };
-
-    store.version().has(Rule::NewestScriptsStay) && scripts.is_near_removal(script)
-}
-
-/// Stores a script that a client or another shard has sent, by the rule of the cluster's version.
-pub fn keep(store: &mut Store, hash: ScriptHash, text: &[u8], is_shared: bool) {
-    if store.version().has(Rule::NewestScriptsStay) {
-        store.scripts_mut().add_as_newest(hash, text, is_shared);
-    } else {
-        store.scripts_mut().add(hash, text, is_shared);
     }
 }
 

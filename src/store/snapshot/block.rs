@@ -19,12 +19,11 @@ use crate::metadata::settings::Settings;
 use crate::metadata::unique_id::UniqueId;
 use crate::metadata::users::Users;
 use crate::object::{ObjectType, Removed, Score};
-use crate::script_clock::ScriptTime;
 use crate::shards::{Recovery, RelayPositions, Shard, Versions};
 use crate::transactions::deleted::DeletedKeys;
 use crate::transactions::old_parts::OldParts;
 use crate::transactions::recent_deletions::RecentDeletions;
-use crate::types::{ClientId, ClusterTime, Database, Token, WallOffset};
+use crate::types::{ClientId, ClusterTime, Database, ScriptTime, Token, WallOffset};
 use crate::value::Value;
 use crate::version::ClusterVersion;
 

@@ -21,10 +21,9 @@ use crate::metadata::settings::Settings;
 use crate::metadata::unique_id::UniqueId;
 use crate::metadata::users::Users;
 use crate::object::Builder;
-use crate::script_clock::ScriptTime;
 use crate::shards::{Arrival, Relay, RelayPositions, Shard, Versions};
 use crate::state_machine::Store;
-use crate::types::{ClusterTime, Database};
+use crate::types::{ClusterTime, Database, ScriptTime};
 use crate::version::ClusterVersion;
 
 /// Loads a store. After an error it must not be used any more.

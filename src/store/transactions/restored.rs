@@ -12,12 +12,9 @@
 
 use quorate_base::time::WallClock;
 
-use crate::keys::entry::Revision;
+use crate::keys::entry::{RESTORED_MIN, Revision};
 use crate::state_machine::Store;
 use crate::types::Database;
-
-/// Only a restored cluster has such a high revision.
-pub(crate) const RESTORED_MIN: u64 = 1 << 44;
 
 /// The first number with 15 digits.
 const LONG_MIN: u64 = 100_000_000_000_000;

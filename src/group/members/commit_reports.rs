@@ -41,23 +41,29 @@ impl Group {
         }
     }
 
-    /// Tells a node what is committed, and what it has acknowledged, so that it notices if its directory is
-    /// an older copy (R41). Called on a new connection, after an invalid message, and when this node was
-    /// superseded.
+    /// Tells the node `to` which entry is committed, and which entry it has acknowledged. So that node
+    /// notices if its data directory has returned to an older copy, as after a rollback of its machine (R41).
+    ///
+    /// Called on a new connection, after an invalid message, and when this node was superseded, that is, has
+    /// stopped in favor of a cluster that was recovered or restored from its own.
     pub(crate) fn report_commit(&self, to: NodeId, peers: &mut Peers) {
-        // A report only counts for the directory that it names.
+        // A report only counts for the data directory (`incarnation`) that it names.
         let Some(known) = peers.identities.known(to) else { return };
 
-        // A learner has stored its own entry before it became a voter. Earlier entries may have been
-        // acknowledged by another directory.
+        // Acknowledgements from before the entry that added the receiver (`added_by`) may come from another
+        // directory. Without a later one, a voter is still known to have stored that entry: otherwise it
+        // would have remained a learner.
         let recorded = self.records.acknowledged(to).filter(|index| *index >= known.added_by);
         let acknowledged = recorded.or(self.has_voter(to).then_some(known.added_by)).unwrap_or_default();
 
-        // No other node may have what a superseded one has committed, and then none could be elected.
+        // A superseded node reports no entries and no members. The receiver would vote only for a log with
+        // those entries, and if no other node has them, none could be elected.
         let commit = if self.is_superseded() { Position::default() } else { self.replica.commit_position() };
         let membership = self.replica.applied_membership();
         let members = if self.is_superseded() { &[] } else { membership.members() };
 
+        // The report also names the entry that added this node, if the log confirms its directory. A leader
+        // that does not know this entry has another history.
         let own = Roster::of(membership).identity(self.id());
         let report = CommitReport {
             directory: known.incarnation,
@@ -71,7 +77,10 @@ impl Group {
         peers.send_if_supported(to, Rule::CommitReports, &PeerMessage::Committed(report));
     }
 
-    /// Handles a report, before any later request for a vote. `own` is the directory of this node.
+    /// Handles the report of the node `from` about what is committed, and what this node has acknowledged. If
+    /// the log of this node lacks acknowledged entries, its data directory has returned to an older copy
+    /// (R41). Must be called before any later request for a vote is handled. `own` identifies the data
+    /// directory of this node.
     pub(crate) fn receive_commit_report(
         &mut self,
         now: Instant,
@@ -79,26 +88,34 @@ impl Group {
         report: CommitReport,
         own: Incarnation,
     ) {
-        // It is meant for another directory with the id of this node.
+        // The report is meant for another directory with the id of this node.
         if report.directory != own {
             return;
         }
 
+        // This node may have missed removals. It must not yield to another cluster that it finds at the
+        // address of a removed member.
         let membership = self.replica.membership();
         self.succession
             .record_removals(from, membership.members().iter().filter(|it| report.has_removed(it)));
 
-        // Only a voter can keep this node from voting, or have its log counted as damaged.
+        // This node now votes only for logs with the reported commit, and counts its own log as damaged if
+        // acknowledged entries are missing. Only a voter can cause that: no outsider may stop a cluster.
         if self.has_voter(from) {
             self.replica.record_commit(now, report.commit);
             if self.replica.status().last.index < report.acknowledged && !self.lacks_entries() {
                 self.record_older_copy(now, report.commit);
             }
         }
+
+        // The report stays open until the log confirms it, or its sender disconnects.
         self.open_reports.insert(from, OpenReport { report, has_warned: false });
     }
 
-    /// Forgets the reports that the log has confirmed, or whose senders have left. Warns of the others.
+    /// Checks the open reports, in which other nodes have said what is committed. Forgets a report when this
+    /// node has committed as much and knows the sender as a member, or when the sender has disconnected. On a
+    /// leader, warns once of each sender whose history this log lacks: the cluster has then continued from an
+    /// older copy of its data (R41).
     pub(crate) fn review_commit_reports(&mut self, now: Instant, peers: &mut Peers) {
         if self.open_reports.is_empty() {
             return;
@@ -111,8 +128,8 @@ impl Group {
             peers.incoming.is_connected(*from) && !is_confirmed
         });
 
-        // What the remaining voters have reported limits the votes of this node. A limit ends with its
-        // report.
+        // This node votes only for a log that has the highest commit that a voter has reported. That limit
+        // falls when a report is forgotten.
         let of_voters = self.open_reports.iter().filter(|(from, _)| self.has_voter(**from));
         let commit = of_voters.map(|(_, open)| open.report.commit).max();
         self.replica.replace_reported_commit(now, commit.unwrap_or_default());

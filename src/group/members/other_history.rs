@@ -25,8 +25,10 @@ pub(crate) struct LogConflicts {
 }
 
 impl LogConflicts {
-    /// Records a conflict among the invalid messages of a turn. Returns the choices for the operator, if the
-    /// conflict is new.
+    /// Looks among the rejected Raft messages of a turn for an append that would replace committed entries of
+    /// this node, and records its sender. That happens if a majority has returned to older copies of its
+    /// data. Returns a warning for the operator if the conflict is new, and the sender may really be the
+    /// leader.
     pub(crate) fn record(
         &mut self,
         invalid: &[(NodeId, InvalidMessage)],
@@ -34,6 +36,8 @@ impl LogConflicts {
     ) -> Option<Notice> {
         let (sender, _) =
             invalid.iter().find(|(_, it)| matches!(it, InvalidMessage::ReplacesCommitted(_)))?;
+        // The conflict lasts while this node applies nothing more: only a leader with the same history could
+        // bring further entries.
         let rejected = Some((*sender, replica.applied_position()));
         let is_new = self.rejected != rejected;
         self.rejected = rejected;

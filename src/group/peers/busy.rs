@@ -71,18 +71,23 @@ impl BusyHeartbeats {
         self.election_timeout.divided(TICKS_PER_TIMEOUT).min(INTERVAL_MAX)
     }
 
-    /// Takes the buffers of the connections. `peers` must not be used until [`BusyHeartbeats::end`].
+    /// Called before the node executes commands, which may take longer than an election timeout. Prepares a
+    /// heartbeat for each connected node that needs one, and takes the output buffer of that connection, so
+    /// that another thread can send the heartbeats with [`BusyHeartbeats::tick`]. `peers` must not be used
+    /// until [`BusyHeartbeats::end`] has returned the buffers.
     pub fn begin(&mut self, now: Now, replica: &Replica, peers: &mut Peers) {
         // The start is recorded, because `tick` cannot read the clocks of the node.
         self.cluster = peers.cluster();
         self.began = (now.monotonic, replica.clock_reading(now));
         self.last_tick = now.monotonic;
         self.busy_time = Span(0);
+        // After this time, the node counts as hanging. The longest allowed script must fit into it.
         self.busy_time_max =
             BUSY_TIME_MAX + Span((replica.store().script_steps_max() / STEPS_PER_MICROSECOND) as u64);
         self.output_bytes_max = peers.output_bytes_max;
 
-        // Nothing may be sent before new identities of other nodes are stored.
+        // `storing` has the nodes whose newly learned data directories are being written to the disk. Nothing
+        // may be sent until that is done.
         if !peers.storing.is_empty() {
             return;
         }
@@ -99,8 +104,9 @@ impl BusyHeartbeats {
         });
     }
 
-    /// Adds a heartbeat to the output of each connection, if the execution takes long. Returns whether it
-    /// does.
+    /// Called periodically by another thread while the node executes commands. If the execution takes long,
+    /// adds the prepared heartbeat to the output of each connection, so that the other nodes do not take this
+    /// node for dead. Returns `false` if the execution is too short for heartbeats, or too long.
     pub fn tick(&mut self, now: Now) -> bool {
         // A short execution needs no heartbeat. One that takes too long counts as hanging, so that the other
         // nodes replace this one.
@@ -110,13 +116,15 @@ impl BusyHeartbeats {
             return false;
         }
 
+        // `busy_time` is the time that the node later excuses in its timeouts. A long gap between two ticks
+        // is left out: it is a pause of the whole process, which the node must notice.
         let gap = now.monotonic - std::mem::replace(&mut self.last_tick, now.monotonic);
-        // A long gap is a pause of the whole process, which the node must notice.
         if gap <= self.election_timeout.divided(2) {
             self.busy_time = self.busy_time + gap;
         }
 
-        // The cluster time, in milliseconds, advances although the node has no turn.
+        // The heartbeat carries the cluster time, which must advance during the execution, too. That time is
+        // in milliseconds, and `elapsed` in microseconds.
         let time = clocks.time.map(|(term, time)| (term, ClusterTime(time.0 + elapsed.0 / 1_000)));
         for Link { version, outbox, heartbeat, .. } in &mut self.links {
             // A node that does not read its messages must not fill the memory.
@@ -124,6 +132,7 @@ impl BusyHeartbeats {
                 continue;
             }
             let heartbeat = PeerMessage::Raft(heartbeat.clone(), ClockReading { time, wall: now.wall });
+            // A receiver whose version supports it also learns that this node is executing a long command.
             let reason = version.has(Rule::ExecutingNotices).then_some(PeerMessage::Executing);
             for message in std::iter::once(heartbeat).chain(reason) {
                 outbox.push(*version, self.cluster, &message);

@@ -100,7 +100,9 @@ impl Peers {
         }
     }
 
-    /// Tells another node where clients reach this one.
+    /// Tells the node `to` where clients reach this node: at its Redis port, in Sentinel mode, and at its
+    /// etcd port. The receiver passes these addresses on to its clients. It gets only the messages that its
+    /// release supports; each `Rule` names such a feature.
     pub(super) fn send_contact(&mut self, to: NodeId) {
         let own = &self.contacts[&self.id];
         let clients = own.clients.clone().unwrap_or_default();
@@ -116,7 +118,9 @@ impl Peers {
             );
         }
 
-        // This must follow the addresses above, which clear those of the Sentinel at the receiver.
+        // Only a node whose listeners have roles has separate addresses for clients in Sentinel mode: one for
+        // the keys (`server`), and one for the Sentinel. They must be sent second, because the message above
+        // makes the receiver forget them.
         if let Some([server, sentinel]) = sentinel {
             self.send_if_supported(
                 to,

@@ -18,11 +18,16 @@ impl Group {
         self.replica.replication_bytes() + peers.buffered_bytes()
     }
 
-    /// Adapts the limits to the free memory. To be called at the end of each turn.
+    /// Called at the end of each turn of the event loop. Adapts the limits of the log and of the output for
+    /// other nodes to the free memory.
+    ///
+    /// Also keeps the request queue of a follower moving. A follower forwards only a limited amount of large
+    /// writes to the leader at a time (`forwarded_writes`), and the other writes wait in that queue.
     pub(crate) fn limit_replication(&mut self, now: Instant, peers: &mut Peers) {
         self.adapt_to_pool(now, peers);
 
-        // A write that is queued again no longer counts. Only one that has ended shows progress.
+        // A forwarded write stops counting when it has finished (it is no longer pending), or is back in the
+        // queue (it has no attempt). Only a finished write shows progress.
         let requests = self.pending.requests();
         let was_full = self.has_forwarded_enough();
         let mut has_finished = false;
@@ -32,7 +37,7 @@ impl Group {
             pending.is_some_and(|pending| pending.attempt().is_some())
         });
 
-        // The queue needs another turn if there is room again.
+        // If there is room again, ask for another turn, which forwards the next queued writes.
         self.has_new_requests |= was_full && !self.has_forwarded_enough();
         if was_full && has_finished {
             // The queue advances, so its requests must not time out.

@@ -160,9 +160,10 @@ impl PeerStream {
         self.accepted = Some(latest);
     }
 
-    /// Parses the complete frames at the front of `input`, up to the next message of the handshake, and
-    /// passes the other messages to `take`. Returns how many bytes were parsed. The caller handles the
-    /// [`Step`], and calls this function again until the step is [`Step::Wait`].
+    /// Parses the input of a connection that another node, the caller, has opened. Passes ordinary messages
+    /// to `take`, and stops at the next message of the handshake. Returns how many bytes were parsed, and why
+    /// parsing has stopped. Handle that [`Step`], and call this function again until the step is
+    /// [`Step::Wait`].
     ///
     /// # Errors
     ///
@@ -173,13 +174,16 @@ impl PeerStream {
         key: &ClusterKey,
         take: &mut impl FnMut(NodeId, PeerMessage),
     ) -> Result<(usize, Step), String> {
+        // The caller has answered the challenge. Its further input waits until it is accepted or rejected.
         if self.is_pending() {
             return Ok((0, Step::Wait));
         }
+
         // Before a caller is accepted, it can only send short frames, which need little memory.
         let is_accepted = self.is_accepted();
         let body_bytes_max = if is_accepted { FRAME_BYTES_MAX } else { HANDSHAKE_FRAME_BYTES };
         let mut frames = Frames::new(input, key.cluster, body_bytes_max);
+        // `accepted` is the latest format that the frames may have. The handshake uses the first format.
         frames.version_max = self.accepted.unwrap_or_default().0;
 
         // Messages are passed on only after the caller was accepted. A step of the handshake ends the call,
@@ -203,6 +207,7 @@ impl PeerStream {
                     self.greeting = Some(greeting);
                     return Ok((frames.used, Step::Hello));
                 }
+                // The answer to a challenge. The code that handles the step verifies the MAC.
                 (Some(_), PeerMessage::Proof(mac)) => {
                     self.is_proven = true;
                     return Ok((frames.used, Step::Proof(mac)));
@@ -288,9 +293,12 @@ pub fn cluster_of_caller(input: &[u8], id: NodeId, secret: &[u8]) -> Result<Opti
     Ok(hello_of_caller(input, id, secret)?.map(|(cluster, _)| cluster))
 }
 
-/// For the node `id`, which waits to be added and does not know its cluster yet: returns the cluster and the
-/// hello of a caller. `None` if the hello is not complete. Fails if the bytes are no hello, or it is not
-/// meant for this node.
+/// Reads the first message of a connection on a new node, which has the id `id`, waits to be added, and does
+/// not know its cluster yet. Returns the cluster and the hello of the caller, or `None` if `input` does not
+/// contain the whole hello yet.
+///
+/// Fails if the bytes are no hello, if the hello is not signed with `secret`, or if the node ids do not fit.
+/// The error has the reason for the operator, and the reply for the caller.
 pub fn hello_of_caller(
     input: &[u8],
     id: NodeId,

@@ -167,8 +167,10 @@ pub struct PeerIdentities {
 }
 
 impl PeerIdentities {
-    /// Starts with the identities that an earlier process has recorded. The configuration follows with
-    /// [`PeerIdentities::configure`].
+    /// Creates the state with which the node `node` decides which other nodes may connect. `incarnation` is
+    /// the random id of its data directory, and `is_founder` says whether it has bootstrapped the cluster.
+    /// `recorded` comes from the disk: for each member, its data directory and the log entry that added it.
+    /// The members themselves follow with [`PeerIdentities::configure`].
     pub fn new(
         node: NodeId,
         incarnation: Incarnation,
@@ -184,8 +186,8 @@ impl PeerIdentities {
             incarnation,
             is_founder,
             added_by: None,
-            // The record under the id of this node is special: it has the first entry that may add this node,
-            // or is `LOST`.
+            // The record under the id of this node is special. Either it names the first log entry that may
+            // add this node, or it is `LOST`: this node is a founder that has learned that it lost its disk.
             first_entry: recorded.get(&node).map_or(Index(0), |own| own.added_by),
             is_first_entry_stored: true,
             peers,
@@ -199,11 +201,17 @@ impl PeerIdentities {
         }
     }
 
-    /// Applies another configuration. All connections have to be checked again, with
-    /// [`PeerIdentities::accept`]. Returns the nodes whose recorded identities have changed. This has to be
-    /// stored, because an entry that adds a member can be truncated and replaced by another one at the same
-    /// index.
+    /// Adopts a new membership. A member is identified by its id and by the log entry that added it
+    /// (`added_by`; 0 for the founders of the cluster), and has one data directory. This function updates the
+    /// entry that added this node, the other nodes, and the directories that are recorded for them. `peers`
+    /// are the nodes to which Raft may have to send messages.
+    ///
+    /// Returns the nodes whose records have changed. The records have to be stored, because an entry that
+    /// adds a member can be truncated and replaced by another one at the same index. All connections have to
+    /// be checked again, with [`PeerIdentities::accept`].
     pub fn configure(&mut self, peers: &[NodeId], membership: &Membership) -> Vec<NodeId> {
+        // The log of a restored cluster begins with a single voter. If that voter had the id of this node,
+        // this node must not take its place. That can change the record of this node.
         let own_record = self.recorded.get(&self.node).copied();
         self.ignore_lone_predecessor(membership);
 
@@ -212,11 +220,13 @@ impl PeerIdentities {
         // A node that was removed and added again first receives old log entries. In them, its id belongs to
         // the founder that it replaces, which was added at index 0.
         let own = added_by(self.node).filter(|added_by| self.is_founder || *added_by > Index(0));
+        // Entries before `first_entry` are about earlier members with this id, too.
         let own = own.filter(|added_by| *added_by >= self.first_entry);
         // Keep the value when the node is removed: the removal may be uncommitted, and can be truncated.
         self.added_by = own.or(self.added_by);
 
-        // If the roster names another directory for that entry or a later one, this node is not that member.
+        // The roster is the list in the log that names the data directory of each member. If it names another
+        // directory for the entry found above, or for a later one, this node is not that member.
         self.roster = Roster::of(membership);
         let other = self.other_directory();
         self.added_by.take_if(|own| other.is_some_and(|other| other.added_by >= *own));
@@ -228,8 +238,10 @@ impl PeerIdentities {
         self.voters = voters.map(|member| member.id).collect();
         self.peers = peers.iter().map(|id| (*id, added_by(*id))).collect();
 
-        // Third: which records are no longer needed? `peers` contains a removed member until its removal is
-        // committed.
+        // Third: which records are no longer needed? The record of this node stays while it says something:
+        // the disk was lost, early entries do not count, or the node has joined and not yet found its id in
+        // the log (`began_empty`). The record of another node stays while it is in `peers`, that is, until
+        // its removal is committed. While the log is damaged (`keeps_records`), all others stay.
         let keeps_own = self.has_lost_disk || self.first_entry > Index(0) || self.began_empty();
         let keeps_other = |id: &NodeId| self.keeps_records || self.peers.contains_key(id);
         let is_kept = |id: &NodeId| if *id == self.node { keeps_own } else { keeps_other(id) };
@@ -404,7 +416,13 @@ impl PeerIdentities {
         }
     }
 
-    /// Whether the sender of a hello may be accepted after it has answered a challenge.
+    /// Whether the sender of a hello may be accepted after it has answered a challenge. The versions must
+    /// fit, and neither node may have another data directory than the other node has recorded for it: such a
+    /// node has lost its votes and the entries that it acknowledged.
+    ///
+    /// `incarnation` identifies a data directory. `added_by` is the log entry that added a node: 0 for a
+    /// founder of the cluster, and `None` if that entry is unknown. `hello.known` is the sender's record of
+    /// this node.
     ///
     /// # Errors
     ///
@@ -425,8 +443,9 @@ impl PeerIdentities {
         if self.has_lost_disk && hello.known.is_some_and(|known| known.added_by == Index(0)) {
             return Err(Rejection::DiskReplaced(self.node));
         }
-        // The sender has recorded another data directory for the id of this node. That is harmless if this
-        // node belongs to a later entry: then the record is about an earlier member with the same id.
+        // The sender has recorded another data directory for the id of this node. That is harmless if a later
+        // entry has added this node, or will add it (`first_entry` is the earliest that can): then the record
+        // is about an earlier member with the same id.
         if let Some(known) = hello.known.filter(|known| known.incarnation != self.incarnation)
             && self.added_by.unwrap_or(self.first_entry) <= known.added_by
         {
@@ -439,15 +458,18 @@ impl PeerIdentities {
         // Is the sender the member that this node takes it for?
         let added_by = self.added_by(hello.from);
         let is_valid = match self.known(hello.from) {
-            // Both nodes may have lost the entry that replaced this member, and need each other's files. A
-            // node with a damaged log counts no votes or acknowledgements.
+            // The log of this node is damaged (`keeps_records`). Both nodes may have lost the entry that
+            // replaced this member, and need each other's files. That is safe, because a node with a damaged
+            // log counts no votes or acknowledgements.
             Some(known) if self.keeps_records && hello.added_by.is_none() && known.added_by > Index(0) => {
                 true
             }
             Some(known) => known.incarnation == hello.incarnation,
-            // Only a learner can lack the entry that added it.
+            // Nothing is recorded. Only a learner can lack the entry that added it; a voter has lost its
+            // disk.
             None => hello.added_by >= added_by || !self.voters.contains(&hello.from),
         };
+        // The sender is also accepted if it was added again by an entry that this node does not have yet.
         if is_valid || self.is_ahead(hello) { Ok(()) } else { Err(Rejection::DiskReplaced(hello.from)) }
     }
 

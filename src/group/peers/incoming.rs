@@ -142,10 +142,12 @@ impl Incoming {
     /// the oldest that has not sent a hello, or the oldest if all have sent one. So unauthenticated callers
     /// cannot prevent a node from connecting.
     pub(super) fn add(&mut self, connection: ConnectionId, pending_max: usize, actions: &mut Vec<Action>) {
+        // A pending caller has answered the challenge, and only waits to be accepted.
         let is_authenticated = |caller: &Caller| caller.stream.is_accepted() || caller.stream.is_pending();
 
         let unauthenticated = || self.callers.iter().filter(|(_, caller)| !is_authenticated(caller));
-        // Connections have ascending numbers, so the lowest is the oldest.
+        // `false` sorts first, so callers without a hello go first. Among equals, the lowest connection
+        // number is the oldest.
         let oldest =
             unauthenticated().map(|(connection, caller)| (caller.stream.hello().is_some(), connection)).min();
         if unauthenticated().count() >= pending_max
@@ -316,11 +318,14 @@ impl Incoming {
         });
     }
 
-    /// Processes what the callers have sent, and passes their messages to `take`. `may_connect` says whether
-    /// a node that is not a member may connect: only a few of them can at the same time.
+    /// Processes the input of all connections that other nodes (the callers) have opened, and passes their
+    /// messages to `take`. Accepts or rejects the callers that have completed the handshake, and closes the
+    /// connections that have ended. Returns these changes.
     ///
-    /// Accepts or rejects the callers that have completed the handshake, and closes the connections that have
-    /// ended. Returns these changes.
+    /// `identities` has the data directory of each member. A caller whose directory is new is added to
+    /// `storing`, and waits until that record is on the disk. `may_connect` says whether a node that is not a
+    /// member may connect: only a few such nodes can at the same time. `actions` gets the connections to
+    /// close, and `notices` the events for the operator.
     pub(super) fn turn(
         &mut self,
         now: Instant,
@@ -348,6 +353,7 @@ impl Incoming {
         let rejections = &mut self.rejections;
         self.callers.retain(|connection, caller| {
             let processed = caller.process(connection, &mut turn, take);
+            // While a large message arrives, the requests whose reply it may contain get more time.
             if caller.record_partial_message() {
                 turn.changes.sending_large.extend(caller.accepted_hello().map(|hello| hello.from));
             }
@@ -368,7 +374,9 @@ impl Incoming {
         let Turn { connected, challenged, alive, mut changes, .. } = turn;
         self.replace_earlier_connections(&mut changes, &connected, identities, actions, notices);
 
-        // A second process claims to be a connected node. If the first one answers, the second is a copy.
+        // If a second process claims to be a connected node, the first process is challenged. If the first
+        // process answers (it is then in `alive`), the second one runs on a copy of its directory, and is
+        // rejected.
         for connection in challenged {
             if let Some(caller) = self.callers.get_mut(connection) {
                 caller.send_challenge(&self.key, identities.versions.supported.latest);
@@ -378,8 +386,9 @@ impl Incoming {
         changes
     }
 
-    /// Closes the earlier connections of the nodes that were accepted in this turn, and adds those that run
-    /// in a new process to `changes`. `connected` has the newest connection of each node.
+    /// Finishes the acceptance of the nodes in `changes.accepted`, which have connected in this turn. Closes
+    /// their earlier connections, adds the nodes that run in a new process to `changes.restarted`, and tells
+    /// the operator if a node was rejected before. `connected` has the newest connection of each node.
     #[inline]
     fn replace_earlier_connections(
         &mut self,
@@ -389,7 +398,8 @@ impl Incoming {
         actions: &mut Vec<Action>,
         notices: &mut Vec<Notice>,
     ) {
-        // The table only grows here, so this keeps it bounded.
+        // `processes` has the last accepted process of each node. It only grows in this function, so dropping
+        // the former members here keeps it bounded.
         if !changes.accepted.is_empty() {
             self.processes.retain(|id, _| identities.is_peer(*id));
         }
@@ -461,8 +471,10 @@ impl Caller {
         self.is_readable && !self.has_ended && self.waits_until.is_none() && !self.stream.is_pending()
     }
 
-    /// Processes the received messages, and takes the steps of the handshake: a hello gets a challenge, and
-    /// the right answer gets the caller accepted. An error is the reason to close the connection.
+    /// Processes the input of this connection, which another node (the caller) has opened, and passes its
+    /// messages to `take`. Also takes the steps of the handshake: a hello gets a challenge, and the right
+    /// answer (the proof) gets the caller accepted. An error is the reason to close the connection; "it" in
+    /// that text is the caller.
     fn process(
         &mut self,
         connection: ConnectionId,
@@ -475,14 +487,16 @@ impl Caller {
             self.fit_input(used);
 
             match (step, self.stream.hello()) {
-                // An accepted caller repeats its hello when it learns which entry added it.
+                // An accepted caller repeats its hello when it learns which log entry added it to the
+                // cluster. Its data directory can then be recorded.
                 (Step::Hello, Some(hello)) if self.stream.is_accepted() => {
                     accept(turn.identities, turn.storing, hello)?;
                 }
-                // Anyone can repeat a recorded hello, so the answers are limited.
+                // Anyone can replay a hello, so the unsent challenges must not fill the memory.
                 (Step::Hello, _) if self.buffers.unsent().len() > CHALLENGES_BYTES_MAX => {
                     return Err("it repeats its hello without reading the answers".to_owned());
                 }
+                // A new caller. Its hello may also show that this node has lost its disk.
                 (Step::Hello, Some(hello)) => {
                     turn.identities.learn_from_hello(hello);
                     turn.check(hello)?;
@@ -491,8 +505,8 @@ impl Caller {
                 (Step::Proof(mac), _) if !self.is_answer(turn.key, mac) => {
                     return Err("it cannot prove that it belongs to the cluster".to_owned());
                 }
-                // The caller has answered the challenge. It is accepted when it may replace the old
-                // connection of its node, and when its identity is stored.
+                // The caller has answered the challenge. It waits while an older process of the same node
+                // still has time to answer (`waits_until`), and while its identity is being stored.
                 (_, Some(hello)) if self.stream.is_pending() => {
                     if !turn.may_replace(hello, &mut self.waits_until) || turn.storing.contains(&hello.from) {
                         return Ok(());
@@ -507,7 +521,8 @@ impl Caller {
                     turn.connected.insert(hello.from, (connection, hello.clone()));
                     self.stream.accept(turn.latest());
                 }
-                // The caller was accepted before, and was challenged because of another process.
+                // The caller was accepted before, and was challenged again because a second process claims to
+                // be the same node. The answer shows that this first process is still running.
                 (Step::Proof(_), Some(hello)) => drop(turn.alive.insert(hello.from)),
                 _ => return Ok(()),
             }
@@ -644,7 +659,9 @@ struct Rejections {
 /// any number of different errors, and must not fill the log.
 const REPORT_INTERVAL: Span = Span::milliseconds(10_000);
 
-/// Counts a rejection, and reports its reason unless the previous rejection of the node had the same reason.
+/// Counts that this node has rejected a connection of the node `from`, and tells the operator, unless the
+/// last report about that node had the same reason. `from` is `None` for all callers without a valid hello.
+/// Those can cause any number of different errors, so they are reported at most once in `REPORT_INTERVAL`.
 fn note_rejection(
     rejections: &mut BTreeMap<Option<NodeId>, Rejections>,
     now: Instant,
@@ -661,8 +678,7 @@ fn note_rejection(
         last.reported_at = now;
         reason.clone_into(&mut last.reason);
     } else {
-        // Callers choose their ids, so the table is bounded. After it was cleared, reasons are only reported
-        // again.
+        // A caller can claim any id, so the table needs a limit. Clearing it only repeats some reports.
         if rejections.len() >= REJECTIONS_MAX {
             rejections.clear();
         }

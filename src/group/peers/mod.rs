@@ -258,26 +258,33 @@ impl Peers {
         self.key.verify(statement, mac)
     }
 
-    /// Applies a configuration of the cluster: keeps a connection to each of `peers`, and to other nodes only
-    /// while they are connected to this node. Also checks which incoming connections are still allowed.
+    /// Adapts the connections to a new membership. `peers` are the nodes to which Raft may have to send
+    /// messages. This node keeps a connection to each of them, and to other nodes only while those are
+    /// connected to this node. Incoming connections that the membership no longer allows are closed.
     pub fn configure(&mut self, now: Instant, peers: &[NodeId], membership: &Membership) {
         let own_added_by_before = self.identities.own_added_by();
+
+        // A leader must compare the new members with the roster, the list of their data directories in the
+        // log.
         self.has_roster_news = true;
-        // Changed identities are stored before anything is sent.
+        // The records of these directories may change. They are stored before anything is sent.
         self.storing.extend(self.identities.configure(peers, membership));
+
+        // The membership has addresses, too. The client addresses of nodes that are gone are dropped.
         self.addresses.configure(membership, self.identities.roster());
         self.forget_contacts();
 
-        // The other nodes record the directory of this one when its hello names the entry that has added it.
+        // This node has learned which log entry added it to the cluster. The other nodes record its data
+        // directory only after a hello that names this entry.
         if self.identities.own_added_by() != own_added_by_before {
             self.repeat_hellos();
         }
 
-        // An accepted caller may have been replaced by this configuration.
+        // A connected node may have been replaced by another member with the same id.
         let Peers { identities, storing, actions, notices, .. } = self;
         self.incoming.check_again(identities, storing, actions, notices);
 
-        // Without an address, an existing connection is kept.
+        // If the address of a peer is unknown, an existing connection to that peer is kept.
         for id in peers {
             match self.addresses.find(*id) {
                 Some(address) => self.connect(now, *id, address),
@@ -377,16 +384,20 @@ impl Peers {
     /// A connection has failed, or could not be opened. An incoming one is only forgotten. For an outgoing
     /// one, the operator is told, and the next attempt is scheduled.
     pub fn disconnected(&mut self, now: Instant, connection: ConnectionId, cause: &str) {
+        // The connection may also be one of the short ones on which a node asks to join the cluster.
         self.inquiries.disconnected(connection, cause);
+
         if self.incoming.remove(connection) {
             return;
         }
 
         let Some((to, outgoing)) = self.outgoing_at(connection) else { return };
-        // The group must learn of each connection that was open, because messages on it may be lost.
+        // `is_lost`: was the handshake of this connection complete? If it was, messages may be lost, and
+        // the group learns that from `self.lost`.
         let is_lost = outgoing.is_connected();
-        // After a rejection, the operator is not told at once that a connection is open. For the operator,
-        // such a connection is a failed attempt, which is reported only once for each address and cause.
+        // `was_connected`: was the operator told of the connection? After a rejection, that report is
+        // delayed. For the operator, an unreported connection is a failed attempt, which is reported only
+        // once for each address and cause.
         let was_connected = outgoing.is_connection_reported();
         if was_connected || outgoing.record_failure(cause) {
             let address = outgoing.address.clone();
@@ -397,6 +408,7 @@ impl Peers {
         if is_lost {
             self.lost.push(to);
         }
+
         let Peers { outgoing, timeouts, prng, .. } = self;
         outgoing.get_mut(to).expect("the connection was just found").fail(now, timeouts, prng);
     }
@@ -435,9 +447,11 @@ impl Peers {
     /// reports the nodes that accept this node again after a rejection, and opens the connections whose pause
     /// is over.
     pub fn open_connections(&mut self, now: Instant, next_id: &mut impl FnMut() -> ConnectionId) {
+        // Inquiries, such as a request to join the cluster, have short connections of their own.
         self.inquiries.open_connections(now, next_id, &mut self.actions);
 
         for (id, outgoing) in self.outgoing.iter_mut() {
+            // The other node has not accepted the connection, or not answered the hello, in time.
             if let OutgoingState::Opening(connection, until) | OutgoingState::Greeting(connection, until) =
                 outgoing.state
                 && until <= now
@@ -453,12 +467,13 @@ impl Peers {
                 outgoing.close(now, &self.timeouts, &mut self.prng);
             }
 
+            // After a rejection, a new connection is not reported at once, because it will probably be
+            // rejected, too. This connection has lasted until its deadline, so the other node has accepted
+            // it.
             if let OutgoingState::Connected(_, until) = outgoing.state
                 && until <= now
                 && !outgoing.is_connection_reported()
             {
-                // The other node has not rejected this node again until `until`, so it accepts this node
-                // again.
                 outgoing.rejection.clear();
                 let address = outgoing.address.clone();
                 self.notices.push(Notice::Connected { to: id, address, attempts: 1 });
@@ -466,7 +481,7 @@ impl Peers {
 
             if matches!(outgoing.state, OutgoingState::Closed(at) if at <= now) {
                 let connection = next_id();
-                // After a failed attempt, try the next address.
+                // A node can have several known addresses. After a failed attempt, try the next one.
                 if outgoing.attempts > 0
                     && let Some(address) = self.addresses.next(id, &outgoing.address)
                 {
@@ -478,12 +493,13 @@ impl Peers {
         }
     }
 
-    /// Processes the input from the other nodes, and passes their messages to `take`. Relayed addresses are
-    /// handled here instead.
+    /// Processes the input of all connections with other nodes, once in each turn of the event loop. Passes
+    /// the messages to `take`, except for those that relay the address of a node, which are recorded here.
+    /// Also advances the handshakes, and connects back to the nodes that were accepted.
     pub fn turn(&mut self, now: Instant, take: &mut impl FnMut(NodeId, PeerMessage)) {
         if self.incoming.has_input() {
-            // The connections are borrowed while messages are parsed. So what changes them is collected, and
-            // handled afterwards.
+            // The connections are borrowed while messages are parsed. So the replies to Raft messages
+            // (`answered`) and the relayed addresses are only collected, and handled afterwards.
             let mut answered = SmallVec::<[_; 8]>::new();
             let mut addresses = Vec::new();
             let mut take = |from: NodeId, message: PeerMessage| {
@@ -508,7 +524,9 @@ impl Peers {
                 (&mut *actions, &mut *notices),
             );
 
-            // A reply shows that the answered message, and all that were sent before it, have arrived.
+            // `unanswered` is the time of the last Raft message that still lacks a reply. While it is set,
+            // heartbeats may be stuck behind that message, and are copied to the other connection. A reply
+            // shows that the answered message, and all earlier ones, have arrived.
             for (id, sent_at) in answered {
                 if let Some(outgoing) = self.outgoing.get_mut(id) {
                     outgoing.unanswered = outgoing.unanswered.filter(|last| *last > sent_at);
@@ -545,9 +563,10 @@ impl Peers {
         }
     }
 
-    /// Applies the changes of incoming connections: records the addresses of the accepted callers, and
-    /// connects to these nodes, because they need replies. The addresses of callers that are not accepted are
-    /// ignored: such a caller may be a process with a copied data directory.
+    /// Reacts to the incoming connections that were accepted or have ended in this turn. Records the address
+    /// of each accepted node, and connects to that node: replies travel on a connection that this node opens.
+    /// The addresses of callers that are not accepted are ignored, because such a caller may be a process
+    /// with a copied data directory.
     fn apply_changes(&mut self, now: Instant, changes: &Changes) {
         if *changes == Changes::default() {
             return;
@@ -555,7 +574,7 @@ impl Peers {
 
         for hello in changes.accepted.values() {
             self.accepted.push(hello.from);
-            // The node sends its setting `peers` again on this connection.
+            // `list` is the node's setting `peers`. The node sends it again on the new connection.
             self.contacts.entry(hello.from).or_default().list = None;
             self.forget_contacts();
 
@@ -570,12 +589,15 @@ impl Peers {
             {
                 self.connect(now, hello.from, address);
             }
+            // The node is evidently running, so a closed connection to it need not wait for its next attempt.
             self.connect_back(now, hello.from, changes.restarted.contains(&hello.from));
         }
 
         // Report a restarted node as connected again, even if the connection to its old process still appears
         // to be open: entries that the old process has received may be lost.
         self.connected.extend(changes.restarted.iter().filter(|id| self.outgoing.contains_key(**id)));
+
+        // A connection to a node that is no member is only kept while that node is connected to this one.
         if changes.has_ended {
             self.close_unneeded();
         }
@@ -649,6 +671,11 @@ impl Peers {
 
     /// Processes the responses of the other nodes on the connections that this node has opened: challenges,
     /// which complete the handshake, copies of heartbeats, and rejections.
+    ///
+    /// A leader sends a copy of a heartbeat this way if the original may be stuck behind a large message. The
+    /// copies go to `take`. Opened and lost connections are listed in `connected` and `lost` for the group,
+    /// and in `notices` for the operator. A connection that has ended or was rejected is closed, and opened
+    /// again later.
     fn process_responses(&mut self, now: Instant, take: &mut impl FnMut(NodeId, PeerMessage)) {
         let mut closed = Vec::new();
         for (id, outgoing) in self.outgoing.iter_mut().filter(|(_, outgoing)| outgoing.has_input()) {
@@ -660,7 +687,7 @@ impl Peers {
                 self.connected.push(id);
                 let address = outgoing.address.clone();
                 let attempts = std::mem::take(&mut outgoing.attempts);
-                // After a rejection, `open_connections` reports this later.
+                // A node that has rejected this one may do so again, so `open_connections` reports it later.
                 if outgoing.is_connection_reported() {
                     self.notices.push(Notice::Connected { to: id, address, attempts });
                 }
@@ -674,7 +701,7 @@ impl Peers {
                     heartbeats.for_each(|(heartbeat, clocks)| take(id, PeerMessage::Raft(heartbeat, clocks)));
                 }
                 Response::Heartbeats(_) => {}
-                // Without a reason, the process may have ended. `fail` lets the next attempt show that soon.
+                // The other process may have ended. To find out, `fail` reopens a working connection at once.
                 Response::Closed => {
                     if outgoing.is_connection_reported() {
                         let address = outgoing.address.clone();
@@ -701,6 +728,7 @@ impl Peers {
                     }
                     closed.push(id);
                 }
+                // This node rejects the other one, whose answer is malformed or lacks the secret.
                 Response::Invalid(cause) => {
                     if outgoing.record_rejection(&cause, &self.timeouts) {
                         let address = outgoing.address.clone();

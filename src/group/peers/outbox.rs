@@ -89,22 +89,25 @@ impl Outbox {
             .max(own.checked_sub(bytes_max.saturating_add(self.longest)))
     }
 
-    /// Appends a message in a frame of this version. The content of a single large entry is not copied, but
-    /// shared with the log until it is sent.
+    /// Appends a message to the output for another node, in a frame with the format of `version`. If the
+    /// message carries a single large log entry, the content of that entry is not copied. It is queued in
+    /// `shared`, and moves to the send buffer in portions (`refill`).
     pub(super) fn push(&mut self, version: ClusterVersion, cluster: ClusterId, message: &PeerMessage) {
         self.refill();
+        // The longest message in the output does not count towards its limit, so that short ones can follow.
         if self.is_empty() {
             self.longest = 0;
         }
 
-        // The order is kept: behind a shared entry, new output waits until that entry is sent.
+        // The order is kept: output behind a shared entry waits in its `following` until that entry is sent.
         let output = self.shared.back_mut().map_or(self.buffers.output(), |last| &mut last.following);
         let Some(content) = large_entry(message) else {
             let start = output.len();
             if let PeerMessage::Write(.., request) | PeerMessage::Request(_, request) = message
                 && request.batch.size() >= lower_limits::for_large(SHARED_BYTES_MIN)
             {
-                // Otherwise the fields after the commands would double the buffer, and copy it.
+                // Leave room for the fields after the commands, which would otherwise double and copy the
+                // buffer.
                 output.reserve(request.batch.size() + PORTION_BYTES);
             }
             append_frame_of(version.0, output, cluster, |output| codec::encode_into(message, output));
@@ -112,7 +115,8 @@ impl Outbox {
             return;
         };
 
-        // Only the start of the frame is written now. Its length and its checksum cover the rest, too.
+        // The message is encoded in two parts, before and after the content of the entry. Only the first part
+        // is written now. The length and the checksum of the frame cover the rest, too.
         let (before, following) = encode_around(message, content);
         append_frame_start(version.0, output, cluster, |it| it.extend(before), &[&content[..], &following]);
         self.shared.push_back(SharedEntry { content: Arc::clone(content), copied: 0, following });

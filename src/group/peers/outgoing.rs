@@ -122,7 +122,9 @@ pub(super) enum Response {
 }
 
 impl Outgoing {
-    /// A connection that is not open yet. The first attempt is due at once.
+    /// The state of a connection to the node at `address`, before it is opened. The first attempt is due at
+    /// once. `added_by` is the log entry that added that node to the cluster; it tells the node from an
+    /// earlier member with the same id.
     pub(super) fn new(address: Address, added_by: Option<Index>, timeouts: &Timeouts) -> Outgoing {
         Outgoing {
             address,
@@ -314,8 +316,9 @@ impl Outgoing {
         self.has_sent_hello() && (self.has_ended || !self.outbox.input().is_empty())
     }
 
-    /// Processes the input from the other node, and answers its challenges. After the first answer, this node
-    /// can send messages.
+    /// Processes what the other node has sent back on this connection, which this node has opened. Answers
+    /// its challenges; after the first answer, this node can send messages. Returns the heartbeats that have
+    /// arrived, or why the connection has to be closed.
     pub(super) fn process(&mut self, key: &ClusterKey) -> Response {
         let responses = match Responses::parse(self.outbox.input(), key.cluster) {
             Ok(responses) => responses,
@@ -327,11 +330,13 @@ impl Outgoing {
         self.outbox.buffers().consume(responses.used);
 
         // Each challenge gets its answer: the first one completes the handshake, and a later one asks whether
-        // this process is still running. Its MAC proves that the other node has the secret.
+        // this process is still running. There is no answer if the MAC of the challenge is wrong: then the
+        // other node lacks the secret of the cluster.
         let untrusted = || Response::Invalid(UNTRUSTED.to_owned());
         for challenge @ (_, latest_of_other, _) in responses.challenges {
             let Some(greeting) = &self.greeting else { return untrusted() };
             let Some(answer) = greeting.answer(key, challenge) else { return untrusted() };
+            // The handshake uses the first format. Later messages use the latest that both nodes support.
             self.outbox.push(ClusterVersion::default(), key.cluster, &answer);
             self.version = greeting.hello.versions.supported.latest.min(latest_of_other);
             if let OutgoingState::Greeting(connection, until) = self.state {

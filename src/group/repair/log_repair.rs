@@ -90,9 +90,12 @@ impl Group {
         self.wants_entries().then_some(self.log_repair.next_request)
     }
 
-    /// Asks for the entries that this log lacks, while there is no leader to send them: all nodes once in a
-    /// heartbeat interval, and in between the node whose last reply has helped.
+    /// Asks other nodes for log entries while there is no leader to send them (R38). This node asks if damage
+    /// has cut off the end of its log, or if a damaged node would not vote for a log as short as this one. It
+    /// asks all nodes once in a heartbeat interval, and in between the node whose last reply has extended the
+    /// log (`source`).
     pub(crate) fn request_entries(&mut self, now: Instant) {
+        // How far a damaged node needs this log to reach counts only while that node repeats its requests.
         self.log_repair.needed_by_others.take_if(|(_, until)| *until <= now);
         if !self.wants_entries() {
             return;
@@ -103,19 +106,21 @@ impl Group {
             self.log_repair.next_request = now + self.integrity.heartbeat;
         }
 
-        // Entries must not collect in memory, so the earlier ones have to be stored and executed first.
+        // Received entries must not collect in memory. So wait until the earlier ones are on the disk, and,
+        // if the log in memory is full, until the committed ones are executed.
         let status = self.replica.status();
         if status.durable < status.last.index || status.applied < status.commit && self.replica.is_log_full()
         {
             return;
         }
 
-        // This node asks itself, too, because its old segments may still have some of the entries.
+        // This node asks itself, too, because its old log files may still have some of the entries.
         let nodes = match self.log_repair.source.take() {
             _ if is_due => self.log_repair.peers.iter().copied().chain([self.id()]).collect(),
             source => Vec::from_iter(source),
         };
         for node in nodes {
+            // The request says what this log has, and where it ended before the damage.
             let request = RepairMessage::Request(self.replica.log_outline(), self.replica.lost_end());
             self.send_repair(now, node, request);
         }
@@ -129,29 +134,36 @@ impl Group {
         }
     }
 
-    /// Handles a request for log entries, or the reply to one. It comes from another node, or from this one.
+    /// Handles a message with which nodes repair damaged logs while they have no leader (R38): a request for
+    /// log entries, or the reply with a fragment of the log. The sender `from` can also be this node, which
+    /// searches its own old log files.
     pub(crate) fn receive_repair(&mut self, now: Instant, from: NodeId, message: RepairMessage) {
         let election_timeout = self.integrity.election_timeout;
         let own_id = self.id();
         match message {
-            // The sender votes only for a log that reaches its lost end. So for an election timeout, this
-            // node asks for the entries up to there, too.
+            // `outline` says what the sender's log has, and `lost_end` where it ended before the damage. The
+            // sender votes only for a log that reaches that end. So for an election timeout, this node asks
+            // for the entries up to there, too.
             RepairMessage::Request(outline, lost_end) => {
                 let repair = &mut self.log_repair;
                 let needed = lost_end.map(|end| (end, now + election_timeout));
                 repair.needed_by_others = repair.needed_by_others.max(needed);
 
-                // The log of this node may end before the entry that added the damaged one.
+                // This node must ask the sender, too, but may not know it as a member: this log may end
+                // before the entry that added the sender.
                 if needed.is_some() && from != own_id && !repair.peers.contains(&from) {
                     repair.peers.push(from);
                 }
 
-                // A leader sends the entries by itself, to the nodes that can have it as their leader.
+                // If there is a leader, the leader sends the entries. Otherwise the log worker reads the
+                // reply from the disk, with at most one read at a time for each node (`reading`).
                 if self.replica.status().leader.is_none() && repair.reading.insert(from) {
                     self.log_requests.push_back(LogRequest::ReadFragment(from, outline));
                 }
             }
             RepairMessage::Reply(fragment) => {
+                // A node whose reply has extended the log is asked again first. The progress also postpones
+                // the warning about missing entries.
                 if self.wants_entries() && self.replica.add_fragment(now, fragment) {
                     self.log_repair.source = Some(from);
                     self.log_repair.next_warning = now + election_timeout.times(FIRST_WARNING);
@@ -170,21 +182,25 @@ impl Group {
         }
     }
 
-    /// Sends the messages of this turn, and tells the operator about damage. Returns the state of the files.
+    /// Sends the requests and replies of this turn with which nodes repair damaged logs (R38). Tells the
+    /// operator when the log of this node is complete again, or has lacked entries for a long time. Returns
+    /// the state of this node's files.
     pub fn report_repairs(
         &mut self,
         now: Instant,
         peers: &mut Peers,
         notices: &mut Vec<Notice>,
     ) -> FileHealth {
+        // The entry that the damaged log has to reach again; `None` if the log is complete.
         let lost_end = self.needed_end();
         let repair = &mut self.log_repair;
         for (to, message) in repair.outbox.drain(..) {
             peers.send_if_supported(to, Rule::LogRepair, &PeerMessage::Repair(message));
         }
 
-        // While the log was damaged, this node has kept all identities, and has connected to all nodes in its
-        // settings. Applying the members again ends that.
+        // While the log was damaged, this node has kept the records of all former members, and has connected
+        // to all nodes in its settings. `members_changed` makes it apply the membership again, which ends
+        // that.
         let was_incomplete = std::mem::replace(&mut repair.was_incomplete, lost_end.is_some());
         if was_incomplete && lost_end.is_none() {
             notices.push(Notice::LogRepaired);

@@ -68,24 +68,32 @@ impl Group {
         self.resources.arriving.is_none() && self.replica.condition() == Condition::Serving
     }
 
-    /// Measures the memory if that is due, tells the replica what has to wait for memory, and updates the
-    /// report for the other nodes.
+    /// Measures the memory of this process if that is due. Tells the replica how much memory entries may use,
+    /// and the pressure: whether writes or the execution have to wait until memory is freed. Also updates the
+    /// report for the other nodes. `read` asks the operating system, unless `source` is set to replace it.
     fn measure_memory(&mut self, now: Instant, read: fn() -> ProcessInfo) {
+        // `arriving` is the last entry of a snapshot from the leader. Once that is applied, the snapshot is
+        // loaded.
         self.resources.arriving.take_if(|last| *last <= self.replica.status().applied);
         let is_steady = self.reports_measured_memory();
 
-        // The accounts must be up to date, because the gauge compares the measurement with them.
+        // The pool has an account for each known use of memory. The accounts must be up to date, because the
+        // gauge compares its measurement with them.
         let replica = &mut self.replica;
         let resources = &mut self.resources;
         let Resources { pool, gauge, source, .. } = resources;
         hold_store(pool, replica.store());
+
+        // A measurement is due at once if an entry begins to wait for memory, or if the commands of this turn
+        // may have used much. `trims` asks the allocator to return its unused memory first.
         gauge.set_awaited(replica.awaited_bytes());
         if replica.needs_measurement() {
             gauge.discard_measurement();
         }
         gauge.measure(now, pool, |trims| source.map_or_else(|| measurement_of(read()), |it| it(trims)));
 
-        // A node that loads a snapshot or is halted has no usual use of memory, so it reports only its total.
+        // `running` names the work in progress that will free memory. A node that loads a snapshot or does
+        // not serve is not steady. It must not lower the limits of the others, so it reports only its total.
         let running = || {
             (replica.free_garbage().then_some(Task::Deletion))
                 .or(replica.large.has_job().then_some(Task::LargeCommand))
@@ -102,8 +110,8 @@ impl Group {
         let earlier_pressure = std::mem::replace(&mut resources.pressure, pressure);
         self.has_new_requests |= earlier_pressure > pressure;
 
-        // Each report is a message to all nodes, so small changes are left out. A node without a limit sends
-        // no first report.
+        // Each report is a message to all nodes, so small changes are left out: up to a sixteenth of the free
+        // memory. A node without a memory limit sends no first report.
         let tolerance = (pool.free() / 16).max(REPORTED_CHANGE_BYTES_MIN);
         let must_report = match resources.own.memory {
             Some(last) => last.differs(report, tolerance),
@@ -163,7 +171,9 @@ impl Group {
         }
     }
 
-    /// Measures the disk if that is due, and sends new reports of memory and disk to the other nodes.
+    /// Measures the free disk space if that is due, and derives the capacity: how many bytes of keys and
+    /// values the disk can hold. Updates the limits for writes, warns the operator if the data is close to
+    /// them, and sends new reports of memory and disk to the other nodes.
     pub fn check_disk(&mut self, now: Instant, peers: &mut Peers, notices: &mut Vec<Notice>) {
         let disk = &mut self.snapshots.disk;
         let resources = &mut self.resources;
@@ -171,12 +181,16 @@ impl Group {
         let is_due = resources.disk_measured_at.is_none_or(|at| now - at >= INTERVAL);
         if is_due {
             disk.measure(self.replica.store().databases().memory() as u64);
+            // The same interval drives the count of seconds since the last attempt to take a snapshot.
             disk.age_seconds += 1;
             resources.disk_measured_at = Some(now);
         }
 
-        // The replica computes the limits from the reports of all nodes, which also expire with time.
+        // The replica also needs the capacity that the disk would have without the files of other programs.
         set_own_disk(&mut self.replica, to_usize(disk.capacity_of(disk.whole_room)));
+
+        // A capacity of 0 is unknown. The replica computes the limits from the reports of all nodes. Reports
+        // expire with time, so they are passed on after each measurement, even without a change.
         let capacity = Some(disk.capacity()).filter(|bytes| *bytes > 0);
         if std::mem::replace(&mut resources.own.disk, capacity) != capacity || is_due {
             resources.has_news = true;

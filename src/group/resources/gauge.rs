@@ -150,18 +150,23 @@ impl Gauge {
         excess
     }
 
-    /// Chooses the task that has to free memory, if any, and returns what waits for it. `running` returns the
-    /// task that is in progress, other than a defragmentation.
+    /// Decides after a measurement whether memory has to be freed, and by which task. Two kinds can be freed:
+    /// old values, which are kept until a running snapshot has written them, and the excess, which is
+    /// measured but explained by no account of `pool`. Returns the pressure: whether new writes, or even the
+    /// execution of entries, have to wait for the task. `running` returns the task that is in progress, other
+    /// than a defragmentation.
     pub(crate) fn judge(
         &mut self,
         now: Instant,
         pool: &mut Pool,
         running: impl FnOnce() -> Option<Task>,
     ) -> Pressure {
-        // The next entry may use more than is free.
+        // Whether an entry waits because it may use more memory (`awaited`) than is left for it.
         let lacks_room = self.awaited.is_some_and(|bytes| !self.headroom(pool).covers(bytes));
-        // A task starts when it could free half as much as is free, or an eighth if an entry waits. A room
-        // leaves an eighth of the free memory, so less than that is not the cause of its lack.
+
+        // A task starts when it could free half as much as is free, or an eighth if an entry waits. The
+        // memory that is granted to an entry leaves an eighth of the free memory unused, so a smaller amount
+        // cannot be why the entry waits.
         let tolerated = pool.free() / if lacks_room { 8 } else { 2 };
         let old_values = pool.held(Account::OldValues);
         let task = if old_values > pool.limit(Account::OldValues) || lacks_room && old_values > tolerated {
@@ -173,14 +178,16 @@ impl Gauge {
             return Pressure::None;
         };
 
-        // The next entry may store a value of that size, however little is free.
+        // The next entry may store a value of `SINGLE_BYTES_MIN`, however little is free, so that much does
+        // not count as free. `working_bytes` is the memory that should remain for requests.
         let pressure = match pool.free().saturating_sub(SINGLE_BYTES_MIN) {
             free if free == 0 || lacks_room => Pressure::PausesExecution,
             free if free < pool.working_bytes() / 2 => Pressure::DelaysWrites,
             _ => Pressure::None,
         };
 
-        // Nothing waits for good. After a defragmentation or the deadline, the excess counts as overhead.
+        // Nothing waits forever. After a defragmentation or the deadline, `settle` accepts the remaining
+        // excess as overhead, which lowers the capacity that this node reports.
         let earlier = self.freeing.and_then(|freeing| freeing.waits_since);
         let waits_since = (pressure > Pressure::None).then(|| earlier.unwrap_or(now));
         let has_ended = self.freeing.is_some_and(|freeing| freeing.is_defragmented)

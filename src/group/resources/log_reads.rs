@@ -65,10 +65,14 @@ impl LogReads {
         }
     }
 
-    /// Updates the memory that is reserved in `pool` for reads of large entries. Returns the size of the
-    /// largest record that the log worker may read, if that changes: it rises when there is memory for the
-    /// read that waits, and falls when the reservation ends unused. `unsent`: the bytes that were read, and
-    /// are in another account now. `promised`: what the entries in the log may use.
+    /// Updates the memory that is reserved in `pool` for the log worker, which reads large records from the
+    /// disk for followers and archives (`readers`). At a record above its limit, the worker stops and waits
+    /// (`is_waiting`) until the memory for it is free.
+    ///
+    /// Returns the worker's new limit for a record, if the limit changes: it rises when the waiting read may
+    /// continue, and falls when the reservation ends unused. `unsent` is the size of the entries that were
+    /// read but not sent yet; another account of the pool counts those. `promised` returns how much memory
+    /// the entries in the log may still use when they are executed.
     pub(super) fn update(
         &mut self,
         now: Instant,
@@ -76,8 +80,11 @@ impl LogReads {
         unsent: usize,
         promised: impl FnOnce() -> Option<usize>,
     ) -> Option<usize> {
-        // Without a deadline, there is no reservation.
+        // The deadline ends the wait of the worker, or else the reservation. Without one, nothing is
+        // reserved.
         let is_due = now >= self.deadline?;
+
+        // No large record was read for a while. The reservation ends, unless a read is still in progress.
         if is_due && !self.is_waiting {
             if self.requested.is_empty() {
                 *self = LogReads::default();
@@ -87,12 +94,13 @@ impl LogReads {
             self.deadline = Some(now + UNUSED_MAX);
         }
 
-        // The worker has one record at a time, and each reader an entry. More than this cannot become free.
+        // The worker holds one record at a time, and each reader one entry. The reservation takes at most two
+        // thirds of the memory that can become free (`spare`).
         let bytes = ((1 + self.readers.len()) * self.record_bytes).min(pool.spare() / 3 * 2);
         pool.hold(Account::LogReads, bytes.saturating_sub(unsent));
 
-        // The worker continues when the read leaves enough for the entries in the log, or after the longest
-        // wait.
+        // The worker continues when the memory beside the reservation suffices to execute the entries in the
+        // log, or when it has waited until the deadline.
         let is_free = || {
             pool.free() >= pool.execution_bytes_min()
                 && promised().is_none_or(|bytes| bytes <= for_entry(pool.free()))

@@ -85,16 +85,20 @@ fn cause(resource: Resource) -> String {
     }
 }
 
-/// The error with its cause and a remedy. `None` if it is no refusal for lack of space, or the cause is
-/// unknown. The kinds are told apart by their texts, because that is all that the result of a log entry has.
+/// Adds the cause and a remedy to an error with which a request was refused for lack of memory or disk space.
+/// `bottleneck` says which resource limits the cluster, and on which node. Returns `None` for any other
+/// error, and if the cause is unknown. The kinds of errors are told apart by their texts, because the result
+/// of a log entry has nothing else.
 fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
     let kind = Refusal::of(error)?;
+    // The id of the node that has the least memory for a request.
     let tightest = bottleneck.tightest.0;
 
     if error.starts_with("OOM nothing was done: this node has memory for a reply") {
         return Some(format!("{error}, or {MORE_MEMORY}"));
     }
-    // Blocked clients and tokens also have fixed limits.
+    // Blocked clients, tokens of `ONCE` and replies also have fixed limits. So these errors name the memory
+    // only if it is the tighter limit.
     if matches!(kind, Refusal::BlockedClient | Refusal::Token) && bottleneck.limits_sessions {
         return Some(format!("{error}; the memory of node {tightest} is full, so {MORE_MEMORY}"));
     }
@@ -109,7 +113,8 @@ fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
     }
 
     if error.contains(TOO_LARGE) {
-        // One request needs too much, so a smaller one may pass.
+        // One request needs too much, so a smaller one may pass. `keys` is the resource that stops the growth
+        // of the data first, and `is_full` says whether it does so already.
         let text = match bottleneck.keys? {
             resource if bottleneck.is_full => format!("{TOO_LARGE}; divide it. Also, {}", cause(resource)),
             Resource::Maxmemory => {
@@ -122,7 +127,8 @@ fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
         return Some(error.replacen(TOO_LARGE, &text, 1));
     }
 
-    // The data has reached a limit. The error names `maxmemory` for any limit of the memory.
+    // The data has reached a limit. The error has one of two general phrases: one for the disks, and one that
+    // names `maxmemory` for any limit of the memory. The real cause replaces that phrase.
     let [of_any_limit, of_disks] = FULL;
     let is_about_disks = error.contains(of_disks);
     let phrase = if is_about_disks { of_disks } else { of_any_limit };

@@ -83,29 +83,34 @@ impl Changes<'_> {
         }
     }
 
-    /// The answer to a node that is no member. It is added in up to three inquiries: the first one reserves a
-    /// seat, the second one gets [`Answer::Join`], and the third one shows that the node has stored that
-    /// answer.
+    /// On the leader: answers a node that is no member and asks to become one, and begins the next step for
+    /// it. The node repeats its inquiry, and is added in up to three steps. The first inquiry reserves a
+    /// seat: a note in the roster, which is kept in the log, that the node is wanted. The second one gets
+    /// [`Answer::Join`], which names the first log entry that may add the node. The third one shows that the
+    /// node has stored that index, and the leader proposes to add it.
     fn add(&mut self, inquiry: &Inquiry) -> Answer {
         let node = inquiry.from;
         let mut roster = Roster::of(self.replica.membership());
-        // Only a committed membership proves that the node is no member.
+        // Only a committed membership proves that the node is no member. `removed_at` is its index.
         let Some(removed_at) = self.replica.removed_at(node) else { return Answer::InProgress };
 
-        // A node with data that this cluster does not know was removed, and its seat is forgotten.
+        // A node that has data but no seat was removed, and its seat is forgotten. Old cluster versions have
+        // no roster; there, `replaced` names the node that this leader has removed to add it again.
         let is_stranger =
             roster.demand(node) == Demand::Unknown && *self.replaced != Some(node) && has_data(inquiry);
         if is_stranger && self.has_roster() {
             return refused(REMOVED);
         }
 
-        // The log may contain entries that have added an earlier directory with this id.
+        // The third step. The node now ignores all entries up to `removed_at`, which may have added an
+        // earlier data directory with the same id.
         if inquiry.directory.is_some_and(|directory| directory.first_entry > removed_at) {
             let change = Change::AddVoter { id: node, note: (&*inquiry.address).into(), replaces: None };
             self.replaced.take_if(|replaced| *replaced == node);
             // The node calls no member before it has the log, and the settings may have an earlier address.
             self.peers.record_announced_address(node, &inquiry.address);
-            // Another directory with this id may have asked earlier, and could take the entry for its own.
+            // The new entry names the directory (`incarnation`). Another directory with this id may have
+            // asked earlier, and could otherwise take the entry for its own.
             let added_by = self.replica.status().last.index.next();
             roster.name_new_member(
                 node,
@@ -117,7 +122,8 @@ impl Changes<'_> {
 
         let join = Answer::Join(self.peers.cluster(), removed_at.next());
         let voters = self.replica.membership().members().iter().filter(|it| it.role != MemberRole::Learner);
-        // A node that was removed on purpose returns only with an empty directory.
+        // The second step if the node has a seat, and otherwise the first. A node that was removed on purpose
+        // returns only with an empty directory.
         match (roster.demand(node), inquiry.directory) {
             (Demand::Wanted, _) => join,
             (Demand::Removed, Some(_)) => refused(REMOVED),
@@ -126,15 +132,20 @@ impl Changes<'_> {
             _ if !self.has_roster() => join,
             _ => {
                 roster.reserve(node);
+                // A membership change that removes nobody only writes the roster to the log.
                 self.begin(&removing(None), &roster, None)
             }
         }
     }
 
-    /// The answer to a node with the id of a member. If it has another directory, and the member is down, the
-    /// member is removed. The node is then added at one of its next inquiries.
+    /// On the leader: answers a node that asks to become a member, although `member` already has its id. If
+    /// the node has another data directory, for example after the loss of its disk, and the member is down,
+    /// the leader removes the member. The node is then added at one of its next inquiries. In the texts of
+    /// the refusals, "it" is the asking node.
     fn replace(&mut self, inquiry: &Inquiry, member: &Member) -> Answer {
         let node = member.id;
+        // The recorded directory (`incarnation`) only counts if it belongs to the log entry that added this
+        // member (`since`), and not to an earlier member with the same id.
         let known = self.peers.identities.known(node).filter(|known| known.added_by == member.since);
         // Whether the inquiry comes from the member itself, and not from another directory with its id.
         let is_member = match (known, inquiry.directory) {
@@ -149,13 +160,14 @@ impl Changes<'_> {
         } else if member.role == MemberRole::Learner {
             refused("a learner has its id; remove the learner, or start this node with the setting join")
         } else if has_data(inquiry) && !member.note.is_empty() && *member.note != *inquiry.address {
-            // Without its data, the node would take the id back as soon as its replacement is down.
+            // The `note` of a member is its address. Without its data, the asking node would take the id back
+            // as soon as its replacement is down.
             refused("it was replaced by a node at another address. Stop it, and keep it off")
         } else if !self.replica.has_stopped_replying(self.now.monotonic, node) {
             refused("a member with its id is running, and has another data directory")
         } else {
             let mut roster = Roster::of(self.replica.membership());
-            // The seat remembers that the node is wanted, also if the leader changes.
+            // The seat records in the log that the node is wanted, so a later leader adds it, too.
             roster.reserve(node);
             *self.replaced = Some(node);
             self.begin(&removing(Some(node)), &roster, Some(Notice::Replacing { node }))
@@ -177,8 +189,11 @@ impl Changes<'_> {
     }
 }
 
-/// Passes the request of an administrator to the replica. The removal of a missing node only changes the
-/// roster. Returns the reply if that is not possible now.
+/// Passes the request of an administrator to the replica, which replies later. Returns a reply only if the
+/// request has failed at once.
+///
+/// One case is handled here: the removal of a missing node. Such a node is no member, but has a seat: the
+/// roster in the log says that the node should be added again.
 pub(crate) fn administrate(
     now: Now,
     reply_to: ReplyTo,
@@ -186,8 +201,8 @@ pub(crate) fn administrate(
     replica: &mut Replica,
 ) -> Option<Reply> {
     if let AdminRequest::Change(Change::PromoteAndRemove { promote, remove }) = &request {
-        // A node that only has a seat is no member, so Raft could not remove it. It is taken out of the
-        // change, and its seat is given up in the same entry.
+        // Raft cannot remove a node that is no member. So each missing node is taken out of the change, and
+        // its seat is given up in the same log entry. `give_up` returns whether the node was missing.
         let mut roster = Roster::of(replica.membership());
         let mut members = remove.clone();
         members.retain(|id| !roster.give_up(*id));

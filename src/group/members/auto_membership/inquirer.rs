@@ -85,9 +85,12 @@ impl Inquirer {
         }
     }
 
-    /// Begins a round if one is due, and returns an inquiry for each other node. `directory` describes the
-    /// data directory of this node, unless it is empty.
+    /// Begins a round if one is due, and returns the messages to send. In a round, this node sends each other
+    /// node an inquiry, which asks how it can become a member, and collects the answers. `directory`
+    /// describes the data directory of this node, and is `None` if that directory is empty.
     pub(super) fn begin_round(&mut self, now: Instant, directory: Option<Formatted>) -> Vec<Question> {
+        // `answers` exists only during a round. `next_step` is the start of the next round, or the end of
+        // this one.
         if self.answers.is_some() || now < self.next_step {
             return Vec::new();
         }
@@ -100,7 +103,8 @@ impl Inquirer {
         let own = peers.iter().find(|(id, _)| id == from).map(|(_, address)| address.to_string());
         let callers = self.callers.iter().filter_map(|(id, address)| Some((*id, address.clone()?)));
 
-        // The last address of a node counts.
+        // Besides the setting `peers`, ask the members that have called this node, and the leader that
+        // another node has named. If a node has several addresses, the last one in the chain counts.
         let nodes: BTreeMap<_, _> = callers.chain(self.leader.take()).chain(peers.iter().cloned()).collect();
         let others = nodes.into_iter().filter(|(id, _)| id != from);
 

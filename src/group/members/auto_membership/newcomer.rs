@@ -141,9 +141,12 @@ impl Newcomer {
         self.first_start.get_or_insert(FirstStart { cluster, founders, identities });
     }
 
-    /// Returns what to send back for the inquiry of another node.
+    /// On a node without data: returns the reply to `bytes`, in which another node asks how it can become a
+    /// member (an inquiry). The reply says whether this node is still empty, because a new cluster is only
+    /// created if all nodes are.
     pub fn answer(&mut self, bytes: &[u8]) -> Vec<u8> {
-        // A probe is no inquiry, but it shows that a cluster with data exists.
+        // The bytes may instead be an invitation from a member of an existing cluster. That member is asked
+        // in the next round of inquiries.
         if let Some((member, address)) = inviter(bytes, &self.inquirer.settings.key) {
             self.record_call(member, &address);
         }
@@ -154,15 +157,17 @@ impl Newcomer {
             Err(refusal) => return refusal,
         };
 
-        // A node that has decided to format its directory no longer counts as empty.
+        // `first_start` is the decision to format the directory. From then on, this node does not count as
+        // empty.
         let answer = match self.first_start {
             Some(_) => Answer::NoLeader,
             None => Answer::Empty(own.incarnation, own.ids()),
         };
         let bytes = answer.encode(inquiry.nonce, &own.key);
 
-        // The node that creates clusters has a new directory, so it may have lost its disk. Its delayed
-        // answer from before that could name a cluster that no other node knows.
+        // Only the node with the lowest id creates a cluster. If it asks with a new data directory
+        // (`incarnation`), it may have lost its disk. Its delayed answer from before that could name a
+        // cluster that no other node knows, so this node discards its own open inquiries.
         if inquiry.from == own.peers[0].0
             && self.creator.replace(inquiry.incarnation) != Some(inquiry.incarnation)
         {

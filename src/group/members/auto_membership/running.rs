@@ -48,9 +48,13 @@ impl AutoMembership {
         }
     }
 
-    /// Answers the inquiries that have arrived, and takes the next steps of this node.
+    /// Does the work of the setting `auto-membership` in one turn of the event loop. Answers the nodes that
+    /// ask to become members (inquiries). On the leader, updates the roster, the list of wanted nodes in the
+    /// log, and removes members that are down and were taken out of the setting `peers`. If this node has no
+    /// leader or is no member, it sends inquiries itself.
     pub fn turn(&mut self, now: Now, replica: &mut Replica, peers: &mut Peers) {
-        // The leader compares these lists with the roster. They are sent once on each new connection.
+        // Each node sends the ids in its setting `peers` once on each new connection. The leader compares
+        // these lists with the roster.
         for peer in peers.connected.clone() {
             peers.send_if_supported(
                 peer,
@@ -65,8 +69,9 @@ impl AutoMembership {
             peers.actions.push(crate::Action::Close(connection, answer));
         }
 
-        // The leader updates the roster even without the setting, because the roster also names the
-        // directories of the members.
+        // The leader updates the roster even without `auto-membership`, because the roster also names the
+        // data directories of the members. Only the other steps need `is_active`: the setting is on, and not
+        // suspended.
         let own = self.inquirer.settings.id;
         let is_active = self.is_active();
         if replica.status().leader == Some(own) {
@@ -102,16 +107,19 @@ impl AutoMembership {
         self.asks_from.filter(|_| self.is_active()).map(|from| from.max(self.inquirer.deadline()))
     }
 
-    /// Sends inquiries while this node has no leader, or is no member. They get it added again if it was
-    /// removed or replaced.
+    /// While this node has no leader, or is no member, it asks the other nodes in rounds how it can become a
+    /// member (inquiries). So it is added again if it was removed or replaced. Also handles the answers, and
+    /// tells the operator why the node is not added.
     fn ask(&mut self, now: Instant, replica: &Replica, peers: &mut Peers) {
         let InquirySettings { id, election_timeout, .. } = self.inquirer.settings;
         let is_listed = replica.membership().get(id).is_some();
         let has_leader = replica.status().leader.is_some();
-        // The log of a founder that has lost its disk may come from another cluster with the same settings.
-        // Without a unique id, the leader would not notice that.
+        // A founder that has lost its disk must not ask if its data has no unique cluster id. Its log may
+        // come from another cluster with the same settings, and the leader would not notice that.
         let is_doubtful = peers.identities.has_lost_disk()
             && replica.store().version_of_data().is_some_and(|version| !version.has(Rule::UniqueIds));
+
+        // There is nothing to ask for. `asks_from`, the time at which the inquiries begin, is cleared.
         if is_listed && has_leader || is_doubtful {
             if self.asks_from.take().is_some() {
                 self.inquirer.cancel();
@@ -125,7 +133,8 @@ impl AutoMembership {
             return;
         }
 
-        // The leader adds this node when a later inquiry shows that it has stored `first_entry`.
+        // The leader has named the first log entry that may add this node. The leader adds this node when a
+        // later inquiry shows that this index is stored.
         for reply in std::mem::take(&mut peers.inquiries.replies) {
             if let Some(Answer::Join(cluster, first_entry)) = self.inquirer.receive(reply)
                 && cluster == peers.cluster()
@@ -138,7 +147,8 @@ impl AutoMembership {
             peers.notices.extend(self.waiting.of_running_node(now, &answers).map(Notice::NotAdded));
         }
 
-        // A member that has sent a probe may not be in the setting `peers`, so it is asked, too.
+        // A member that has called this node with a probe may not be in the setting `peers`, so it is asked,
+        // too.
         if let Some((member, address)) = peers.inquiries.prober.take() {
             self.inquirer.suggest(member, &address);
         }
@@ -160,16 +170,20 @@ impl AutoMembership {
         }
     }
 
-    /// The answer to a valid inquiry. Any node can refuse another cluster, and confirm a founder. Everything
-    /// else is a membership change, which only the leader can make.
+    /// The answer to a node that asks how it can become a member. Any node can refuse a node with the data of
+    /// another cluster, and can confirm to a founder that the cluster was created with its directory.
+    /// Everything else is a membership change, which only the leader can make.
     fn decide(&mut self, now: Now, inquiry: &Inquiry, replica: &mut Replica, peers: &mut Peers) -> Answer {
+        // Two clusters with the same settings can have the same cluster id. Only the random id in their
+        // stores tells them apart.
         let unique_id = replica.store().unique_id().map(|unique| unique.id);
         let is_foreign = |directory: Formatted| {
             directory.cluster != peers.cluster()
                 || directory.unique_id.zip(unique_id).is_some_and(|(a, b)| a != b)
         };
 
-        // `restore --if-empty` asks with a directory of no cluster, and has to know whether it can join.
+        // `restore --if-empty` asks with the placeholder `INQUIRIES` as its cluster, and has to know whether
+        // it can join.
         if inquiry.directory.is_some_and(|it| it.cluster == INQUIRIES) && replica.status().leader.is_none() {
             return Answer::NoLeader;
         }
@@ -185,6 +199,7 @@ impl AutoMembership {
 
         match replica.status().leader {
             None => Answer::NoLeader,
+            // This node must not take part in membership changes at present.
             Some(_) if self.is_suspended => Answer::NoLeader,
             Some(leader) if leader != self.inquirer.settings.id => {
                 Answer::AskLeader(leader, peers.address(leader).unwrap_or_default().into())

@@ -29,20 +29,24 @@ impl Waiting {
         Waiting { delay: election_timeout.times(ELECTION_TIMEOUTS), reason: None }
     }
 
-    /// What a node without data has to log after a round. `peers`: the ids in its settings.
+    /// Tells the operator why a node without data has neither joined nor created a cluster. `answers` are the
+    /// results of its last round of inquiries to the other nodes, and `peers` the ids in its settings.
+    /// Returns the text to log, but only when the reason has lasted for a while, and then at intervals.
     pub(super) fn of_empty_node(
         &mut self,
         now: Instant,
         answers: &Answers,
         peers: &[NodeId],
     ) -> Option<String> {
+        // Each of these names the nodes that gave such an answer, or is `None`: nodes with data but no
+        // leader, nodes with a leader, and empty nodes whose setting `peers` differs.
         let with_data = nodes(answers, |answer| *answer == Answer::NoLeader);
         let has_leader =
             nodes(answers, |answer| matches!(answer, Answer::AskLeader(..) | Answer::InProgress));
         let other_list = nodes(answers, |answer| matches!(answer, Answer::Empty(_, ids) if ids != peers));
 
-        // A refusal says the most. Otherwise an existing cluster explains more than differing settings, and
-        // these more than nodes that cannot be reached.
+        // The most helpful reason wins: a refusal, an existing cluster, differing settings, and last the
+        // nodes that cannot be reached (`failures`).
         let reason = refusal(answers).or_else(|| match (with_data, has_leader, other_list) {
             (_, Some(_), _) => failures(answers).map(|text| format!("waiting for the leader: {text}")),
             (Some(with_data), ..) => Some(format!(

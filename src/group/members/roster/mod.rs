@@ -123,13 +123,17 @@ impl Roster {
         Roster { lineage: Some(lineage), replaces, ..Roster::default() }
     }
 
-    /// The roster of a membership: its note, adapted to the members that were added or removed since the note
-    /// was written. Before cluster version 8, it names no directories.
+    /// Returns the roster of a membership. A roster has a seat for each node id: the log entry that added the
+    /// member (`since`), its data directory, and whether the node is wanted as a member (`wish`). Before
+    /// cluster version 8, it names no directories.
+    ///
+    /// The roster is stored as JSON in the note of the membership. Raft only copies that note when an
+    /// administrator adds or removes members, so this function adapts the seats to such changes.
     pub fn of(membership: &Membership) -> Roster {
         let mut roster: Roster = serde_json::from_str(membership.note()).unwrap_or_default();
 
-        // A member without a seat was added by an administrator. One that leaves gets none, because its seat
-        // may be vacant already.
+        // A member without a seat, or with another `since`, gets a fresh seat. A member that is leaving gets
+        // none, because its seat may already be reserved for its replacement.
         for member in membership.members().iter().filter(|member| member.role != MemberRole::Leaving) {
             let seat = roster.seats.entry(member.id).or_insert(Seat::VACANT);
             if seat.since != Some(member.since) {
@@ -138,8 +142,9 @@ impl Roster {
             }
         }
 
-        // A seat whose member is gone, and that was not reserved for the next one, shows a removal by an
-        // administrator. Only a limited number of such seats is kept.
+        // The seats of members stay, and so do wanted seats that wait for their next member. Any other seat
+        // belongs to a former member; if it is still wanted, an administrator has removed that member. Only a
+        // limited number of former members is kept.
         let mut former = 0;
         roster.seats.retain(|id, seat| {
             if membership.get(*id).is_some() || seat.since.is_none() && seat.is_wanted() {
@@ -272,11 +277,12 @@ impl Roster {
         }
     }
 
-    /// Follows the setting `peers` where a majority agrees. `list_of` returns that of a node, if it is known.
+    /// Updates which nodes are wanted as members, where a majority of the voters agrees in the setting
+    /// `peers`. `list_of` returns the ids in that setting of a node (its list), if they are known.
     ///
-    /// Each node has a seat with a [`Wish`]. It becomes `Listed` when a majority of the voters has the node
-    /// in that setting, and `Unlisted` when a majority no longer has. An unlisted node that is no member any
-    /// more returns only if one of the members that had left it out lists it again.
+    /// Each node has a seat with a [`Wish`]. The wish becomes `Listed` when a majority of the voters lists
+    /// the node, and `Unlisted` when a majority no longer does. An unlisted node that is no member any more
+    /// returns only if one of the members that had left it out (`unlisted_by`) lists it again.
     pub(crate) fn follow_lists<'a>(
         &mut self,
         membership: &Membership,
@@ -288,13 +294,15 @@ impl Roster {
             let lists = |voter| list_of_other(voter).is_some_and(|list| list.contains(id));
             let omits = |voter| list_of_other(voter).is_some_and(|list| !list.contains(id));
 
-            // Of two voters, the other one is no majority.
+            // In a cluster of two voters, the other voter alone is no majority. So there, the node's own vote
+            // counts, too: if no majority exists without the node, and the node is no majority by itself.
             let is_listed_by_both = || {
                 !membership.has_quorum(|voter| voter != *id)
                     && membership.has_quorum(|voter| voter == *id || lists(voter))
                     && !membership.has_quorum(|voter| voter == *id)
             };
-            // New voters with outdated lists can form a majority, although no list has changed.
+            // New voters with outdated lists can form a majority, although no list has changed. That must not
+            // bring a removed node back.
             let is_listed_anew = seat.unlisted_by.iter().any(|member| lists(*member));
             seat.wish = match seat.wish {
                 Wish::Unlisted if !is_listed_anew && membership.get(*id).is_none() => Wish::Unlisted,
@@ -305,7 +313,7 @@ impl Roster {
                 wish => wish,
             };
 
-            // Only one of these members can make `is_listed_anew` true later.
+            // Remember the present members that have left the node out, for `is_listed_anew` in later calls.
             let members = membership.members().iter().map(|member| member.id);
             let has_unlisted = |member: &NodeId| {
                 seat.wish == Wish::Unlisted && (omits(*member) || seat.unlisted_by.contains(member))

@@ -27,8 +27,11 @@ impl Group {
     }
 
     #[inline]
-    /// Whether one obstacle applies at present. Each fact is read from the part that owns it.
+    /// Whether an obstacle applies to this node at present. An obstacle is a condition that keeps a node from
+    /// a duty, such as voting or serving clients; [`Obstacle::reason`] describes each one. Each fact is read
+    /// from the part that owns it, so that no copy can be outdated.
     pub(crate) fn has_obstacle(&self, obstacle: Obstacle, peers: &Peers) -> bool {
+        // A halted node executes no entries, because its store is wrong or an entry has caused a panic.
         let is_halted = || self.replica.condition().is_halted();
         match obstacle {
             Obstacle::In(phase) => self.standing.is_in(phase),
@@ -44,8 +47,9 @@ impl Group {
             Obstacle::Halted => is_halted(),
             Obstacle::DataUnusable => !self.is_serving(self.id()),
             Obstacle::LeaderDataUnusable => self.status().leader.is_some_and(|it| !self.is_serving(it)),
-            // Old users must not grant access. A halted node lacks the later changes only if a leader can
-            // make some.
+            // The users and passwords in the store may be outdated, and must not grant access. That is so
+            // until the node has executed the entries that it lost or that precede its joining. It is also so
+            // on a halted node, if a working leader can still change the users.
             Obstacle::LacksUsers => {
                 self.lacks_old_entries(peers) || is_halted() && self.has_working_leader(peers)
             }

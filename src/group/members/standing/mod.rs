@@ -76,7 +76,10 @@ pub enum Obstacle {
 }
 
 impl Duty {
-    /// The obstacles to this duty. The first one that applies is reported.
+    /// The table of the conditions that keep a node from each duty, such as voting or serving clients. A node
+    /// may do a duty if none of its obstacles applies. The order matters, because the first obstacle that
+    /// applies is reported. [`Obstacle::reason`] describes each obstacle, and `In` stands for a phase of the
+    /// process.
     fn obstacles(self) -> &'static [Obstacle] {
         use Obstacle::{
             CutOff, DataUnusable, DiskFull, Halted, In, LacksUsers, LeaderDataUnusable, LeaderUnreachable,
@@ -113,7 +116,7 @@ impl Duty {
 }
 
 impl Obstacle {
-    /// The text for the operator.
+    /// Describes this obstacle for the operator: why the node cannot vote, serve clients, or do another duty.
     pub fn reason(self) -> &'static str {
         match self {
             Obstacle::Removed => "this node was removed from its cluster",

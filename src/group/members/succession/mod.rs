@@ -167,7 +167,9 @@ impl Succession {
         self.searches.values().map(|search| search.next_probe(self.interval)).min()
     }
 
-    /// Returns the probes that are due for these targets, and forgets all other targets.
+    /// Returns the probes that are due. A probe asks which cluster runs at an address, so that of two
+    /// clusters with the same addresses, one can stop. `targets` are the addresses to probe, each with the
+    /// reason. `searches` keeps the state of the probes for each target; all other targets are forgotten.
     fn ask(
         &mut self,
         now: Instant,
@@ -184,14 +186,19 @@ impl Succession {
                 continue;
             }
 
-            // The last result remains valid, unless that probe got no answer in time.
+            // Whether another cluster runs there. The last result remains valid, unless the last probe is
+            // still `open`: then it got no answer in time.
             let is_foreign = last.is_some_and(|search| search.is_foreign && search.open.is_none());
+
+            // A node that the operator has declared replaced is told to stop, and a node that is wanted as a
+            // member is invited. The others are only asked.
             let purpose = match target {
                 Target::Replaced(_) => Purpose::Supersede,
                 Target::Missing(_) => Purpose::Invite,
                 Target::Member(_) | Target::Listed(_) => Purpose::Ask,
             };
 
+            // The probe describes this node and its cluster. The nonce links the answer to the probe.
             let nonce = self.prng.next_u64();
             let bytes = Probe { purpose, nonce, ..own.probe.clone() }.encode(key);
             let open = Some((nonce, address.clone()));
@@ -201,8 +208,13 @@ impl Succession {
         questions
     }
 
-    /// Handles the end of a connection that this node has opened, and yields if the answer shows a successor.
-    /// Returns whether the connection had carried a probe, and not an inquiry.
+    /// Handles the end of the probe with this nonce. A probe asks which cluster runs at an address; `answer`
+    /// is `None` if nothing valid came back. If the answer shows a successor, a cluster that was recovered or
+    /// restored from this one, this node may yield: it keeps its data, but stops taking part in its cluster
+    /// (`supersede`).
+    ///
+    /// Returns `false` if no open probe has this nonce. The connection has then carried an inquiry of
+    /// `auto-membership`.
     fn receive_answer(
         &mut self,
         now: Instant,
@@ -216,13 +228,14 @@ impl Succession {
         });
         let Some((address, target, search)) = found else { return false };
 
+        // Even without a valid answer, the first probe has ended. `is_foreign`: another cluster runs there.
         let answer = answer.filter(|answer| (answer.purpose, answer.nonce) == (Purpose::Answer, nonce));
         search.is_first = false;
         search.is_foreign = answer.as_ref().is_some_and(|answer| answer.cluster != own.probe.cluster);
         let Some(answer) = answer else { return true };
 
-        // A successor counts only in the place of a present member. Unless the operator has declared it, this
-        // node yields only if it has had no leader since its start.
+        // A restored node that has not served yet yields to a peer that has data. Any other node yields only
+        // to a successor at the address of a present member, so a rehearsal elsewhere stops nothing.
         if own.probe.is_restore_beside(&answer) {
             self.supersede(Successor::PeerOfRestore(answer.from));
         } else if let Target::Member(id) = target
@@ -230,6 +243,8 @@ impl Succession {
             && !self.is_removed(id, own.membership)
         {
             let successor = Successor::InPlaceOf(id, address.to_string().into());
+            // If the operator has said that the successor replaces this cluster, this node yields at once.
+            // Otherwise it yields only if it has had no leader since its start, and none appears soon.
             if own.is_replaced_by(id, &answer) {
                 self.supersede(successor);
             } else if let Start::Leaderless = self.start {

@@ -96,10 +96,12 @@ impl Group {
         }
     }
 
-    /// Handles the answers to the probes of this node, answers those of other nodes, and sends those that are
-    /// due.
+    /// Handles the answers to the probes of this node, answers the probes of other nodes, and sends the
+    /// probes that are due. A probe asks which cluster runs at an address. That is how a node finds out that
+    /// a recovered or restored cluster has taken the place of its own (R42).
     fn exchange_probes(&mut self, now: Now, peers: &mut Peers) {
         let targets = self.probe_targets(now, peers);
+        // Usually there is nothing to probe, nothing has arrived, and no earlier probe (`searches`) is left.
         if targets.is_empty() && peers.inquiries.received.is_empty() && self.succession.searches.is_empty() {
             return;
         }
@@ -111,8 +113,8 @@ impl Group {
             directory_of: &|id| peers.identities.known(id).map(|known| known.incarnation),
         };
 
-        // Probes share their connections with inquiries. What is no probe stays in the lists, for
-        // `auto_membership`.
+        // Probes share their lists with inquiries, in which nodes ask to become members. Whatever is no probe
+        // stays in the lists, for `auto_membership`.
         let key = peers.key_for(INQUIRIES);
         let succession = &mut self.succession;
         let mut callers = Vec::new();
@@ -126,10 +128,12 @@ impl Group {
                 peers.inquiries.received.push((connection, bytes));
                 continue;
             };
-            // The sender may run on a copy from a time when it was the only member (R41).
+            // This node connects back to a sender of its own cluster. The sender may run on a copy from a
+            // time when it was the only member, and has to learn what is committed (R41).
             if probe.cluster == peers.cluster() {
                 callers.push(probe.from);
-                // A missing node also calls its own address, but only another node can add it.
+                // If this node has to ask to be added again, it also asks the `prober`. A node can get its
+                // own probe, but only another node can add it.
                 if probe.from != own.probe.from {
                     peers.inquiries.prober = Some((probe.from, probe.address.clone()));
                 }
@@ -162,8 +166,10 @@ impl Group {
         }
     }
 
-    /// The addresses at which another cluster may run, or that must learn of this one, each with the reason.
-    /// A superseded node has yielded already, and sends no probes.
+    /// The addresses to which this node sends probes, each with the reason. A probe asks which cluster runs
+    /// at an address, and introduces this cluster. It may find a successor: a cluster that was recovered or
+    /// restored from this one, and for which this node has to stop (yield). A superseded node has yielded
+    /// already, and sends no probes.
     fn probe_targets(&self, now: Now, peers: &Peers) -> Vec<(Target, Address)> {
         if self.is_superseded() {
             return Vec::new();
@@ -171,8 +177,9 @@ impl Group {
 
         let membership = self.replica.membership();
         let roster = peers.identities.roster();
-        // Members that reject this node may belong to another cluster. One that was added, but has never
-        // joined, may have been running a rehearsal all along, so it is not taken for a successor.
+        // Members that reject this node may belong to another cluster. A learner that has never joined may
+        // have been running a rehearsal of a restore all along. It is only `Listed`, so it is not taken for a
+        // successor.
         let target = |id| {
             let has_never_joined =
                 membership.get(id)?.role.is_learner() && peers.identities.known(id).is_none();
@@ -181,12 +188,13 @@ impl Group {
         let mut targets: Vec<_> =
             peers.rejecting().filter_map(|(id, address)| Some((target(id)?, address.clone()))).collect();
 
-        // A missing node is invited, because it may not have the address of any member.
+        // A missing node is wanted as a member, but is none. It is invited, because it may not have the
+        // address of any member.
         targets
             .extend(roster.missing().filter_map(|id| Some((Target::Missing(id), peers.first_address(id)?))));
 
-        // A recovered or restored cluster begins with one member. The other nodes in its settings may still
-        // have the old data.
+        // A recovered or restored cluster has a predecessor, and begins with one member. The nodes in its
+        // setting `peers` that its log does not know may still have the old data.
         if roster.has_predecessor() || membership.members().len() == 1 && !self.leads() {
             let unknown = peers
                 .listed()
@@ -198,7 +206,7 @@ impl Group {
         let began_at = || roster.lineage(peers.cluster(), self.replica.store()).began_at();
         if !roster.replaces().is_empty() && now.wall.0.saturating_sub(began_at().0) < DECLARATION_MILLISECONDS
         {
-            // An address that a voter of this cluster has taken has no old node any more.
+            // Skip an address that a voter of this cluster has taken (its `note`): no old node runs there.
             let voters = || membership.members().iter().filter(|member| !member.role.is_learner());
             let declared = roster.replaces().iter().enumerate();
             for (place, text) in declared.filter(|(_, text)| voters().all(|voter| *voter.note != ***text)) {

@@ -73,16 +73,21 @@ impl Group {
             || self.status().leader.is_some_and(|leader| self.records.is_unresponsive(node, leader))
     }
 
-    /// At the end of a turn: forgets the nodes that are gone, and sends the others the facts that they lack.
+    /// Called at the end of a turn. Forgets the records of the nodes that are neither members nor connected,
+    /// and sends the other nodes the facts about this node that they lack, such as its free memory. A leader
+    /// also tells them which members have stopped replying.
     pub(crate) fn update_records(&mut self, now: Instant, peers: &mut Peers) {
         if self.leads() {
-            // The report of the previous leader must not count if that node is elected again.
+            // The previous leader's list of such members must not count if that node is elected again.
             self.records.forget_unresponsive();
         }
+
+        // The checks of the members are skipped in most turns, until their input changes or their time comes.
         if !are_members_checked(self) {
             return self.announce(peers);
         }
 
+        // A connection in either direction counts: `supported` is known for a node that has called this one.
         let own = self.id();
         let is_connected = |node| peers.is_connected(node) || peers.supported(node).is_some();
         self.records.retain(|node| node == own || is_connected(node) || peers.identities.is_peer(node));
@@ -100,9 +105,10 @@ impl Group {
         self.announce_to(|_| true, None, peers);
     }
 
-    /// Sends the facts about this node to the connected nodes for which `is_receiver` holds. Each gets only
-    /// those that it lacks. `unresponsive` is `None` unless this node leads, and has just checked its
-    /// followers.
+    /// Sends the facts about this node, such as the state of its disk and its memory, to the connected nodes
+    /// for which `is_receiver` holds. Each node gets only the facts that have changed since it was last told.
+    /// `unresponsive` lists the followers that have stopped replying. It is `None` unless this node leads,
+    /// and has just checked its followers.
     fn announce_to(
         &mut self,
         is_receiver: impl Fn(NodeId) -> bool,
@@ -115,15 +121,19 @@ impl Group {
         let own = self.records.entry(self.id());
         let facts = Facts {
             is_disk_full: Some(self.is_disk_full),
+            // Whether clients of this node cache keys, and whether it has confirmed subscriptions that the
+            // log lacks.
             has_caches: Some(own.process.has_caches),
             has_uncounted: Some(own.uncounted.is_some()),
             disk: measured.disk,
             memory: measured.memory,
             unresponsive,
+            // The highest cluster version to which this node allows an upgrade.
             version_max: Some(version_max),
         };
 
-        // A fact counts as sent only if there was room for it, so the next call repeats the others.
+        // A fact counts as sent only if the output had room for it, so the next call repeats the others. The
+        // message depends on the version that the receiver supports, and on that of the cluster (`active`).
         for (node, record) in self.records.records.iter_mut().filter(|(node, _)| is_receiver(*node)) {
             let Some(supported) = peers.version(node) else { continue };
             record.sent.update(&facts, |fact| send(fact, node, supported, active, peers));

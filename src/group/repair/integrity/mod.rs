@@ -95,12 +95,16 @@ impl Group {
         self.receive_state(now, from, StateReport { may_have_executed: true, ..report });
     }
 
-    /// Called after the commands of a turn. Checks this node's store if that is due, and acts on the result.
+    /// Called after the commands of a turn. If that is due, compares the checkpoints (digests of the store at
+    /// certain log entries) of this node with those that the other nodes have reported. A node whose store
+    /// differs from that of the majority has diverged. It halts: it executes no entries until the leader's
+    /// snapshot has replaced its store. Also lets a leader repair other nodes, and sends the report of this
+    /// node.
     pub fn check_integrity(&mut self, now: Now, peers: &mut Peers, notices: &mut Vec<Notice>) {
         self.take_incidents(now.monotonic, notices);
 
-        // News from another node only causes a check. A report follows when it is due, or when the condition
-        // has changed.
+        // `is_due`: this node has to send its report. `has_news`: a report of another node has arrived, which
+        // causes a check, but a report only if the condition of this node changes.
         let Integrity { next_check, has_news, must_report, ref sent, .. } = self.integrity;
         let before = sent.0.condition;
         let is_due = next_check <= now.monotonic || must_report || before != self.replica.condition();
@@ -108,6 +112,7 @@ impl Group {
             return;
         }
 
+        // `own` is the new report of this node, with the result of the comparison.
         let mut own = self.judge(now.monotonic);
         // The store has just turned out to be wrong. A copy of it is kept for the operator.
         if own.condition == Condition::Diverged && before != Condition::Diverged {
@@ -123,11 +128,12 @@ impl Group {
             notices.extend(Notice::about_condition(before, own.condition, own.applied));
         }
 
-        // A halted node executes nothing, so it must stop taking entries at some point.
+        // The entries of a halted node collect in memory, so at some point it must stop taking more.
         self.integrity.is_full =
             own.condition.is_halted() && self.replica.unapplied_bytes() > UNAPPLIED_BYTES_MAX;
 
-        // The check has needed all checkpoints. The others get only the latest, and none of a halted store.
+        // The comparison has needed all checkpoints. The other nodes get only the latest ones, and none from
+        // a halted store.
         let kept = if own.condition.is_halted() { 0 } else { REPORTED_CHECKPOINTS };
         own.checkpoints.drain(..own.checkpoints.len().saturating_sub(kept));
         if is_due || own.condition != before {
@@ -149,8 +155,8 @@ impl Group {
                 Incident::EntryFailed { .. } | Incident::RequestFailed { .. } => self.integrity.panics += 1,
             }
 
-            // An earlier process may have sent the result of the failed entry to a client. Then it is not
-            // skipped automatically, and the operator has to decide.
+            // An entry has caused a panic, but an earlier process of this node may have executed it and
+            // answered the client. Such an entry is not skipped automatically: the operator has to decide.
             let is_in_doubt =
                 matches!(incident, Incident::EntryFailed { .. }) && self.replica.has_failed_after_execution();
             notices.push(Notice::Incident(incident));
@@ -206,14 +212,17 @@ impl Group {
         own
     }
 
-    /// On a leader, does what the halted nodes need. `own` is the report of this node.
+    /// On a leader, starts the repair of halted nodes. A node halts if its store differs from that of the
+    /// majority, or if a log entry has caused a panic. `own` is the report of this node about its store.
+    /// `has_new_requests` asks for another turn, in which the replica acts on what is started here.
     fn lead_repairs(&mut self, now: Now, own: &StateReport) {
         if !self.leads() {
             return;
         }
 
         if own.condition == Condition::Serving {
-            // A halted follower gets a snapshot, which may have to be taken first.
+            // The store of this leader is right, so each halted follower gets its snapshot. If the latest
+            // snapshot is too old, `repair_follower` returns the entry that a new one must include.
             for (node, report) in self.records.states().filter(|(_, report)| report.wants_snapshot) {
                 if let Some(index) = self.replica.repair_follower(now, node, report.applied) {
                     self.snapshots.request(index);
@@ -221,8 +230,9 @@ impl Group {
                 self.has_new_requests = true;
             }
         } else if own.condition.is_halted() {
-            // This leader cannot repair itself. A voter that serves takes over and does so. If all voters
-            // have failed at an entry, that entry is skipped.
+            // This leader cannot repair itself. It hands the leadership to a voter with a working store,
+            // which then sends it a snapshot. If all voters have panicked at the same entry, that entry is
+            // skipped.
             let reports = self.reports(own);
             let successors = reports.successors().collect::<Vec<_>>();
             let entry = reports.entry_to_skip();

@@ -53,15 +53,18 @@ impl Reports<'_> {
         })
     }
 
-    /// The condition of this node (R32): diverged if a majority has another digest, disputed if a voter has
-    /// another one and no majority decides, and serving otherwise. `own.confirmed` must be
-    /// [`Reports::majority`].
+    /// Judges the store of this node by the checkpoints of the voters (R32). A checkpoint is the digest of a
+    /// store after a log entry. The result is `Diverged` if a majority has another digest, `Disputed` if a
+    /// voter has another digest and no majority decides, and `Serving` otherwise.
+    ///
+    /// The field `confirmed` of a report is the latest checkpoint on which its sender has seen a majority
+    /// agree. The caller must have set `own.confirmed` to [`Reports::majority`].
     pub(super) fn compare(&self) -> Condition {
-        // The latest checkpoint of a majority is right. Another node may have seen a later one than this
-        // node.
+        // `right` is the latest checkpoint of a majority that this node can compare with its own. Another
+        // node may have seen a later one than this node.
         let relayed = self.others.states().filter_map(|(_, report)| report.confirmed);
         let comparable = relayed.filter(|checkpoint| self.own.digest_at(checkpoint.index).is_some());
-        // Of several for the same entry, the last one counts.
+        // Of several checkpoints for the same entry, the last in the chain counts, so that of this node wins.
         let right = comparable.chain(self.own.confirmed).max_by_key(|checkpoint| checkpoint.index);
         let is_wrong = |report: &StateReport| {
             right.is_some_and(|right| report.digest_at(right.index).is_some_and(|it| it != right.digest))
@@ -82,7 +85,8 @@ impl Reports<'_> {
             if own_digest == other_digest {
                 continue;
             }
-            // The majority has decided against the other node, or has confirmed this one since.
+            // The majority has decided against the other node, or has confirmed this node at that entry or
+            // later.
             if is_wrong(other) || right.is_some_and(|right| right.index >= index) {
                 continue;
             }
@@ -97,17 +101,20 @@ impl Reports<'_> {
         condition
     }
 
-    /// R33: the entry that all nodes must skip. If voters have failed at different entries, it is the last of
-    /// them: those who have failed at it have executed the others.
+    /// The log entry that all nodes must skip because it causes a panic, or why none may be skipped (R33). A
+    /// node that has `Failed` has panicked at the entry after its `applied`. If voters have failed at
+    /// different entries, only the last entry is a candidate: the voters that have reached it could execute
+    /// the earlier ones.
     pub(super) fn entry_to_skip(&self) -> Result<Index, NoSkip> {
         let reports = || self.voters().filter_map(|(_, report)| report);
         let failed = || reports().filter(|report| report.condition == Condition::Failed);
         let applied = failed().map(|report| report.applied).max().ok_or(NoSkip::NoFailure)?;
-        // An administrator has decided with `RAFT.SKIP`.
+        // An administrator has ordered the skip with `RAFT.SKIP`.
         let is_forced = failed().any(|report| report.applied == applied && report.may_skip);
 
-        // Only a failure at this entry is final. Any other halted node may have been repaired since its
-        // report.
+        // A voter that may still execute the entry prevents the skip. Only a failure at this very entry rules
+        // that out: a voter that has halted for another reason may have been repaired since its report. A
+        // forced skip accepts that risk.
         let is_in_the_way = |report: &StateReport| {
             if is_forced {
                 !report.condition.is_halted()
@@ -119,12 +126,13 @@ impl Reports<'_> {
             return Err(NoSkip::MayExecute(node));
         }
 
-        // Voters without a report are not in the way, so a majority must have one.
+        // The check above has passed over the voters without a report, so a majority must have reported.
         if !self.membership.has_quorum(|node| self.of(node).is_some()) {
             return Err(NoSkip::NoMajority);
         }
 
-        // A client may have got the reply from a node that has executed the entry.
+        // A witness is a node that may have executed the entry and answered the client. The skip would undo
+        // that write, so it then needs an administrator.
         match self.possible_witness(applied) {
             Some(node) if !is_forced => Err(NoSkip::Unknown(node)),
             _ => Ok(applied.next()),

@@ -111,7 +111,9 @@ pub struct Group {
 }
 
 impl Group {
-    /// The group of a node that has just started.
+    /// The group of the node `id`, which has just started. A request fails if it has no outcome after
+    /// `request_timeout`. `seed` is random: among other things, it keeps the numbers of requests apart from
+    /// those of an earlier process.
     pub fn new(
         id: NodeId,
         replica: Replica,
@@ -247,12 +249,13 @@ impl Group {
         }
     }
 
-    /// Passes a message of another node's consensus core to the replica.
+    /// Passes a message of another node's consensus core to the replica, together with `clocks`, the sender's
+    /// reading of its clocks.
     ///
     /// The message is dropped if this node must not follow its sender, or has no room for its entries. To the
     /// consensus core, that is like a lost packet.
     pub fn receive_raft(&mut self, now: Now, from: NodeId, envelope: Envelope, clocks: ClockReading) {
-        // A node that has yielded to another cluster takes no part in its own (R42).
+        // A recovered or restored cluster has replaced that of this node, so this node stays out (R42).
         if self.is_superseded() {
             return;
         }
@@ -267,19 +270,21 @@ impl Group {
             return;
         }
 
-        // `deliver` tells a candidate if it was removed.
+        // A candidate may not know that it was removed from the cluster. `deliver` tells it.
         if matches!(envelope.message, Message::PreVote { .. }) {
             self.removed_candidates.extend(self.replica.removed_at(from).map(|index| (from, index)));
         }
 
-        // A halted node executes nothing, so entries collect in its memory. It drops further ones if the
-        // leader serves, because that leader will send a snapshot. Any other leader may need this node to
-        // commit `_skip`.
+        // A node is halted while its store is unusable. It executes nothing, so entries collect in its
+        // memory. At the limit, it drops further ones if the leader's store works, because that leader will
+        // send a snapshot. Any other leader may need this node to commit `_skip`, the entry that gives up a
+        // failed one.
         let is_full =
             self.integrity.is_full || self.replica.condition().is_halted() && self.replica.is_log_full();
         if is_full && matches!(envelope.message, Message::Append { .. }) && self.is_serving(from) {
             return;
         }
+        // The entries would take the disk space that the next snapshot needs.
         if matches!(envelope.message, Message::Append { commit, .. } if self.has_no_room_for_entries(commit))
         {
             return;
@@ -289,11 +294,17 @@ impl Group {
         self.replica.receive_clocks(now, from, clocks);
     }
 
-    /// Handles a message of another node that does not come from its consensus core, such as a forwarded
-    /// request or the reply to one.
+    /// Handles a message of another node that does not come from its consensus core. Replies to requests are
+    /// collected, and sent by [`Group::deliver`].
     ///
-    /// Most messages only report a fact about their sender, which is stored in its record. Replies to
-    /// requests are collected, and sent by [`Group::deliver`].
+    /// The first arms concern forwarded requests. Each sending of a request is an *attempt*, with a number of
+    /// its own. After a lost connection, a follower *withdraws* its attempts: the leader promises not to
+    /// append them any more, and replies with the end of its log, so that the follower can find out which
+    /// ones to repeat. `Time` is the leader's time for the expiry of keys. `InProgress` and `Executing` say
+    /// that a request is only delayed, and must not time out.
+    ///
+    /// Most other messages report a fact about their sender, which `records` stores. `State` and
+    /// `StateAfterExecution` serve to compare the stores of the nodes, and `Repair` to mend a damaged log.
     pub fn receive(&mut self, now: Now, from: NodeId, message: PeerMessage, peers: &mut Peers) {
         match message {
             PeerMessage::Request(..) | PeerMessage::Write(..) | PeerMessage::IdleWait(..) => {
@@ -375,12 +386,16 @@ impl Group {
         }
     }
 
-    /// Collects the next log write, the log entries to read, and the messages for other nodes. While the log
-    /// worker has not accepted the last write, the turn of the replica is skipped.
+    /// The first half of the replica's turn: puts the next log write and the reads from the disk into
+    /// `storage`, and collects the messages for other nodes in `output`.
+    ///
+    /// While the log worker has not accepted the last write, the replica's turn is skipped. `has_flushed`
+    /// records whether it took place, because only then may [`Group::apply`] do the second half.
     pub fn flush(&mut self, now: Now, storage: &mut StorageRequests) {
         // A write that is still in `storage` has not been taken by the log worker.
         self.has_flushed = storage.write.is_none();
         if self.has_flushed {
+            // This turn handles the requests that were submitted so far, so they need no further one.
             self.has_new_requests = false;
             self.replica.flush(now, &mut self.output);
             // While the disk is short of space, the write may have to wait for the snapshot in progress.
@@ -401,7 +416,7 @@ impl Group {
             }
         }
 
-        // All messages of this turn carry the same reading.
+        // Each Raft message tells its receiver the clocks of this node. One reading serves the whole turn.
         self.clocks = self.replica.clock_reading(now);
     }
 
@@ -412,11 +427,14 @@ impl Group {
         }
     }
 
-    /// Executes committed entries, unless `flush` skipped the replica's turn. Then collects the requests for
-    /// the snapshot worker.
+    /// The second half of the replica's turn: executes committed entries, unless [`Group::flush`] has skipped
+    /// the first half (`has_flushed` is false). Then puts the work for other threads into `storage`: chunks
+    /// of the leader's snapshot, large commands, reads for backups, checks of the files, and the next step of
+    /// this node's own snapshot.
     pub fn apply(&mut self, now: Now, storage: &mut StorageRequests) {
         if self.has_flushed {
-            // Expired keys are deleted by log entries, which full disks could not take.
+            // A leader deletes expired keys by log entries. The replica must know if the disks are too full
+            // even for deletions.
             self.replica.expiry.is_log_full =
                 self.leads() && self.lacks_disk_space() && !self.takes_deletions();
             self.replica.apply(now, &mut self.output);
@@ -430,8 +448,8 @@ impl Group {
             storage.snapshots.push(store(chunk));
         }
 
-        // Large commands, backups and archives need other threads. The id of this node marks the reads for an
-        // archive.
+        // Large commands, backups and archives of the log need other threads. A read of the log names the
+        // follower for which it is done; the id of this node stands for an archive.
         storage.jobs.extend(self.output.jobs.drain(..).map(Job::from));
         storage.snapshots.append(&mut self.backups.requests);
         for first in self.archives.requests.drain(..) {
@@ -446,6 +464,7 @@ impl Group {
 
         let leads = self.leads();
         let mut next = self.snapshots.next(&mut self.replica, leads);
+        // The disk counts as full if log writes fail, or if the schedule keeps the rest for a snapshot.
         self.is_disk_full = self.is_log_blocked || self.snapshots.disk.is_log_stopped;
         if let Some(SnapshotRequest::Finish { pinned } | SnapshotRequest::DeleteOlder { pinned }) = &mut next
         {
@@ -458,9 +477,10 @@ impl Group {
         storage.snapshots.extend(next);
     }
 
-    /// Handles a report of the log worker.
+    /// Handles a report of the thread that writes and reads the log, by passing it to the part that waits for
+    /// it. In reports about reads, `to` is the node for which the entries were read.
     pub fn log_report(&mut self, now: Now, report: LogReport) {
-        // The result of a read also decides how long memory stays reserved for reads.
+        // `log_reads` reserves memory for large entries from the disk, for as long as reads return some.
         if let LogReport::Read(to, _, range) = &report {
             self.resources.log_reads.record_read(now.monotonic, *to, range.as_ref());
         }
@@ -472,17 +492,20 @@ impl Group {
                 self.output.peers.extend(envelopes);
                 self.snapshots.log_written(written_bytes);
             }
-            // A node reads entries for itself only for an archive.
+            // The id of this node marks a read for a client that archives the log.
             LogReport::Read(to, first, entries) if to == self.id => {
                 if let Some((number, value)) = self.archives.read_completed(first, entries, &self.replica) {
                     self.pending.respond(now.monotonic, number, Response::Done(vec![value]));
                 }
             }
             LogReport::Read(to, first, entries) => self.replica.entries_loaded(now, to, first, entries),
+            // The worker has put off a read until memory is reserved for it.
             LogReport::LargeRecord(to, bytes) => self.resources.log_reads.claim(now.monotonic, to, bytes),
+            // Entries that another node has requested to repair its damaged log.
             LogReport::Fragment(to, fragment) => self.fragment_read(now.monotonic, to, fragment),
             LogReport::Checked(progress) => self.log_checked(now.monotonic, progress),
             LogReport::Damaged(damage) => {
+                // Reads now wait for the repair, and need no memory until then.
                 self.resources.log_reads.forget_requests();
                 self.file_checks.note_log_damage(damage);
             }
@@ -491,16 +514,17 @@ impl Group {
         }
     }
 
-    /// Handles a report of the snapshot worker. Those about checks, backups and a snapshot that was not
-    /// loaded end here. The schedule gets all others.
+    /// Handles a report of the thread that writes and reads snapshots. Three kinds end here: the progress of
+    /// the search for damaged files, a chunk for a backup, and a snapshot of the leader that was stored, but
+    /// is too large to load beside the present store. The schedule of snapshots gets all other reports.
     pub fn snapshot_report(&mut self, now: Now, mut report: SnapshotReport, storage: &mut StorageRequests) {
         if let SnapshotReport::Checked(progress) = report {
             return self.snapshots_checked(now.monotonic, progress);
         }
 
-        // The report of a new snapshot says up to where the log is deleted. A short disk and a damaged log
-        // extend that. Archives and followers postpone it, but only if nothing needs the deletion, so they
-        // come last.
+        // The report of a new snapshot says up to where the log is deleted, and these steps change that
+        // position in `report`. More is deleted if the disk is short of space, or to get rid of damaged
+        // entries. Less is deleted if an archive or a follower still needs entries, unless `must_delete`.
         let is_short = self.snapshots.free_log_if_short(&self.replica, &mut report);
         let is_repair = self.file_checks.note_snapshot(&mut report);
         let must_delete = self.is_disk_full || is_short || is_repair;
@@ -525,13 +549,15 @@ impl Group {
         storage.snapshots.extend(self.snapshots.report(now, &mut self.replica, report));
     }
 
-    /// Ends a turn, after its entries were executed: passes on the replies, sends the messages, and handles
-    /// the requests that still wait.
+    /// Ends a turn, after its entries were executed: passes on the replies, sends the messages for other
+    /// nodes, and checks the requests that still wait: for a moving slot, for an element of a list or stream,
+    /// or for their timeout.
     pub fn deliver(&mut self, now: Now, peers: &mut Peers) {
         self.finish_executed_requests(now, peers);
-        // Only now is it known which forwarded writes the executed entries lack.
+        // A forwarded write that the executed entries lack may have to be repeated.
         self.recover_lost_requests(now, peers);
 
+        // `leadership` holds what a leader has observed in one term, so it begins anew with each term.
         let led = self.leads().then(|| self.status().term);
         Leadership::follow(&mut self.leadership, led);
         self.forget_lost_subscribers(now, peers);
@@ -544,15 +570,15 @@ impl Group {
         self.check_deferred(now);
         self.finish_idle_checks(now, peers);
 
-        // The limits depend on the output for other nodes, to which the steps above have added.
+        // How much may be replicated depends on the unsent output, to which the steps above have added.
         self.limit_replication(now.monotonic, peers);
     }
 
     /// Passes on the replies of this turn, and ends the requests that have waited for the executed entries.
     #[inline]
     fn finish_executed_requests(&mut self, now: Now, peers: &mut Peers) {
-        // A follower asks for the read index once for all its clients, so the question says nothing about
-        // their number.
+        // `activity` estimates how busy the clients are. `questions` counts the followers' requests for the
+        // read index, which are left out: a follower asks once for all its clients.
         self.activity += self.output.replies.len().saturating_sub(std::mem::take(&mut self.questions));
 
         // The emptied vector is put back, so that the next turn reuses its memory.
@@ -561,15 +587,16 @@ impl Group {
         self.deliver_replies(now, executed, &mut replies, peers);
         self.output.replies = replies;
 
-        // Each of these replies names the entry after which its data was read.
+        // A large read takes several turns, so its reply names the entry after which its data was read.
         for (read_at, reply) in std::mem::take(&mut self.output.read_replies) {
             self.deliver_replies(now, read_at, &mut vec![reply], peers);
         }
         self.answer_from_log(now.monotonic);
 
+        // A rejected append can show that this node has committed entries which the leader lacks.
         peers.notices.extend(self.log_conflicts.record(&self.output.invalid, &self.replica));
-        // Until an entry of the leader's term is applied, the same indexes may belong to another history;
-        // see `other_history`.
+        // Some replies are held back until this node has executed a certain index. Until an entry of the
+        // leader's term is applied, that index may belong to another history (see `other_history`).
         if self.replica.has_applied_term() {
             self.pending.release(executed);
         }
@@ -597,16 +624,17 @@ impl Group {
         });
     }
 
-    /// Passes replies to the clients of this node, or to the nodes that have forwarded their requests.
-    /// `executed`: the last log entry that the replies take into account.
+    /// Empties `replies`, and passes each to its client on this node, or to the node that has forwarded the
+    /// request. `executed`: the last log entry that the replies take into account.
     fn deliver_replies(&mut self, now: Now, executed: Index, replies: &mut Vec<Reply>, peers: &mut Peers) {
-        // A node is told once, before its first response, which entry the responses take into account. It
-        // holds back some of them until it has executed that entry, too.
+        // Before its first response, each node is told `executed`, and which shards this node knows. The
+        // receiver holds back some responses until it has executed that entry, too.
         let mut informed = SmallVec::<[NodeId; 8]>::new();
         for Reply { reply_to, response } in replies.drain(..) {
             match reply_to {
                 ReplyTo::Local(number) => {
-                    // Without a pause, the request would be submitted to this replica again at once.
+                    // The replica has returned the request. `record_denial` begins a pause, without which the
+                    // request would be submitted to this replica again at once.
                     if let Response::NotLeader(_) = response {
                         self.pending.record_denial(now.monotonic, self.id);
                     }

@@ -103,7 +103,8 @@ pub enum SubscriberLoss {
 }
 
 impl SubscriberLoss {
-    /// The end of the message in the log.
+    /// Why the subscribers were disconnected, as the end of a log message. "They" in the texts are these
+    /// subscribers.
     fn reason(self) -> &'static str {
         match self {
             SubscriberLoss::Slow => {
@@ -198,7 +199,8 @@ impl fmt::Display for Notice {
 }
 
 impl Notice {
-    /// The text of an event about the members; `None` for other events.
+    /// The log message for an event about the membership; `None` for other events. `Display` tries each of
+    /// the `about_` functions in turn.
     fn about_members(&self) -> Option<String> {
         Some(match self {
             Notice::Removed => "this node was removed from its cluster and can be stopped".to_owned(),
@@ -227,8 +229,8 @@ impl Notice {
         })
     }
 
-    /// The text of an event about the leader, the clock, the process or the password; `None`
-    /// for other events.
+    /// The log message for an event about the leader, read leases, shards, the clock, the process or the
+    /// password; `None` for other events. `Display` tries each of the `about_` functions in turn.
     fn about_cluster(&self) -> Option<String> {
         Some(match self {
             Notice::BecameLeader { term } => format!("this node was elected leader in term {}", term.0),
@@ -310,7 +312,9 @@ impl Notice {
         }
     }
 
-    /// The text of an event about the store; `None` for other events.
+    /// The log message for an event about the store, or the memory and disk space for it; `None` for other
+    /// events. `Display` tries each of the `about_` functions in turn. Sizes are in bytes, and `>> 20`
+    /// converts them to MiB.
     fn about_data(&self) -> Option<String> {
         Some(match self {
             Notice::Incident(Incident::EntryFailed { index, request, cause }) => format!(
@@ -376,7 +380,8 @@ impl Notice {
         })
     }
 
-    /// The text of an event about damaged files; `None` for other events.
+    /// The log message for an event about damaged or outdated files; `None` for other events. `Display` tries
+    /// each of the `about_` functions in turn.
     fn about_files(&self) -> Option<String> {
         Some(match self {
             Notice::FileDamaged(what) => {
@@ -404,7 +409,8 @@ impl Notice {
         })
     }
 
-    /// The text of an event about connections.
+    /// The log message for an event about the connection to another node or a client. `Display` calls this
+    /// function last, when the other `about_` functions have returned `None`, so no other event gets here.
     fn about_connections(&self) -> String {
         match self {
             Notice::Connected { to, address, attempts: 0 | 1 } => {

@@ -72,8 +72,9 @@ impl Group {
         self.replica.identify_cluster(now, &shared.process.run_id);
     }
 
-    /// Handles a message of the consensus core, or one on which the reply to the next such message depends.
-    /// Returns any other message. `own` is the directory of this node.
+    /// Handles the messages of another node whose order matters: those of its consensus core, and those on
+    /// which the reply to its next Raft message depends. Returns any other message, which the caller handles.
+    /// `own` identifies the data directory of this node.
     #[inline]
     pub fn receive_in_order(
         &mut self,
@@ -86,7 +87,8 @@ impl Group {
         self.silence.record_message(now.monotonic, from);
 
         match message {
-            // The consensus core could acknowledge this append, although it belongs to another history (R41).
+            // The sender has reported another entry in place of one that this node has committed. So its log
+            // has another history, but the consensus core could still acknowledge the append (R41).
             PeerMessage::Raft(envelope, _) if let Some(index) = self.contradicted_entry(&envelope) => {
                 self.output.invalid.push((from, InvalidMessage::ReplacesCommitted(index)));
             }
@@ -99,22 +101,28 @@ impl Group {
         None
     }
 
-    /// Acts on what the other nodes have shown in this turn about the place of this one in its cluster.
+    /// Ends the input of a turn. Acts on what the other nodes have shown about the place of this node in its
+    /// cluster: whether it has lost its data or returned to an older copy, and whether another cluster has
+    /// replaced this one. Then lets `auto_membership` add and remove members, and handles new connections.
     pub fn end_input(&mut self, now: Now, auto_membership: &mut AutoMembership, peers: &mut Peers) {
         self.trigger_member_checks(now.monotonic, peers);
-        // A settled cluster skips all of this in most turns.
+        // While the cluster has a leader and all nodes reply, most turns skip these checks.
         if !are_members_checked(self) {
             return;
         }
 
+        // Another node has rejected this one because its data is missing. Reports of what the others have
+        // committed can also show such a loss.
         if std::mem::take(&mut peers.has_lost_data) {
             self.replica.data_lost();
         }
         self.review_commit_reports(now.monotonic, peers);
+
+        // A successor is a cluster that was recovered or restored from this one. This node yields to it.
         let served = self.may(Duty::Serve, peers);
         self.look_for_successor(now, peers);
         if served && !self.may(Duty::Serve, peers) {
-            // No entry will tell this node how its blocked commands have ended.
+            // No entry will tell this node how its blocked commands have ended, so all of them fail.
             self.pending.retain_blocked(&BTreeSet::new());
         }
 
@@ -123,7 +131,8 @@ impl Group {
         auto_membership.turn(now, &mut self.replica, peers);
         self.replica.abstain(now, !self.may(Duty::Vote, peers));
 
-        // Responses on the previous connection of such a node may be lost, and it may have restarted.
+        // These nodes have opened a new connection. Responses on the previous one may be lost, and the node
+        // may have restarted.
         for peer in peers.accepted.drain(..) {
             self.pending.replies_lost(now.monotonic, peer);
             self.records.connected(peer);
@@ -171,11 +180,14 @@ impl Group {
         }
     }
 
-    /// Applies the latest membership and the known addresses to the connections and the group.
+    /// Applies the latest membership and the known addresses: sets the nodes to connect to, updates the lists
+    /// of members that clients see, and notices when this node is removed from its cluster or added again.
+    /// Called at the start, and when the members, their addresses or the cluster version change.
     pub fn apply_membership(&mut self, now: Instant, peers: &mut Peers, shared: &mut Shared) {
         let membership = self.replica.membership();
         let mut ids = self.replica.peers();
-        // A damaged log may have lost the entries that added the nodes with good copies.
+        // A log that has lost its end through damage may lack the entries that added the nodes with good
+        // copies. So the nodes in the setting `peers` are connected, too.
         if self.replica.lost_end().is_some() {
             ids.extend(peers.listed());
             ids.sort_unstable();
@@ -203,11 +215,11 @@ impl Group {
         // with the same id.
         let was_removed = shared.is_removed;
         shared.is_removed = self.replica.is_removed() && (was_removed || !self.is_joining(peers));
-        // A new member is not in its own configuration at first: the leader sends it a snapshot from before
-        // it was added.
+        // A new member has not received the entry that added it (`own_added_by`). It is missing from its own
+        // membership at first, because the leader sends it a snapshot from before that entry.
         let is_new = peers.identities.own_added_by().is_none() && self.replica.status().leader.is_some();
         if shared.is_removed && !was_removed && !is_new {
-            // The leader removes the blocked commands of this node without being asked.
+            // All blocked clients get an error. The leader removes their commands without being asked.
             self.pending.retain_blocked(&BTreeSet::new());
             shared.notices.push(Notice::Removed);
         }

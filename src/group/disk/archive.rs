@@ -62,8 +62,9 @@ impl Archives {
         self.needed.is_some_and(|(_, requested_at)| now < requested_at + IDLE_MAX)
     }
 
-    /// Handles a request for the entries from `first` on. Returns its reply, or `None` if the log worker has
-    /// to read first.
+    /// Handles the request of a client that archives the log (`quorate backup --follow`), for the entries
+    /// from `first` on. Returns the reply, or `None` if the log worker has to read the entries first. A nil
+    /// reply tells the client that the log no longer has the entry `first`.
     ///
     /// # Errors
     ///
@@ -75,7 +76,8 @@ impl Archives {
         cluster: ClusterId,
         replica: &Replica,
     ) -> Result<Option<Value>, &'static str> {
-        // The log files cannot be trusted up to a snapshot from the leader.
+        // `received` is the last entry of the latest snapshot from a leader. Up to there, the log files can
+        // lack entries, or contain some that were never committed.
         if first <= self.received {
             return Ok(Some(Value::Nil));
         }
@@ -83,7 +85,8 @@ impl Archives {
         // Only entries that are applied and on the disk are final, and can be read from the files.
         let status = replica.status();
         let read = PendingRead { request, first, last: status.applied.min(status.durable), cluster };
-        // From now on, snapshots keep the log for this client; see `keep_needed_entries`.
+        // Record where the client is, unless it is ahead of this node. `keep_needed_entries` then postpones
+        // the deletion of the entries from there on.
         if first <= status.applied.next() {
             self.needed = Some((first, now));
         }
@@ -127,9 +130,13 @@ impl Archives {
         self.needed_by_follower = receiving.chain(continuing).min().map(Index::next);
     }
 
-    /// Changes the report of a new snapshot, so that the log keeps the entries that a client or a follower
-    /// still needs. Otherwise two snapshots in quick succession would cause a gap in the archive, or another
-    /// transfer (B7).
+    /// Postpones the deletion of log entries that an archiving client or a follower still needs. Otherwise
+    /// two snapshots in quick succession would cause a gap in the archive, or the follower would need another
+    /// snapshot (B7).
+    ///
+    /// The report of a new snapshot contains `keep_after`, the position up to which the log will be deleted.
+    /// This function replaces that position by an earlier one, or by `None` to delete nothing. With
+    /// `is_disk_full`, the deletion cannot wait, so nothing is postponed.
     pub(crate) fn keep_needed_entries(
         &mut self,
         now: Instant,
@@ -138,19 +145,21 @@ impl Archives {
     ) {
         match report {
             SnapshotReport::Received(id, _) => {
-                // The leader's snapshot replaces the log, so there is nothing left to keep.
+                // The leader's snapshot replaces the log, so there is nothing left to keep. `read` refuses
+                // the entries up to `received`.
                 self.received = self.received.max(id.last.index);
                 self.postponed.clear();
             }
             SnapshotReport::Taken(_, keep_after @ Some(_)) => {
-                // `keep_after` is the position up to which the log is deleted. `needed` is the first entry
-                // that an active client or a follower still needs. A full disk needs the space more.
+                // `needed` is the first entry that an active client or a follower still needs. `self.needed`
+                // is the entry that a client has requested last, and the time of that request.
                 let by_client = self.needed.filter(|(_, at)| now < *at + IDLE_MAX).map(|(index, _)| index);
                 let needed =
                     by_client.into_iter().chain(self.needed_by_follower).min().filter(|_| !is_disk_full);
 
-                // This deletion joins those that wait. The oldest ones are done now if nobody needs their
-                // entries, or if too many wait.
+                // This deletion joins the queue of postponed ones. The oldest deletions are done now if
+                // nobody needs their entries, or if the queue is too long. The last of these includes the
+                // others.
                 self.postponed.extend(keep_after.take());
                 while self.postponed.front().is_some_and(|oldest| {
                     self.postponed.len() > POSTPONED_MAX || needed.is_none_or(|index| oldest.index < index)
@@ -164,7 +173,12 @@ impl Archives {
 }
 
 impl PendingRead {
-    /// The reply with those of the `entries` that were applied, and have the same term as the first one.
+    /// Builds the reply to a client that archives the log: the cluster id, the last applied index, the term,
+    /// the wall-clock offset, and the encoded entries. `entries` were read from the log, and begin at
+    /// `self.first`. The reply includes them up to `self.last`, the last applied one.
+    ///
+    /// Each entry is encoded as its length in four bytes, and its commands. An entry that a restore must not
+    /// execute keeps its place, with a length of 0.
     fn reply(&self, entries: &[Entry], replica: &Replica) -> Value {
         let term = entries.first().map(|entry| entry.term).unwrap_or_default();
 
@@ -173,10 +187,12 @@ impl PendingRead {
         let applied = entries.iter().zip(self.first.0..=self.last.0);
         for (entry, index) in applied.take_while(|(entry, _)| entry.term == term) {
             let commands = match &entry.payload {
-                // An archive can end before the `_skip`.
+                // The cluster has given up this entry, with a later, committed entry `_skip`. An archive can
+                // end before that `_skip`, so the commands are left out here.
                 _ if replica.health.skips.of(Index(index)).any(|at| at.index <= replica.status().commit) => {
                     None
                 }
+                // Entries in an old format are converted to the present one.
                 Payload::Command(commands) => Some(Update::upgrade(commands.clone())),
                 // A restored cluster has other members.
                 Payload::Noop | Payload::Membership(_) => None,
@@ -186,7 +202,7 @@ impl PendingRead {
             bytes.extend_from_slice(commands);
         }
 
-        // The module's overview has the form of the reply.
+        // Four integers precede the entries.
         let numbers = [self.cluster.0, self.last.0, term.0].map(u64::cast_signed).into_iter();
         let numbers = numbers.chain([replica.store().wall_offset().milliseconds]).map(Value::Integer);
         Value::Array(numbers.chain([Value::Bytes(bytes.into())]).collect())

@@ -245,14 +245,19 @@ impl DiskPlan {
         self.failure.is_some() && self.is_known() && left.min(self.space.free) < margin
     }
 
-    /// Whether the disk needs a snapshot, after the log has grown by `growth` bytes since the last attempt.
-    /// It does if the log has used its share, or if a snapshot fits and would free space or correct the
-    /// capacity. The thresholds are heuristics.
+    /// Whether the disk needs a snapshot, which lets the log shrink. `growth` is the number of bytes that the
+    /// log has grown since the last attempt, and `memory` is the size of the store.
+    ///
+    /// A snapshot is needed if the log has used its share of the disk, if the log takes no more writes after
+    /// a failed snapshot, or if a snapshot fits and would free space or correct the estimate of how much data
+    /// the disk can hold (the capacity). The thresholds are heuristics.
     pub(crate) fn needs_snapshot(&self, growth: u64, memory: u64) -> bool {
         if !self.is_known() {
             return false;
         }
 
+        // `room` is the free space plus what the log and the snapshots use. `spare` is what the next snapshot
+        // would leave free.
         let room = self.space.room();
         let spare = self.spare(memory);
         // Less growth of the log, or of the spare space, is not worth a snapshot.
@@ -261,10 +266,12 @@ impl DiskPlan {
         let is_old = self.age_seconds > REPEAT_SECONDS + (self.last.snapshot >> 20);
 
         let is_useful = match self.failure {
-            // The log of a full disk cannot grow, so more space and less data are reasons of their own.
+            // The last snapshot has failed. The log of a full disk cannot grow, so more spare space than at
+            // that failure is a reason of its own.
             Some(spare_before) => spare > spare_before + least,
-            // Near the capacity, the size of changed data must be known, and deleted data must free its
-            // space.
+            // `self.last` has the sizes of the data at the last snapshot, in memory and on the disk. Near the
+            // capacity, a new snapshot shows how much space the changed data needs. After deletions, it
+            // replaces a large file by a smaller one.
             None => {
                 let has_changed = memory.abs_diff(self.last.memory) > memory.max(self.last.memory) / 4;
                 let is_half_full = || memory > self.capacity() / 2;

@@ -11,9 +11,10 @@ use quorate_store::{BackupState, Store};
 
 use crate::Roster;
 
-/// Writes the first snapshot of a cluster whose only voter has this identity. `store` is the result of all
-/// log entries up to `last`. Its revisions are raised above those of the old cluster. `roster` says which
-/// cluster it succeeds.
+/// Writes the first snapshot of a new cluster that begins with existing data, after a restore, a recovery or
+/// an import. The node with this `identity` is its only voter. `store` is the result of all log entries up to
+/// `last`. `roster` lists the nodes of the new cluster, and says which cluster it succeeds; it is stored as a
+/// note in the membership.
 ///
 /// # Errors
 ///
@@ -26,7 +27,8 @@ pub fn write_first_snapshot<D: Disk>(
     roster: Option<&Roster>,
     now: WallClock,
 ) -> Result<(), SnapshotError> {
-    // The id, the archive and the backups in the store are those of the old cluster.
+    // The revisions must exceed all that the old cluster has given out. The id, and the records about the
+    // archive and the backups, belong to the old cluster.
     store.raise_revisions(now);
     store.set_unique_id(None);
     store.set_archive(None);

@@ -187,8 +187,13 @@ impl<D: Disk> Storage<D> {
         Ok((Storage::replay(files, versions, precautions, memory)?, damage))
     }
 
-    /// Builds the store from the snapshot and the committed entries after it. The later entries are only
-    /// read, for the consensus core.
+    /// Builds the store at the start of a node, from the snapshot and the committed entries after it. The
+    /// later entries are only read, for the consensus core. Fails if the data needs a cluster version outside
+    /// of `versions`.
+    ///
+    /// The replay stops before an entry that fails, that the cluster has skipped, or that `stop_at` names.
+    /// The `journal` records which entry is being executed, in case that entry ends the process. `memory`
+    /// measures the process, so that the replay can defragment the store.
     fn replay(
         files: OpenFiles<D>,
         versions: SupportedVersions,
@@ -201,8 +206,8 @@ impl<D: Disk> Storage<D> {
         let last_in_snapshot = snapshot.map_or(Position::default(), |snapshot| snapshot.last);
         let wal::RecoveredLog { commit: applied, last, hard_state, torn_tail, .. } = recovered_log;
 
-        // A `_skip` comes later in the log than the entry that it gives up, so the whole log is searched
-        // first.
+        // The cluster gives up an entry that cannot be executed by appending an entry `_skip`. That comes
+        // later in the log, so the whole log is searched before anything is executed.
         let skips = find_skips(&mut writer).map_err(StorageError::Read)?;
         let skipped = skips.iter().map(|skip| skip.entry).filter(|index| *index > last_in_snapshot.index);
         let plan = Plan {
@@ -213,6 +218,7 @@ impl<D: Disk> Storage<D> {
             memory,
         };
 
+        // After a failed entry, the closure loads the snapshot again for a second pass.
         let (replay, failure) =
             replay_committed(state.unwrap_or_default(), plan, &mut writer, &mut journal, || {
                 reload(&mut snapshots, snapshot)
@@ -258,7 +264,13 @@ impl<D: Disk> Storage<D> {
         self.apply_all_within(None, left_out)
     }
 
-    /// Like [`Storage::apply_all_except`], and defragments the store if gaps fill the measured memory.
+    /// Applies the rest of the log to the store, although it is unknown whether these entries are committed.
+    /// Only for a node whose data becomes the start of a new cluster: a client may have got OK for them.
+    /// `memory` measures the process, so that the replay can defragment the store.
+    ///
+    /// Leaves out the entries in `left_out`, which must not be applied yet, those that a `_skip` entry gives
+    /// up, and those that fail. Returns the failed ones. If the last of these has repeatedly ended the
+    /// process (`FATAL_ENTRY`), the work stops there, and the store is useless.
     ///
     /// # Errors
     ///
@@ -271,8 +283,8 @@ impl<D: Disk> Storage<D> {
         let Recovered { start, entries, applied, membership, snapshot, .. } = &mut self.recovered;
         let last = Index(start.index.0 + entries.len() as u64);
         let mut failures = Vec::new();
-        // The committed entries are applied already. The others are read from the files again, so only their
-        // `_skip` entries matter here.
+        // `entries` are those after `start`, which are not applied yet. The replay reads them from the files
+        // again, so they are only searched for `_skip` here.
         left_out.extend(entries.drain(..).filter_map(|entry| skipped_by(&entry)));
         let journal = &mut self.findings.journal;
         let mut plan = Plan { snapshot: *start, applied: last, last, left_out, memory };
@@ -318,8 +330,12 @@ struct OpenFiles<D: Disk> {
 }
 
 impl<D: Disk> OpenFiles<D> {
-    /// Loads the snapshot. Replaces the log if it is damaged or does not reach back to the snapshot, and then
-    /// also returns the reason.
+    /// Opens the snapshots at the start of a node, loads the newest readable one, and makes sure that the log
+    /// continues it. If the log is damaged or does not reach back to that snapshot, a new log is built from
+    /// what is still readable, and the reason is returned, too.
+    ///
+    /// `has_peers`: whether other nodes exist that can send lost entries. Without them, lost entries are an
+    /// error.
     fn new(
         log: OpenedLog<D>,
         snapshots: D,
@@ -343,8 +359,8 @@ impl<D: Disk> OpenFiles<D> {
             }
         }
 
-        // A new log may lack entries, which only other nodes can provide. `rebuild` returns `None` if it
-        // cannot do without them.
+        // `rebuild` begins a new log in place of a damaged one. It returns `None` if too little of the old
+        // log is readable.
         let snapshot = loaded.as_ref().map_or(Position::default(), |(id, _)| id.last);
         let rebuild = |old: DamagedLog<D>| old.rebuild(snapshot, has_peers).map_err(StorageError::Log);
         let ((mut log, mut writer), damage) = match log {
@@ -361,8 +377,8 @@ impl<D: Disk> OpenFiles<D> {
             }
         };
 
-        // A new log first gets back what is still readable in the old segments. Without peers, nothing can
-        // replace the rest.
+        // A new log first gets back the entries that are still readable in the old files. If it remains
+        // shorter than before the damage (`lost_end`), only peers can provide the rest.
         begin_log_after_snapshot(snapshot, &mut log, &mut writer)?;
         writer.restore_own_entries(&mut log).map_err(StorageError::LogStart)?;
         if writer.lost_end().is_some() && !has_peers {
@@ -383,7 +399,8 @@ pub struct ReplicatedState {
     pub membership: Option<Membership>,
 }
 
-/// Reads and verifies a snapshot.
+/// Reads a snapshot from the disk, verifies it, and returns the store and the membership in it. Fails if the
+/// disk fails, if the file is damaged, or if it has a later version than this release supports.
 pub fn load_snapshot<D: Disk>(
     snapshots: &mut Snapshots<D>,
     id: SnapshotId,
@@ -397,6 +414,8 @@ pub fn load_snapshot<D: Disk>(
     }
     let membership = loaded?;
 
+    // The file was read to its end, so errors in its content are reported at that offset. A snapshot without
+    // a membership has no bytes for it.
     let damaged = |what: String| SnapshotError::Damaged { file: name.clone(), offset: id.bytes, what };
     let store = restorer.finish().map_err(|error| damaged(error.to_string()))?;
     let membership = match &membership[..] {
@@ -441,8 +460,12 @@ fn position_at<D: Disk>(
     Ok(Some(Position { index, term: found.entries[0].term }))
 }
 
-/// Applies the committed entries to `state`, but stops before one that is skipped or left out. If one fails,
-/// begins again, stops before it, and returns it. The replica knows what to do then (R33).
+/// Applies the committed entries to `state`, the content of the snapshot, when a node starts. Stops before
+/// the first entry in `plan.left_out`.
+///
+/// If an entry fails, `reload` provides the snapshot again, and a second pass stops before that entry. The
+/// failed entry is returned, too, because the running replica decides what happens to it (R33). The `journal`
+/// records which entry is being executed, in case that entry ends the process.
 fn replay_committed<D: Disk>(
     mut state: ReplicatedState,
     mut plan: Plan,
@@ -451,8 +474,8 @@ fn replay_committed<D: Disk>(
     mut reload: impl FnMut() -> Result<ReplicatedState, StorageError>,
 ) -> Result<(Replay, Option<FailedEntry>), StorageError> {
     plan.applied = plan.left_out.iter().map(|index| index.previous()).fold(plan.applied, Index::min);
-    // To the journal, an end of 0 means that nothing was ever executed. Entries that the log has lost may
-    // have been, so the end is at least 1 then.
+    // The journal is told where the log ends, and takes 0 to mean that nothing was ever executed. But entries
+    // that a damaged log has lost may have been executed, so the end is at least 1 then.
     let has_lost_entries = writer.lost_end().is_some();
     journal.begin_replay(plan.last.max(if has_lost_entries { Index(1) } else { Index(0) }));
 
@@ -487,7 +510,8 @@ fn reload<D: Disk>(
 }
 
 impl fmt::Display for StorageError {
-    /// The cause as a message for the operator. That of a gap also says what to do.
+    /// The cause as a message for the operator. If entries are missing between the snapshots and the log, the
+    /// message also lists the damaged snapshots, and says what to do.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             StorageError::Log(error) => error.fmt(formatter),

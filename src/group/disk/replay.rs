@@ -79,17 +79,22 @@ struct Gaps {
 }
 
 impl Gaps {
-    /// Frees deleted keys, and defragments the store until the gauge is content. `awaited` is what the next
-    /// entry may use; see [`Gauge::set_awaited`].
+    /// Closes the gaps that replayed entries have left in the memory: frees deleted keys, and defragments the
+    /// store if a running node would. Does nothing without a `source`, the function that measures the
+    /// process. The `gauge` compares that measurement with what the `pool` has accounted for.
+    ///
+    /// `awaited` is the number of bytes that the next entry may use, if that exceeds the `headroom`: the
+    /// memory that entries can use before the next measurement.
     fn close(&mut self, store: &mut Store, awaited: Option<usize>) {
         let Gaps { source: Some(source), gauge, pool, headroom, now } = self else { return };
 
-        // Garbage would count as gaps in the measurement.
+        // Deleted keys that are not freed yet would count as gaps. `hold_store` then enters the present size
+        // of the store in the pool.
         while store.databases_mut().free_garbage() {}
         hold_store(pool, store);
         gauge.set_awaited(awaited);
 
-        // After a defragmentation, the gauge accepts what remains.
+        // The loop ends, because after a defragmentation the gauge accepts the gaps that remain.
         loop {
             gauge.measure(*now, pool, *source);
             gauge.judge(*now, pool, || None);
@@ -101,6 +106,7 @@ impl Gaps {
             gauge.end_defragmentation();
         }
 
+        // Nothing more can be freed, so the next entry gets its bytes even if they exceed the headroom.
         *headroom = gauge.headroom(pool);
         headroom.grant(awaited.unwrap_or(0));
     }
@@ -128,8 +134,9 @@ pub(crate) fn find_skips<D: Disk>(writer: &mut Writer<D>) -> Result<Vec<Skip>, R
 }
 
 impl Replay {
-    /// Reads the entries after a snapshot, whose content is `state`. Applies them up to `plan.applied`, and
-    /// keeps the later ones in [`Replay::entries`]. Ends early if an entry fails.
+    /// Reads the log after a snapshot, whose content is `state`, up to the entry `plan.last`. Applies the
+    /// entries up to `plan.applied`, except those in `plan.left_out`, and keeps the later ones in
+    /// [`Replay::entries`]. Ends early if an entry fails, which is then in [`Replay::failure`].
     pub(crate) fn run<D: Disk>(
         state: ReplicatedState,
         plan: &Plan,
@@ -141,15 +148,16 @@ impl Replay {
         let gaps = Gaps { source: plan.memory, ..Gaps::default() };
         let mut replay =
             Replay { state, applied: plan.snapshot, commands, entries, bytes: 0, failure: None, gaps };
-        // No client waits for these entries. With any id, blocked readers do not get a reply each.
+        // No client waits for these entries. Once the store has the id of its node, it drops the replies to
+        // the blocked clients of other nodes. Any id serves that purpose here.
         replay.state.store.blocked_mut().keep_replies_of(u16::MAX);
 
         // The log is read in small parts, so that the memory does not depend on its length.
         let mut next = plan.snapshot.index.next();
         while next <= plan.last && replay.failure.is_none() {
             if next <= plan.applied {
-                // The gauge measures at intervals, and a replay has no clock. So the time is estimated from
-                // the bytes.
+                // Entries fragment the memory as they did before the restart. The memory is measured at
+                // intervals, but a replay has no clock, so the time is estimated from the bytes.
                 replay.gaps.now = Instant(replay.bytes / BYTES_PER_MICROSECOND);
                 replay.gaps.close(&mut replay.state.store, None);
             }
@@ -165,7 +173,7 @@ impl Replay {
             }
         }
 
-        // The last commands may not have filled a batch.
+        // `apply` collects commands and executes them in batches. The last batch may be incomplete.
         replay.execute(journal);
         Ok(replay)
     }
@@ -186,7 +194,8 @@ impl Replay {
         }
     }
 
-    /// Executes the collected commands, unless an earlier one has failed.
+    /// Executes the log entries that `apply` has collected in `commands`, and empties that list. Stops at the
+    /// first entry that fails, and records it in `failure`. After a failure, nothing is executed any more.
     fn execute(&mut self, journal: &mut Journal) {
         if self.failure.is_none() {
             // A malformed entry has no effect (R27).
@@ -198,8 +207,9 @@ impl Replay {
             let store = &mut self.state.store;
             commands::prefetch(store, updates.iter().map(|(_, update)| update.commands));
 
-            // The journal records each entry before it is executed, so that the next process knows which one
-            // has ended this one (R33).
+            // `make_room` defragments the store if the entry may need more memory than is left. The journal
+            // records each entry before it is executed. So if an entry ends the process, the next process
+            // knows which one it was (R33).
             self.failure = updates.iter().find_map(|(index, update)| {
                 self.gaps.make_room(store, update.commands.room());
                 let cause = journal.begin_entry(*index).and_then(|()| execute_entry(store, update)).err()?;

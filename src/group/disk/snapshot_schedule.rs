@@ -111,17 +111,18 @@ enum SnapshotState {
 }
 
 impl SnapshotSchedule {
-    /// The schedule of a node that has just started. Its last snapshot has `last_bytes`, which is 0 if there
-    /// is none, and was begun when `log_bytes_at_start` bytes of log had been written.
+    /// The schedule of a node that has just started. The log must grow by `growth_min` bytes between two
+    /// regular snapshots. The last snapshot has `last_bytes`, which is 0 if there is none, and was begun when
+    /// `log_bytes_at_start` bytes of log had been written.
     pub fn new(growth_min: u64, last_bytes: u64, log_bytes_at_start: u64) -> SnapshotSchedule {
         SnapshotSchedule {
             growth_min,
             log_bytes_at_start,
             log_bytes: log_bytes_at_start,
-            // Without a snapshot, the store began empty. Otherwise `next` sets this.
+            // The size of the store at the last snapshot. Without one, it was 0. Otherwise `next` sets it.
             memory_at_start: (last_bytes == 0).then_some(0),
             disk: DiskPlan::default(),
-            // Which files the disk has is unknown here, so a short disk tries to delete an older one.
+            // The files are unknown here. So if space is short, `next` tries to delete an older snapshot.
             may_have_older: last_bytes > 0,
             block_bytes: 0,
             holds_log: false,
@@ -269,8 +270,11 @@ impl SnapshotSchedule {
         self.log_bytes = bytes;
     }
 
-    /// The next request to the snapshot worker, if there is one now. Called in every turn. Also decides anew
-    /// which writes wait for the snapshot. `leads`: whether this node is the leader.
+    /// The next request to the snapshot worker, if there is one now: to begin a snapshot that is due, to
+    /// write its next block, to complete it, or to delete an older one. Called in every turn.
+    ///
+    /// Also decides anew whether writes must wait, because the log would take the disk space that a snapshot
+    /// needs. `leads`: whether this node is the leader.
     pub(crate) fn next(&mut self, replica: &mut Replica, leads: bool) -> Option<SnapshotRequest> {
         // Writes wait only if `limit_writes` says so again below.
         self.set_waiting(Waiting::Nothing, replica);
@@ -278,7 +282,8 @@ impl SnapshotSchedule {
             self.disk.is_log_stopped = self.disk.must_stop_log(memory_of(replica));
         }
 
-        // A store that may be wrong gets into no snapshot. Only its copy for the operator is written.
+        // A store that may be wrong gets into no snapshot. If it has diverged from the majority, a copy is
+        // written for the operator: `needs_copy` requests that, and `is_copy` marks it while in progress.
         self.needs_copy &= replica.condition() == Condition::Diverged;
         if replica.condition() != Condition::Serving && !(self.is_copy && self.is_in_progress()) {
             return self.next_in_doubt(replica);
@@ -297,17 +302,19 @@ impl SnapshotSchedule {
             self.disk.set_first_snapshot(memory, self.last_bytes);
         }
         self.disk.keep_current(memory);
+        // `awaited` is the last entry in the snapshot. The snapshot waits until the log has that entry on the
+        // disk, so log writes must not wait for the snapshot before then.
         if self.is_in_progress() && durable >= self.awaited {
             self.limit_writes(replica, memory, leads);
         }
 
         match self.state {
             SnapshotState::Writing => None,
-            // The log must reach the snapshot on the disk first; see `awaited`.
+            // The worker is ready, but the log must reach the snapshot first. Otherwise a restart would
+            // discard the log, and could not use the previous snapshot if this one is damaged.
             SnapshotState::Ready if durable < self.awaited => None,
             SnapshotState::Idle if self.may_have_older && self.disk.is_short(memory) => {
-                // A follower that receives an older one gets the newest instead. It would need that anyway,
-                // because the entries before it are deleted, too.
+                // No snapshot is pinned: a follower that receives an older one would need the newest anyway.
                 self.may_have_older = false;
                 Some(SnapshotRequest::DeleteOlder { pinned: Vec::new() })
             }
@@ -368,8 +375,14 @@ impl SnapshotSchedule {
             || self.requested.is_some_and(|index| index <= applied)
     }
 
-    /// Handles a report of the snapshot worker: about the snapshot that this node takes, a chunk for a
-    /// follower, or the leader's snapshot. Returns the request that has to follow at once, if there is one.
+    /// Handles a report of the snapshot worker: about the snapshot that this node takes (`Ready`, `Taken`,
+    /// `NotTaken`), a chunk that was read for a follower (`Read`), or the snapshot that the leader sends
+    /// (`Stored`, `Received`). Updates the schedule and the plan of the disk, and informs the replica.
+    /// Returns the request that has to follow at once, if there is one.
+    ///
+    /// `keep_after` is the position up to which the log can be deleted. `memory_at_start` is the size of the
+    /// store when the latest snapshot was begun. `cancelled` is the last entry of a snapshot that did not fit
+    /// on the disk. `is_copy` marks the copy of a diverged store, which is only for the operator.
     pub(crate) fn report(
         &mut self,
         now: Now,

@@ -102,6 +102,10 @@ impl ClusterView<'_> {
 
     /// The state of this node, for commands such as INFO. It is collected anew in each call, from the parts
     /// that own it.
+    ///
+    /// The first statements copy some facts into the statistics, which the result shares by reference. A
+    /// *link* is what this node knows about another member. `clients.counts` lacks the clients that wait for
+    /// an element, as in BLPOP, because the group counts those.
     pub fn info(&self, now: Now) -> NodeInfo {
         let clients = &self.shared.clients;
         // These facts are shown with the statistics, which the result shares.

@@ -73,7 +73,9 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// The state of a node that starts now.
+    /// The shared state of a node that starts now. The node fills in the members and its settings afterwards.
+    /// Until then, it is protected: clients on other machines are rejected while no password is set.
+    /// `last_save` is the time of the start until a snapshot is completed.
     pub fn new(now: Now, process: NodeProcess, clients: ClientsState) -> Shared {
         Shared {
             members: Arc::default(),

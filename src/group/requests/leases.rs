@@ -30,8 +30,11 @@ impl Group {
         self.replica.enable_follower_lease(process);
     }
 
-    /// Executes the commands of a batch with this follower's lease, if it can, and takes them out of `batch`.
-    /// Returns whether it does. Also counts the reads for the statistics.
+    /// Lets a follower answer a read from its own store, without asking the leader, if it holds a read lease.
+    /// Returns `true` if the replica has taken the commands out of `batch` for that. With `false`, the caller
+    /// must submit the batch in another way.
+    ///
+    /// Also counts the reads for the statistics: `reads` are all, and `remote_reads` need another node.
     pub(crate) fn read_with_lease(
         &mut self,
         now: Instant,
@@ -48,10 +51,12 @@ impl Group {
         }
 
         let pending = self.pending.requests().get(&number);
-        // In this state, the replica has given the request back.
+        // A request in the state `Local` was passed to the replica before, which has given it back. It is not
+        // counted again, and gets no second try.
         let is_new = pending.is_some_and(|it| !matches!(it.state, RequestState::Local));
-        // A client that caches values gets the invalidations of all confirmed writes before its reply,
-        // whichever keys it reads. Each unapplied entry can be such a write.
+        // `reads_own_node` marks a client that caches values. Such a client must get the invalidations of all
+        // confirmed writes before its reply, whichever keys it reads. Each unapplied entry can be such a
+        // write, so the read must not overtake one.
         let status = self.replica.status();
         let may_overtake = pending.is_some_and(|it| it.reads_own_node) && status.applied < status.last.index;
 
@@ -60,18 +65,21 @@ impl Group {
             && !may_overtake
             && let Some(permit) = self.replica.admit_local_read(now, &batch.request.batch)
         {
+            // If the read has to wait for an entry for longer than `PATIENCE`, the replica gives it back.
             self.pending.record_local(now, number);
             self.replica.read_locally(permit, now + PATIENCE, number, std::mem::take(&mut batch.request));
             return true;
         }
 
         self.lease_use.remote_reads += 1;
-        // The request may be OBJECT IDLETIME for a key that its client has just read.
+        // The leader must first learn which keys were read here: the request may be OBJECT IDLETIME for one.
         self.report_accesses(peers);
         false
     }
 
-    /// Sends the messages about leases that this turn has caused, and updates the statistics.
+    /// Does the work for read leases at the end of a turn, if this node uses them: sends the messages that
+    /// request, grant and revoke leases, tells the operator about problems, reports to the leader which keys
+    /// were read here, and updates the statistics.
     pub fn maintain_leases(&mut self, now: Instant, peers: &mut Peers, shared: &mut Shared) {
         let Some(leases) = self.replica.leases() else { return };
 
@@ -83,18 +91,20 @@ impl Group {
             shared.notices.push(Notice::LeasesSuspended);
         }
 
-        // A node whose turn was skipped waits for its disk, and would delay writes with a lease.
+        // Writes wait for the holders of leases. Without `has_flushed`, the replica's turn was skipped
+        // because this node waits for its disk, so with a lease it would delay all writes.
         let is_able = self.has_flushed && self.may(Duty::ShareLease, peers);
         let time = self.replica.time(now);
         self.replica.take_lease_messages(now, is_able, |to, message| {
+            // A penalty is the time for which a follower that has delayed writes gets no lease.
             if let LeaseStep::Revoke { penalty: Some(penalty) } = message.step {
                 shared.notices.push(Notice::SlowLeaseHolder { node: to, penalty });
             }
             peers.send_if_supported(to, Rule::FollowerLeases, &PeerMessage::Lease(message, time));
         });
 
-        // The leader evicts by the use of keys, but does not see the reads here. They are reported in
-        // batches.
+        // The leader evicts the keys that are least used, but does not see the reads of this node. So the
+        // keys are collected for a short time, and reported together.
         if self.replica.store.databases_mut().has_collected_accesses() {
             self.lease_use.report_at.get_or_insert(now + ACCESS_REPORT_DELAY);
         }

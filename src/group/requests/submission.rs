@@ -15,7 +15,9 @@ use crate::requests::request::check_administration;
 use crate::{BackupRequest, ClientBatch, ConnectionId, Duty, Group, Requester};
 
 impl Group {
-    /// Records a request of a Redis client as pending, and submits it; see `submit_for_session`.
+    /// Records a request of a Redis client as pending, submits it, and returns its number. `reads_own_node`:
+    /// whether the reply must wait until this node has executed the log entries that the reply takes into
+    /// account, as for a client that caches values.
     pub(crate) fn request_of_client(
         &mut self,
         now: Now,
@@ -26,23 +28,26 @@ impl Group {
     ) -> RequestNumber {
         let number = self.pending.next_number();
 
-        // With an id, an earlier attempt may be in the log, which only the leader knows.
+        // Commands that are too large for the log are replaced by errors. But a request with an id (`once`)
+        // may be a repetition, and only the leader knows whether an earlier attempt is in the log.
         if batch.request.once.is_none() {
             self.replica.reject_oversized(&mut batch.request.batch);
         }
 
         if batch.blocks_until.is_some() {
-            // The store must know which client waits.
+            // A command such as BLPOP may enter the replicated queue of blocked clients, under this id.
             let id = BlockedId { node: self.id().0, request: number.0 };
             batch.request.batch = quorate_commands::blocking(id, &batch.request.batch);
         }
 
-        // Commands that change what this node reads itself, such as settings and users, end their batch.
+        // Some commands change what this node reads from its own store, such as settings and users. Unless
+        // `changes_users` marks them, they end their batch (`is_complete`).
         let changes_node =
             batch.admin.is_some() || batch.changes_users || batch.is_complete && batch.blocks_until.is_none();
         self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
+        // If shards turn up that such a change has not reached, its reply must become an error.
         self.note_unshared_change(number, &batch.request.batch);
-        // The reply to such a write waits until this node has executed it.
+        // The client's next command must find the change, so the reply waits until this node has executed it.
         if reads_own_node || changes_node && batch.is_write() {
             self.pending.update(number, |pending| pending.reads_own_node = true);
         }
@@ -98,8 +103,9 @@ impl Group {
         }
     }
 
-    /// Handles a request that this node refuses, or for which it needs no leader: a backup, or a command
-    /// that repairs the cluster. Returns whether it was one.
+    /// Handles a request that this node refuses, or for which it needs no leader: a backup, or a command that
+    /// repairs the cluster. Returns `true` if the request was handled, and `false` if the caller must pass it
+    /// on.
     #[inline]
     fn answer_here(
         &mut self,
@@ -108,7 +114,8 @@ impl Group {
         batch: &mut ClientBatch,
         peers: &Peers,
     ) -> bool {
-        // Without `catch_up`, the batch is empty, and so asks for the read index.
+        // A `catch_up` request waits until this node has executed all confirmed writes, and fails at once if
+        // that is hopeless. Otherwise `take` leaves an empty batch, which asks the leader for the read index.
         if let Some(catch_up) = batch.catch_up.take()
             && let Err(error) = self.check_catch_up(catch_up, peers)
         {
@@ -143,8 +150,10 @@ impl Group {
         if is_held { None } else { Some(leader) }
     }
 
-    /// Submits a request on a follower. A write is forwarded. A read takes the cheapest way that is open: the
-    /// lease of this node, the read index, or the leader's store.
+    /// Submits a request on a follower. A write is forwarded to the leader. A read takes the cheapest way
+    /// that is open: this node answers it with its read lease, or after asking the leader for the read index,
+    /// or else forwards it, too. While too much is on its way to the leader, a request to be forwarded waits
+    /// in the queue.
     #[inline]
     fn send_to_leader(
         &mut self,
@@ -154,7 +163,7 @@ impl Group {
         leader: NodeId,
         peers: &mut Peers,
     ) {
-        // This includes a script that only reads, if its mark asks for a log entry.
+        // A script that only reads counts as a write if it is marked as needing a log entry.
         if batch.is_write() {
             if !self.admit_write(number, batch.bytes(), leader, peers) {
                 return self.pending.enqueue(number, batch);
@@ -166,14 +175,16 @@ impl Group {
             return;
         }
         match self.read_on_follower(now, (number, batch), leader, peers) {
-            // One large write can fill the output.
+            // The leader has to execute the read, but the output is full. One large write can cause that.
             Some(batch) if peers.is_congested(leader) => self.pending.enqueue(number, batch),
             Some(batch) => self.forward(now, number, batch, leader, peers),
+            // The read waits for the read index.
             None => {}
         }
     }
 
-    /// Passes a request to the replica of this leader, unless it needs no log entry or the disks are full.
+    /// Submits a request of this node while it leads: passes the request to its replica, unless the request
+    /// only cancels deferred commands, or is a write for which the disks are too full.
     #[inline]
     fn submit_as_leader(
         &mut self,
@@ -187,13 +198,13 @@ impl Group {
             return;
         }
 
-        // An `_unblock` of commands that never entered the log needs no entry, and so no disk space.
+        // The leader defers the log entries of blocking commands that will probably time out (idle waits). A
+        // request that only cancels such commands needs no entry either, and so no disk space.
         if let Some(response) = self.end_deferred(&batch.request.batch) {
             return self.pending.respond(now.monotonic, number, response);
         }
         if self.rejects_write(&batch.request) {
-            // If the request has an id, an earlier attempt may still be in the log. So the outcome is
-            // unknown.
+            // With a token of `ONCE`, an earlier attempt may still be in the log, so the outcome is unknown.
             return self.pending.fail(number, if batch.request.has_token() { UNCERTAIN } else { DISK_FULL });
         }
 
@@ -246,8 +257,10 @@ impl Group {
         }
     }
 
-    /// Handles a request of a client that copies a snapshot or log entries; see [`backup`]. Requests that
-    /// need the disk end later, with the report of a worker.
+    /// Handles a request of `quorate backup`. For a backup, the client first finds a snapshot that includes a
+    /// log index (`Find`), and then reads it in chunks of at most `bytes_max` (`Read`). For an archive, it
+    /// asks for the id of the cluster (`Id`) and for log entries (`Entries`). Requests that need the disk end
+    /// later, with the report of a worker.
     fn back_up(
         &mut self,
         now: Instant,
@@ -260,6 +273,7 @@ impl Group {
             BackupRequest::Entries(first) => {
                 match self.archives.read(now, (number, first), peers.cluster(), &self.replica) {
                     Ok(Some(value)) => value,
+                    // The log worker has to read the entries first.
                     Ok(None) => return,
                     Err(error) => return self.pending.fail(number, error),
                 }
@@ -269,6 +283,7 @@ impl Group {
             }
             BackupRequest::Read(last, offset) => {
                 match self.backups.read(now, number, (last, offset), bytes_max) {
+                    // The snapshot worker reads the chunk.
                     Ok(()) => return,
                     Err(error) => return self.pending.fail(number, error),
                 }
@@ -280,8 +295,9 @@ impl Group {
                     let value = |number| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
                     Value::Array(numbers.map(value).to_vec())
                 }
-                // The client repeats the request until the snapshot is complete.
+                // A new snapshot is needed. After nil, the client asks again until that one is complete.
                 _ if self.snapshots.request(index) => Value::Nil,
+                // The disk had no space for that snapshot.
                 _ => return self.pending.fail(number, backup::NOT_TAKEN),
             },
         };

@@ -35,7 +35,9 @@ impl Group {
         self.records.await_uncounted(now, self.pending.timeout.divided(2), can_report)
     }
 
-    /// If this node leads, removes the subscribers of lost nodes from the store.
+    /// Lets a leader remove the Pub/Sub subscribers of lost nodes from the replicated counts in the store. A
+    /// node is lost if it is no member any more, or was silent in several consecutive checks. A check is due
+    /// about once in an election timeout; in other turns, and on a follower, nothing happens.
     pub(crate) fn forget_lost_subscribers(&mut self, now: Now, peers: &mut Peers) {
         let own = self.id();
         let due = self.leadership.as_mut().filter(|it| it.is_check_due(now.monotonic, self.silence.timeout));
@@ -54,6 +56,8 @@ impl Group {
             let is_connected = peers.is_connected(node) || peers.supported(node).is_some();
             let is_removed = node != own && self.replica.membership().get(node).is_none();
             if is_removed || leadership.has_lost_subscribers(node, is_connected) {
+                // A node reports its subscribers in a series of updates, and begins a new series after a
+                // restart. The removal names the series that the store has now.
                 removals.push(subscriber_counts::forgetting(id, subscribers.series()));
             }
         }

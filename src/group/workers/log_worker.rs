@@ -163,23 +163,24 @@ impl<D: Disk> LogWorker<D> {
         }
     }
 
-    /// Takes one step: writes the next batch or prepares the next segment. Then executes at most one read,
-    /// one fragment and one check, so that the next write never waits for long.
+    /// Takes one step of the log thread: writes the waiting batch, or does a part of preparing the next
+    /// segment, the file in which the log will continue. Then executes at most one read for a follower, one
+    /// read for the repair of another node's log (a fragment), and one check for damage, so that the next
+    /// write never waits for long. The results go to `report`.
     ///
     /// # Errors
     ///
     /// If a disk operation fails, except because the disk is full. The affected writes are not reported.
     pub fn work(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
-        // Only a prepared segment ends the state of a full disk, so constant writes must not prevent the
-        // preparation then: every second step prepares.
+        // Whether the preparation goes before waiting writes. On a full disk, every second step prepares,
+        // because only a prepared segment shows that there is space again. Otherwise a preparation that has
+        // fallen behind gets a few steps. `steps_since_write` counts these steps.
         let is_urgent = if self.is_full {
             self.steps_since_write == 0
         } else {
             self.steps_since_write < STEPS_BETWEEN_BATCHES && self.writer.is_preparation_behind()
         };
 
-        // Otherwise writes come first. Only a preparation that has fallen behind delays them, for a few
-        // steps.
         let prepares = !self.is_next_segment_ready && (!self.has_writes() || is_urgent);
         let outcome = if prepares {
             self.steps_since_write += 1;
@@ -191,6 +192,7 @@ impl<D: Disk> LogWorker<D> {
             Ok(())
         };
 
+        // A full disk is only reported, and `pause` then delays the next attempt.
         self.last_step_failed = outcome.is_err();
         if let Err(error) = outcome {
             self.handle_error(&error, report)?;
@@ -235,15 +237,15 @@ impl<D: Disk> LogWorker<D> {
     fn write(&mut self, report: &mut impl FnMut(LogReport)) -> Result<(), WriteError> {
         let (start, _) = self.writer.range();
         let durable = self.writer.write(&mut self.writes);
-        // A read that has met damage can be answered once the log starts after it. This is checked even if
-        // the write has failed.
+        // The write may have deleted the beginning of the log, even if it has failed later. A read that has
+        // met damage there can now be answered.
         if self.writer.range().0 != start {
             self.retry_blocked_reads();
         }
         let durable = durable?;
 
-        // Even on a full disk, a write succeeds if it fits into the current segment. Only a prepared segment
-        // shows that there is space again.
+        // Even on a full disk, a write succeeds if it fits into the current file of the log (segment). Only
+        // when the next file is allocated is it clear that there is space again.
         self.is_next_segment_ready = self.writer.is_next_segment_ready();
         if self.is_next_segment_ready {
             self.report_space_available(report);
@@ -274,12 +276,14 @@ impl<D: Disk> LogWorker<D> {
         self.blocked_reads.drain(..).rev().for_each(|read| self.reads.push_front(read));
     }
 
-    /// Executes the next read for a follower or an archive. One that meets damage or too large a record is
-    /// kept, and repeated after the repair or the reservation of memory.
+    /// Executes the oldest waiting read of log entries, from the index `first` on, for the follower `to`. If
+    /// `to` is this node, the read is for a client that archives the log. A read that meets damage or too
+    /// large a record goes to `blocked_reads`, and is repeated after the repair or the reservation of memory.
     fn read(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
         let Some((to, first)) = self.reads.pop_front() else { return Ok(()) };
         let result = match self.writer.read_within(first, self.read_bytes_max, self.record_bytes_max) {
             Ok(Ok(range)) => LogReport::Read(to, first, Some(range)),
+            // A record exceeds `record_bytes_max`, so the node must reserve memory for it first.
             Ok(Err(bytes)) => LogReport::LargeRecord(to, bytes),
             Err(ReadError::Compacted { .. }) => LogReport::Read(to, first, None),
             Err(ReadError::Damaged { file, offset, .. }) if self.writer.can_repair() => {
@@ -290,7 +294,8 @@ impl<D: Disk> LogWorker<D> {
         };
 
         if !matches!(result, LogReport::Read(..)) {
-            // A follower waits for one read only. The archives of this node wait for each of theirs.
+            // A follower waits for one read only, so this read replaces its earlier ones. Archiving clients
+            // share the id of this node, and wait for each of theirs.
             self.blocked_reads.retain(|(other, _)| *other != to || to == self.writer.node());
             self.blocked_reads.push((to, first));
         }

@@ -135,8 +135,13 @@ impl<D: Disk> SnapshotWorker<D> {
         self.snapshots.ids()
     }
 
-    /// Executes a request, and returns its report, if it has one. A full disk only cancels the snapshot. Any
-    /// other failure of the disk is an error, which ends the process.
+    /// Executes one request on the snapshot thread, and returns its report, if it has one. The node takes a
+    /// snapshot with `Begin`, a `Block` after each report `Ready`, and `Finish`. The other requests read
+    /// chunks for followers and backups, store chunks from the leader, or check and delete files. `pinned`
+    /// lists snapshots that are still being read, and must not be deleted.
+    ///
+    /// A full disk only cancels the snapshot. Any other failure of the disk is an error, which ends the
+    /// process.
     pub fn work(&mut self, request: SnapshotRequest) -> WorkResult {
         match request {
             SnapshotRequest::Begin(last, membership) => {
@@ -155,6 +160,7 @@ impl<D: Disk> SnapshotWorker<D> {
                 self.report_progress(written)
             }
             SnapshotRequest::Finish { pinned } => self.finish(&pinned),
+            // The snapshot is a copy of a store that differs from that of the majority.
             SnapshotRequest::FinishDiverged => match self.snapshots.finish_as_diverged() {
                 Ok(()) => {
                     warn!("kept the diverged data of this node in the file snapshots/{DIVERGED_NAME}");
@@ -188,6 +194,7 @@ impl<D: Disk> SnapshotWorker<D> {
                 self.found_damage |= matches!(progress, CheckProgress::Damaged(_));
                 Ok(Some(SnapshotReport::Checked(progress)))
             }
+            // The flag says whether the complete snapshot is loaded. If memory is short, a restart does that.
             SnapshotRequest::Store(chunk) => self.store(chunk, true),
             SnapshotRequest::StoreOnly(chunk) => self.store(chunk, false),
         }

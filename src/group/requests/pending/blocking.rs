@@ -39,9 +39,12 @@ use crate::requests::request::{ClientBatch, Requester};
 const AT_ONCE: Option<Instant> = Some(Instant(0));
 
 impl PendingRequests {
-    /// Ends the wait of a command. Its client gets the reply when the command has been removed from the
-    /// queue. If the wait is ending already, `end` is ignored. A command that is on its way to the queue
-    /// still takes an element that is there before it.
+    /// Ends the wait of a blocking command such as BLPOP. `end` is the reason, which decides the reply. If
+    /// the wait is ending already, `end` is ignored.
+    ///
+    /// A command in the replicated queue of blocked clients can get an element until a log entry removes it,
+    /// so its client gets the reply only after that. A timer that is due `AT_ONCE` makes `run_timers` request
+    /// this removal.
     pub(crate) fn unblock(&mut self, number: RequestNumber, end: End) {
         self.update(number, |pending| match pending.state {
             RequestState::Blocked => {
@@ -51,14 +54,17 @@ impl PendingRequests {
             RequestState::Unblocking(_) | RequestState::Held(..) => {}
             // The request cannot block, or was cancelled before.
             _ if pending.blocks_until.is_none() || pending.early_end.is_some() => {}
-            // It is not in the queue yet. If a replica has it, its removal is requested at once.
+            // The command is not in the queue yet, so `early_end` keeps the reason. If a replica has the
+            // command, the removal is requested at once, and follows it into the log.
             _ => {
                 pending.early_end = Some(end);
                 pending.timer = AT_ONCE.filter(|_| pending.is_sent());
             }
         });
 
-        // No replica has the command, so it is dropped. The port closes a blocked client that has left.
+        // `take_batch` succeeds only if no replica has the command, which can then simply be dropped. After
+        // `Shutdown`, the outcome `Blocked` lets the port close a client that has left. The client of an idle
+        // wait (see `idle`) already counts as blocked, and gets its reply now.
         if end == End::Shutdown && self.take_batch(number).is_some() {
             self.end(number, Outcome::Blocked);
         } else if self.is_idle_wait(number) && self.take_batch(number).is_some() {
@@ -142,7 +148,8 @@ impl PendingRequests {
         }
     }
 
-    /// A command of this node has entered the queue, has got an element, or was removed.
+    /// Handles what a log entry has done with a blocking command of this node, such as BLPOP: the command has
+    /// entered the replicated queue of blocked clients, has got an element, or was removed from the queue.
     pub(super) fn handle_blocking_event(
         &mut self,
         now: Instant,
@@ -152,11 +159,13 @@ impl PendingRequests {
         match event {
             BlockingEvent::Blocked => self.begin_to_wait(now, number),
             BlockingEvent::Executed => unreachable!("the replica turns it into `Served`"),
-            // Also if the command did not have to wait, and the reply of the leader has not arrived yet.
+            // This includes a command that did not have to wait, if the leader's response has not arrived.
             BlockingEvent::Served(value) => self.end(number, Outcome::Done(vec![value])),
             BlockingEvent::Removed(command) => match self.requests().get(&number) {
+                // This node has asked for the removal, and `end` says which reply the client gets.
                 Some(&Pending { state: RequestState::Unblocking(end), .. }) => self.end_wait(number, end),
-                // The leader had lost the connection to this node, so the command is sent again.
+                // The client still waits: the leader has removed the command because it had lost the
+                // connection to this node. `Partial` without replies makes the port submit it again.
                 Some(&Pending { state: RequestState::Blocked, blocks_until, .. }) => {
                     let commands = quorate_commands::Batch::try_from(command.to_vec()).unwrap_or_default();
                     let batch = ClientBatch { blocks_until, ..ClientBatch::new(commands) };
@@ -190,15 +199,19 @@ impl PendingRequests {
 }
 
 impl Group {
-    /// Runs the timers of the requests, and asks the leader to remove commands of this node from the queue if
-    /// their clients do not wait any more. If this node leads, it also removes all commands of other nodes
-    /// that have lost the connection to it or are silent, one node at a time.
+    /// Removes commands such as BLPOP from the replicated queue of blocked clients when their clients no
+    /// longer wait. Runs the timers of all requests for that, and asks the leader to remove the commands of
+    /// this node that are due.
+    ///
+    /// A leader also removes all commands of other nodes that are disconnected, silent or no longer members,
+    /// one node at a time.
     pub fn unblock(&mut self, now: Now, peers: &mut Peers) {
         if let Some(leader) = self.replica.status().leader {
             self.pending.set_leader(leader);
         }
 
-        // The numbers are sent in batches of the usual size.
+        // `due.removals` are the numbers of the commands to remove. `has_stale_caches` is set if a timer has
+        // released the reply to a write that this node has not executed yet.
         let due = self.pending.run_timers(now.monotonic);
         self.has_stale_caches |= due.has_stale_caches;
         for numbers in due.removals.chunks(CLIENT_BATCH_OPERATIONS_MAX) {
@@ -207,7 +220,8 @@ impl Group {
             self.request(now, Requester::Nobody, batch, peers);
         }
 
-        // The rest is the work of a leader with blocked commands.
+        // The rest is the work of a leader with blocked commands. Those are in the store, or `deferred`: the
+        // leader keeps them in its memory, without a log entry so far.
         if self.replica.store().blocked().is_empty() && self.pending.deferred.is_empty() || !self.leads() {
             return;
         }

@@ -114,8 +114,9 @@ fn can_follower_execute(batch: &ClientBatch) -> bool {
 }
 
 impl Group {
-    /// Keeps a request to execute it on this node, if it only reads. Otherwise returns it, to be forwarded to
-    /// the leader.
+    /// Lets a read wait on this follower for the next question to the leader about the read index, after
+    /// which this node executes the read itself. Returns `None` then. If only the leader can execute the
+    /// request, returns the batch, which the caller forwards.
     pub(crate) fn read_on_follower(
         &mut self,
         now: Instant,
@@ -123,18 +124,20 @@ impl Group {
         leader: NodeId,
         peers: &Peers,
     ) -> Option<ClientBatch> {
-        // The leader gets the read if this node is behind or has no usable data, or if the leader needs to
-        // know which keys are used. So does one of an earlier release, which would only send the commit index
-        // with its next heartbeat.
+        // A leader of an earlier release would only send the commit index with its next heartbeat.
         let is_supported = peers.supports(leader, Rule::FollowerReads);
+        // After this node was found to be behind, the leader gets the reads until `paused_until`, except
+        // those whose replies are `too_long` for a message.
         let is_paused = now < self.reads.paused_until && !self.reads.too_long.contains(&number);
         let has_data = self.is_serving(self.id()) && !self.is_empty_shard();
+        // A leader that evicts by LRU or LFU needs the access times of the keys, so it must see the reads.
         let is_leader_needed = is_paused || self.replica.needs_access_times() || !has_data;
         if !is_supported || is_leader_needed || !can_follower_execute(&batch) {
             return Some(batch);
         }
 
-        // Questions are paced by the clients that read, so only their requests wait for one.
+        // The time of the next question depends on how many clients read. A request of this node itself has
+        // no client, and is forwarded.
         let Some(client) = self.pending.requests().get(&number).and_then(|pending| pending.client.client())
         else {
             return Some(batch);
@@ -164,7 +167,11 @@ impl Group {
         }
     }
 
-    /// Handles the answer of the leader, and asks it again if reads are waiting.
+    /// Advances the reads that this follower executes itself. Such reads wait for a *question*: a request to
+    /// the leader for the read index, which serves all reads that have arrived before it.
+    ///
+    /// Handles the answers to earlier questions, submits reads again that have waited for too long, and sends
+    /// the next question if one is due.
     pub fn continue_reads(&mut self, now: Now, peers: &mut Peers) {
         // The questions are requests of this node itself, so their outcomes go to no port.
         let is_answer =
@@ -177,7 +184,7 @@ impl Group {
 
         // Questions are handled in their order. The reads of one that got no answer are submitted anew.
         let leader = self.replica.status().leader;
-        // A new leader does not know the question.
+        // A question is also over when the leader has changed, because the new one will not answer it.
         let is_over = |question: &mut Question| question.answer.is_some() || question.leader != leader;
         while let Some(Question { number, reads, answer, .. }) = self.reads.questions.pop_front_if(is_over) {
             if let Some(answer) = answer {
@@ -188,8 +195,8 @@ impl Group {
             }
         }
 
-        // This node has not reached the read index in time. It is behind, so the leader gets the reads for a
-        // while.
+        // This node has not executed the log up to the read index of these reads in time. It is behind, so
+        // `submit` forwards reads to the leader until `paused_until`.
         for (number, request) in self.replica.take_late_reads(now.monotonic) {
             self.reads.paused_until = now.monotonic + PAUSE;
             if self.is_pending(number) {

@@ -14,8 +14,10 @@ use crate::requests::pending::BUSY;
 use crate::requests::request::ClientBatch;
 
 impl Group {
-    /// Forwards a request to the leader, and keeps it until its outcome is known. The request fails if the
-    /// leader's release lacks one of the commands, or if too much output waits for the leader.
+    /// Forwards a request to the leader, and keeps it until its outcome is known. Each sending is an
+    /// *attempt* with a number of its own, so that a late response to an earlier attempt is ignored. The
+    /// request fails if the leader's release lacks one of the commands, or if too much output waits for the
+    /// leader.
     pub(crate) fn forward(
         &mut self,
         now: Instant,
@@ -29,8 +31,9 @@ impl Group {
             return self.pending.fail_too_new(request, version);
         }
 
-        // If both nodes mark attempts in the log, this node can learn the outcome of a write without a
-        // response.
+        // `tracking` says how this node learns the outcome if the response is lost. A read is simply
+        // repeated. A write can be found in this node's own log, if the cluster version and the leader's
+        // release put the number of the attempt into the entry. Otherwise the outcome stays unknown.
         let has_attempts = self.replica.store().version().has(Rule::MarkedAttempts)
             && supported.is_some_and(|it| it.has(Rule::MarkedAttempts));
         let tracking = if !batch.is_write() {
@@ -47,9 +50,11 @@ impl Group {
         let term = self.replica.status().term;
         let message = match &batch.admin {
             Some(admin) => PeerMessage::Admin(number, admin.request.clone(), admin.user.clone()),
+            // A batch without commands asks for the read index.
             None if batch.is_empty() && supported.is_some_and(|it| it.has(Rule::FollowerReads)) => {
                 PeerMessage::ReadIndex(number, self.replica.term_for_question())
             }
+            // A blocking command that will probably time out, so the leader may defer its log entry.
             None if tracking == Tracking::Log && self.pending.is_idle_wait(request) => {
                 PeerMessage::IdleWait(number, term, std::mem::take(&mut batch.request))
             }
@@ -74,8 +79,11 @@ impl Group {
     }
 
     /// Handles a request that another node has forwarded: passes it to the replica, unless it is invalid,
-    /// needs no log entry, or cannot be taken now. With a term, that node looks for the request in its log,
-    /// so it may only be appended in that term.
+    /// needs no log entry, or cannot be taken now.
+    ///
+    /// If the message names a term, the sender will look for the request in its own log, so the request may
+    /// only be appended in that term. `is_idle` marks a blocking command that will probably time out, and
+    /// whose log entry this leader may therefore defer.
     pub(crate) fn receive_request(
         &mut self,
         now: Now,
@@ -95,19 +103,22 @@ impl Group {
         if request.batch.size() > FORWARDED_BYTES_MAX || request.batch.len() > FORWARDED_COMMANDS_MAX {
             peers.reject_sender(from, "invalid message: it forwards a request that is too large");
         } else if let Some(response) = self.end_deferred(&request.batch) {
+            // The request only cancels deferred commands, which never entered the log.
             self.output.replies.push(Reply { reply_to, response });
         } else if !request.batch.is_read_only() && self.silence.may_be_old(now.monotonic, from) {
-            // The client may have left long ago. If not, its node sends the request again.
+            // The sender was silent for a while, so this write may be old, and its client may have left. If
+            // not, the sender repeats the request.
             self.output.replies.push(Reply { reply_to, response: Response::NotLeader(request) });
         } else if self.shard_holds.holds_forwarded(self.replica.store(), &request.batch)
             || self.lacks_keys_for(&request.batch)
             || self.hold_for_subscribers(now.monotonic, &request.batch, peers)
         {
-            // The other node sends the request again after a pause.
+            // The request must wait: this shard may have been replaced or has no data, or a script needs
+            // numbers of subscribers that are not reported yet. The sender repeats it after a pause.
             self.output.replies.push(Reply { reply_to, response: Response::NotLeader(request) });
         } else if self.leads() && self.rejects_write(&request) {
-            // If the request has an id, an earlier attempt may still be in the log. So the outcome is
-            // unknown.
+            // The disks are full. With a token of `ONCE`, an earlier attempt may still be in the log, so the
+            // response is `Dropped`, which means that the outcome is unknown.
             let message = if request.has_token() {
                 PeerMessage::Response(number, Response::Dropped)
             } else {
@@ -119,19 +130,21 @@ impl Group {
         }
     }
 
-    /// Answers the forwarded requests whose entries this node has just executed, unless the response of the
-    /// leader has arrived before.
+    /// Answers the writes that this node has forwarded, and whose log entries it has just executed itself,
+    /// unless the leader's response has arrived before. So a client gets its reply even if that response is
+    /// lost. `own_entries` has the number of the attempt and the replies (`values`) for each such entry.
     pub(crate) fn answer_from_log(&mut self, now: Instant) {
         let executed = Some(self.replica.status().applied);
         for OwnEntry { attempt, values, is_large, is_sealed } in self.replica.attempts.own_entries.drain(..) {
             match self.pending.forwarded.get(attempt) {
-                // The slot was sealed before the entry, which therefore had no effect.
+                // The entry had no effect, because one of its slots was sealed for a move to another shard.
                 Some(_) if is_sealed => {
                     self.pending.repeat(now, attempt);
                     self.has_new_requests = true;
                 }
                 Some(attempt) => {
-                    // Without values, the first reply was too large for the entry.
+                    // Without values, nothing was executed, because the first reply would have been too
+                    // large. Otherwise the values answer the first commands of the batch, or all.
                     let response = if values.is_empty() {
                         Response::LargeReply(attempt.batch.request.clone())
                     } else {
@@ -139,7 +152,7 @@ impl Group {
                     };
                     self.pending.respond_after(now, attempt.request, response, executed);
                 }
-                // The request has ended already. Freeing a large reply would delay this thread.
+                // The request has ended already. Another thread frees large replies, which takes long.
                 None if is_large => self.output.jobs.push(Job::Free(Vec::new(), values)),
                 None => {}
             }

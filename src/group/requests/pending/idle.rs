@@ -94,8 +94,12 @@ impl Group {
         self.submit(now, number, batch, peers);
     }
 
-    /// Submits the blocking commands whose read index this node has executed, or has failed to get, in the
-    /// order of their arrival. Those that would still wait become idle waits.
+    /// Submits the blocking commands, such as BLPOP, that have waited for the check whether they can be *idle
+    /// waits*. An idle wait is a command that finds no element in an up-to-date store. The leader defers its
+    /// log entry, so a worker that times out again and again causes no writes.
+    ///
+    /// Each check has a `barrier`: a request that ends when this node has executed all confirmed writes, or
+    /// gives up. The commands are submitted in the order of their arrival, as idle waits or as ordinary ones.
     pub(crate) fn finish_idle_checks(&mut self, now: Now, peers: &mut Peers) {
         while let Some(&IdleCheck { command, barrier }) = self.pending.idle.checks.front()
             && !self.is_pending(barrier)
@@ -103,7 +107,8 @@ impl Group {
             self.pending.idle.checks.pop_front();
             let Some(mut batch) = self.pending.take_batch(command) else { continue };
 
-            // The store shows that the command would wait only if this node has really caught up.
+            // A command with an `early_end` was cancelled meanwhile. `caught_up` is the latest barrier that
+            // has succeeded: after a failed one, the store may lack the element that the command would get.
             let is_ending = self.pending.requests()[&command].early_end.is_some();
             if self.pending.idle.caught_up >= Some(barrier) && !is_ending && self.can_be_idle(now, &batch) {
                 // An id such as `$` means the end of the stream now, and not when the entry is appended.

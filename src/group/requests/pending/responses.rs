@@ -66,8 +66,9 @@ impl PendingRequests {
         self.forwarded.get(attempt).filter(|attempt| attempt.leader == node).map(|attempt| attempt.request)
     }
 
-    /// The leader, or the node that was taken for the leader, has responded to an attempt. `executed`: the
-    /// last log entry that it had executed, if that is known.
+    /// Handles the response to a request that this node has forwarded to `from`, which it took for the
+    /// leader. `attempt` is the number under which the request was sent; the response to an attempt that has
+    /// ended is ignored. `executed`: the last log entry that `from` had executed, if that is known.
     pub(crate) fn receive_response(
         &mut self,
         now: Instant,
@@ -77,16 +78,17 @@ impl PendingRequests {
     ) {
         let Some(number) = self.request_of(attempt, from) else { return };
 
-        // A request that the leader has returned can safely be sent again. So can a read whose response was
-        // dropped.
+        // A request can safely be sent again if the receiver has returned it, or if another entry was
+        // committed in place of its own.
         let had_no_effect = match response {
             Response::NotLeader(_) | Response::Overwritten => true,
-            // The pause lets the leader send the output that waits for this node.
+            // The leader has dropped the reply, because too much output waits. A read can be repeated.
             Response::Dropped => self.requests().get(&number).is_some_and(|it| !it.may_take_effect()),
             _ => false,
         };
 
         if had_no_effect {
+            // `from` gets no requests for a moment, so that a new leader can appear or the output can drain.
             self.record_denial(now, from);
             self.repeat(now, attempt);
         } else {
@@ -109,8 +111,9 @@ impl PendingRequests {
         self.respond_after(now, number, response, None);
     }
 
-    /// Handles the response to a request: ends it with the replies or an error, or queues it again if the
-    /// replica has returned it. `executed`: the last log entry that the response takes into account.
+    /// Handles the response of this node's replica or of the leader to a request: ends the request with the
+    /// replies or an error, or queues it again if it was returned. `executed`: the last log entry that the
+    /// response takes into account. Some replies are held back until this node has executed that entry.
     pub(crate) fn respond_after(
         &mut self,
         now: Instant,
@@ -120,8 +123,8 @@ impl PendingRequests {
     ) {
         match response {
             Response::Done(values) => self.end_executed(now, number, Outcome::Done(values), executed),
-            // A correct leader replies `Done` if no command is left (R27). The client gets errors for missing
-            // replies.
+            // `Partial` has the replies to the first commands, and the `rest`, which the port submits again.
+            // Only a faulty leader sends an empty rest (R27). The client gets errors for missing replies.
             Response::Partial(values, rest) if rest.batch.is_empty() => {
                 self.end_executed(now, number, Outcome::Done(values), executed);
             }
@@ -129,21 +132,22 @@ impl PendingRequests {
                 let outcome = Outcome::Partial(values, Box::new(rest.into()));
                 self.end_executed(now, number, outcome, executed);
             }
-            // The next command was not executed, because its reply is too large for its entry. The port
-            // submits the rest again.
+            // Nothing was executed, because the reply to the first command would have been too large. The
+            // port submits the commands again, unless the response contains none.
             Response::LargeReply(request) if request.batch.is_empty() => self.fail(number, BUSY),
             Response::LargeReply(request) => {
                 let rest = Box::new(ClientBatch { has_large_reply: true, ..request.into() });
                 self.end_executed(now, number, Outcome::Partial(Vec::new(), rest), executed);
             }
             Response::NotLeader(request) => self.take_back(now, number, request.into()),
+            // Another entry was committed in place of the request's entry.
             Response::Overwritten => self.fail(number, OVERWRITTEN),
             Response::Rejected(refusal) => {
                 self.end(number, Outcome::Failed(format!("ERR nothing was done: {refusal}").into()));
             }
             Response::Busy => self.fail(number, BUSY),
             Response::TooNew(active) => self.fail_too_new(number, active),
-            // A read without a reply had no effect, so nothing was done.
+            // The reply is lost. A write may have been executed, but a read has certainly changed nothing.
             Response::Dropped => {
                 let pending = self.requests().get(&number);
                 let may_take_effect = pending.is_some_and(Pending::may_take_effect);
@@ -169,8 +173,9 @@ impl PendingRequests {
         self.give_up(number);
     }
 
-    /// Ends a request that was executed, or holds its outcome back. For a read, records which log entry the
-    /// reply takes into account, for CLIENT TRACKING.
+    /// Ends a request that was executed, or puts it into the state `Held`, in which its outcome waits until
+    /// this node has executed a certain log entry. `executed` is the last entry that the outcome takes into
+    /// account, if that is known. For a read, that index is recorded in `read_at`, for CLIENT TRACKING.
     fn end_executed(
         &mut self,
         now: Instant,
@@ -180,21 +185,24 @@ impl PendingRequests {
     ) {
         let Some(pending) = self.requests().get(&number) else { return };
 
-        // A wait at the barrier has got the read index. It ends when this node has executed that entry.
+        // A `catch_up` request has no commands, and waits until this node has executed all confirmed writes.
+        // Its outcome is the leader's read index, which this node has yet to reach.
         if let Some(index) = pending.catch_up.and_then(|_| outcome.read_index()) {
             self.update(number, |pending| pending.state = RequestState::Held(index, Box::new(outcome)));
             return;
         }
 
+        // An idle wait is a blocking command whose log entry the leader has deferred. If this node has
+        // cancelled it, nil confirms that the leader has dropped it, and `early_end` decides the reply.
         if let Some(end) = pending.early_end.filter(|_| pending.is_idle)
             && matches!(&outcome, Outcome::Done(values) if values[..] == [Value::NilArray])
         {
-            // The leader has dropped the deferred command.
             return self.end_wait(number, end);
         }
 
-        // The client may next read from this node what the leader has answered, so this node must catch up
-        // first. The outcome is certain, so `HOLD_MAX` takes the place of the timeout.
+        // With `reads_own_node`, the client may next use the state of this node, such as its users. If the
+        // request was forwarded, this node must therefore catch up first. The outcome is certain, so the
+        // request cannot time out any more: after `HOLD_MAX`, the outcome is delivered anyway.
         let is_held = pending.reads_own_node && pending.attempt().is_some();
         self.read_at.extend(executed.filter(|_| !pending.is_write).map(|index| (pending.client, index)));
         match executed {

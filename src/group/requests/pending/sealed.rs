@@ -40,8 +40,10 @@ impl PendingRequests {
 }
 
 impl Group {
-    /// Handles a request with commands for sealed slots. Returns the batch to submit, unless the request
-    /// waits or has failed.
+    /// Handles a request with commands for *sealed* slots: slots that are moving to another shard, and whose
+    /// keys cannot be used until the move is decided. The request waits if the seal is recent. Otherwise its
+    /// commands for these slots are refused. Returns the batch to submit, unless the request waits or has
+    /// failed.
     pub(crate) fn hold_for_seal(
         &mut self,
         now: Instant,
@@ -49,8 +51,8 @@ impl Group {
         mut batch: ClientBatch,
     ) -> Option<ClientBatch> {
         self.note_seal(now);
-        // A seal usually ends within milliseconds. `check_sealed` queues the request again when the digest of
-        // the shard has changed.
+        // A seal usually ends within milliseconds. The first request that waits records a digest of the
+        // shard's state, and `check_sealed` queues all of them again when that digest changes.
         if !self.pending.is_seal_old(now) {
             if self.pending.indexes.sealed.is_empty() {
                 self.pending.shard_digest = self.replica.store().shard_digest();
@@ -59,14 +61,14 @@ impl Group {
             return None;
         }
 
-        // The move takes too long. Only the commands for sealed slots are refused, so that the others do not
-        // wait.
+        // The move takes too long. `without_sealed` replaces the commands for sealed slots by errors, so that
+        // the others need not wait. It returns `None` if the whole batch must be refused.
         let Some(rest) = without_sealed(self.replica.store(), &batch.request.batch) else {
             self.pending.fail(number, STILL_MOVING);
             return None;
         };
         batch.request.batch = rest;
-        // The remaining commands may only read.
+        // If all writes were refused, the request is now a read.
         self.pending.update(number, |pending| pending.is_write = batch.is_write());
         Some(batch)
     }

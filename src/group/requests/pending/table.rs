@@ -98,8 +98,9 @@ impl Listing {
 }
 
 impl Indexes {
-    /// Adds a request to all indexes that its state calls for, or removes it from them. One function does
-    /// both, so that they cannot differ.
+    /// Adds a request to all indexes that its state calls for, or removes it from them, as `listing` says.
+    /// The indexes are sets that find requests without a search. Each change of a request removes it before
+    /// and adds it afterwards, and one function does both, so that they cannot differ.
     fn change(&mut self, listing: Listing, number: RequestNumber, pending: &Pending) {
         match &pending.state {
             RequestState::Queued(batch) => {
@@ -112,6 +113,7 @@ impl Indexes {
             RequestState::Sealed(_) => listing.apply(&mut self.sealed, number),
             RequestState::Blocked | RequestState::Unblocking(_) => {
                 listing.apply(&mut self.blocked, number);
+                // The client has left, but its command is still in the queue of blocked clients.
                 if pending.client == Requester::Nobody {
                     listing.apply(&mut self.abandoned, number);
                 }
@@ -120,12 +122,13 @@ impl Indexes {
             _ => {}
         }
 
-        // The other indexes do not follow from the state alone.
+        // The reply is held back, or will be, until this node has executed the same entries as the leader.
         if pending.reads_own_node
             && matches!(pending.state, RequestState::Forwarded { .. } | RequestState::Held(..))
         {
             listing.apply(&mut self.awaiting_changes, number);
         }
+        // A command such as BLPOP. It is idle if its client is blocked although it has no log entry yet.
         if pending.blocks_until.is_some() {
             listing.apply(&mut self.may_block, number);
             if pending.is_idle && pending.client != Requester::Nobody {
@@ -136,7 +139,8 @@ impl Indexes {
             listing.apply(&mut self.timers, (timer, number));
         }
 
-        // This is only a lower bound, so a removal leaves it. `enforce_timeouts` computes it anew.
+        // `first_deadline` is only a lower bound, so a removal leaves it. `enforce_timeouts` computes it
+        // anew.
         if listing == Listing::Add
             && let Some(deadline) = pending.deadline
         {
@@ -146,8 +150,9 @@ impl Indexes {
 }
 
 impl PendingRequests {
-    /// The numbers of requests begin at a random place, which depends on `seed`. So the reply to a request of
-    /// an earlier process is not taken for that to a new one.
+    /// An empty table, whose requests fail if they have no outcome after `timeout`. The numbers of requests
+    /// begin at a random place, which depends on `seed`. So a late reply to a request of an earlier process
+    /// is not mistaken for the reply to a new request.
     pub(crate) fn new(timeout: Span, seed: u64) -> PendingRequests {
         // At most half of the largest number, so that the numbers never overflow.
         let last_number = RequestNumber(seed >> 1);
@@ -220,16 +225,21 @@ impl PendingRequests {
         self.last_number
     }
 
-    /// Adds a request that a client has sent, and starts its timeout. The caller then submits `batch`.
+    /// Adds a new request under `number`, and starts its timeout. `client` gets the outcome. The caller then
+    /// submits `batch`.
     pub fn add(&mut self, now: Instant, number: RequestNumber, client: Requester, batch: &ClientBatch) {
+        // Timeouts use a clock of their own, which stands still while the cluster executes long commands.
         let since = self.clock.time(now);
+        // XREAD with `BLOCK` needs a log entry, but changes no keys, so it does not count as a write.
         let is_blocking_read = batch.blocks_until.is_some() && batch.request.batch.is_blocking_read();
 
         let pending = Pending {
             client,
             state: RequestState::Unsent,
+            // A large request needs more time for its replication.
             deadline: Some(since + self.timeout + additional_timeout(batch.bytes())),
             since,
+            // A brief wait for this node to catch up with the leader gives up before the timeout.
             timer: (batch.catch_up == Some(CatchUp::Brief)).then(|| now + HOLD_MAX),
             sent_at: now,
             is_write: batch.is_write() && !is_blocking_read,
@@ -244,7 +254,8 @@ impl PendingRequests {
 
         match self.requests.entry(number) {
             Entry::Vacant(entry) => self.indexes.change(Listing::Add, number, entry.insert(pending)),
-            // Only a member that sends false entries can have used the number (R27).
+            // The number is in use only if a faulty member has sent log entries that name it (R27). `insert`
+            // returns the old request, which leaves the indexes.
             Entry::Occupied(mut entry) => {
                 self.indexes.change(Listing::Remove, number, &entry.insert(pending));
                 self.indexes.change(Listing::Add, number, entry.get());

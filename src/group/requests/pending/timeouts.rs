@@ -116,8 +116,12 @@ impl PendingRequests {
         });
     }
 
-    /// Ends the waits whose time is over: those for an element, and those for an entry that the client can
-    /// do without. The removal of a blocked command is requested again after each timeout.
+    /// Handles the requests whose `timer` has expired. A timer ends a wait that is limited on purpose: that
+    /// of a blocking command such as BLPOP, or a short wait until this node has executed a log entry. The
+    /// `deadline` of a request is something else: the timeout, which runs on a clock that can stand still.
+    ///
+    /// Returns the blocking commands that the leader must be asked to remove from the replicated queue of
+    /// blocked clients, and whether the caches of clients may have become stale.
     pub(super) fn run_timers(&mut self, now: Instant) -> Due {
         let mut due = Due::default();
         let time = self.time(now);
@@ -126,8 +130,8 @@ impl PendingRequests {
         while let Some(&(_, number)) = self.indexes.timers.first().filter(|(at, _)| *at <= now) {
             let pending = &self.requests()[&number];
             if pending.is_blocked() || pending.is_idle {
-                // Its wait is over, or its removal is due again. The client gets the reply after the removal,
-                // which has a timeout of its own.
+                // The client is blocked; an idle command only lacks its log entry. The client gets its reply
+                // after the removal, so that step gets a deadline. The timer repeats the request for it.
                 self.unblock(number, End::Timeout);
                 self.update(number, |pending| {
                     due.removals.push(number.0);
@@ -139,15 +143,15 @@ impl PendingRequests {
                     }
                 });
             } else if pending.early_end.is_some() && !matches!(pending.state, RequestState::Held(..)) {
-                // It was cancelled on its way to the queue. The removal follows it there.
+                // A blocking command was cancelled on its way to the queue. The removal follows it there.
                 due.removals.push(number.0);
                 self.update(number, |pending| pending.timer = None);
             } else if pending.catch_up.is_some() {
-                // A brief wait at the barrier gives up.
+                // The request has waited briefly for this node to execute all confirmed writes, in vain.
                 self.fail(number, pending.timeout_error());
             } else {
-                // A held reply is delivered although this node is still behind, so cached values may be
-                // outdated.
+                // A reply was held back until this node has executed its entry. It is delivered although this
+                // node is still behind, so values that clients have cached may be outdated.
                 due.has_stale_caches = true;
                 self.end_held(number);
             }
@@ -214,7 +218,8 @@ impl Group {
     /// At the end of a turn, gives up the requests that have waited for the timeout, unless this node is
     /// still executing committed entries. Also tells other nodes why their requests are delayed here.
     pub(crate) fn check_timeouts(&mut self, now: Instant, peers: &mut Peers) {
-        // A backlog counts only if the replica had its turn: otherwise it waits for its disk, which may hang.
+        // A backlog consists of committed entries that are not executed yet. It excuses a delay only if the
+        // replica had its turn (`has_flushed`): otherwise the replica waits for its disk, which may hang.
         // `has_waited` makes `report_delays` tell the followers, so that their requests do not time out
         // either.
         let has_backlog = self.has_flushed && self.replica.has_backlog();
@@ -262,7 +267,9 @@ impl Group {
         }
     }
 
-    /// Tells the other nodes what delays their requests here, and restarts the timeouts of its own.
+    /// Keeps requests from timing out while this node is still working on them. Tells the other nodes what
+    /// delays the requests that they have forwarded, and restarts the timeouts of the delayed requests of
+    /// this node's own clients. Does so several times in each timeout, but not before `next_notice`.
     fn report_delays(&mut self, now: Instant, peers: &mut Peers) {
         if now < self.pending.next_notice || !self.pending.has_waited && !self.replica.has_delayed_requests()
         {
@@ -270,14 +277,16 @@ impl Group {
         }
         self.pending.next_notice = now + self.pending.timeout.divided(NOTICES_PER_TIMEOUT);
 
-        // Long commands delay all requests, so all nodes stop their clocks.
+        // `has_waited`: this leader has waited for long commands since the last notice. These delay all
+        // requests, so `Executing` makes all nodes stop the clocks of their timeouts.
         if std::mem::take(&mut self.pending.has_waited) && self.leads() {
             for node in self.replica.peers() {
                 peers.send_if_supported(node, Rule::ExecutingNotices, &PeerMessage::Executing);
             }
         }
 
-        // Large commands and eviction delay only some requests. Each node gets one message with its own.
+        // Large commands and eviction delay only some requests. Each node gets one message that lists those
+        // which it has forwarded.
         let mut forwarded: BTreeMap<NodeId, Vec<RequestNumber>> = BTreeMap::new();
         for reply_to in self.replica.delayed_requests() {
             match *reply_to {

@@ -69,7 +69,8 @@ enum ClientKind {
 }
 
 impl ClientsRequest {
-    /// Parses a request.
+    /// Parses CLIENT INFO, TRACKING, LIST, UNBLOCK or KILL; `special` says which. `users` is needed because a
+    /// filter may only name a user that exists.
     ///
     /// # Errors
     ///
@@ -90,6 +91,7 @@ impl ClientsRequest {
             (Special::ClientUnblock, _) => parse_unblock(&words),
             // The old form of CLIENT KILL has only an address.
             (_, [address]) => {
+                // `true`: the address must match. This form can also close the sender's own connection.
                 let conditions = vec![(Condition::Address(address.clone()), true)];
                 Ok(ClientsRequest::KillAddress(Filter { conditions, skips_caller: false }))
             }
@@ -189,7 +191,8 @@ impl Filter {
         if words.is_empty() { Ok(filter) } else { Err(SYNTAX.into()) }
     }
 
-    /// Whether the filter selects a client. `id` is its id as the sender of the command sees it.
+    /// Whether this filter of CLIENT LIST or CLIENT KILL selects `client`. `id` is the client's id as the
+    /// sender of the command sees it, and `is_caller` says whether the client is that sender.
     pub(super) fn matches(&self, now: Instant, client: &Client, id: u64, is_caller: bool) -> bool {
         let state = client.settings();
 
@@ -213,6 +216,7 @@ impl Filter {
             Condition::Idle(time) => client.timing.last_active + *time <= now,
         };
 
+        // `is_wanted` is false for a negated option, such as `NOT-ID`. `skips_caller` is `SKIPME yes`.
         self.conditions.iter().all(|(condition, is_wanted)| is_true(condition) == *is_wanted)
             && !(self.skips_caller && is_caller)
     }

@@ -114,8 +114,10 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// No connections yet. `limit` is their largest number, `value_bytes_max` the longest value that they may
-    /// send, and `subscriber_bytes_max` the limit for the unread messages of one subscriber.
+    /// Creates the state for all client connections of a node, without any connection yet. `limit` is the
+    /// largest number of connections, `value_bytes_max` the longest value that a client may send, and
+    /// `subscriber_bytes_max` the limit for the unread messages of one subscriber. `seed` is a random number
+    /// for the state of CLIENT TRACKING.
     pub(super) fn new(
         limit: usize,
         value_bytes_max: usize,
@@ -253,13 +255,17 @@ impl Clients {
             self.modes.monitors.borrow_mut().remove(&client.settings().id);
         }
 
+        // `delayed` has the clients that wait for the end of CLIENT PAUSE, and `restricted` those that were
+        // accepted for administration only, because memory was short.
         self.delayed.retain(|delayed| *delayed != connection);
         self.restricted.retain(|restricted| *restricted != connection);
 
+        // Default values remove the connection from the memory totals.
         self.memory.account(&mut client.accounted, Usage::default());
         self.reservations.set((client.room.reserved_at, connection), Reservation::default());
         self.stalls.forget(connection, &client);
 
+        // `is_queued` says whether the connection is in `busy`, the queue of those with work.
         if client.is_queued {
             self.busy.retain(|busy| *busy != connection);
         }
@@ -267,7 +273,8 @@ impl Clients {
         client.request()
     }
 
-    /// Grants reservations, and decides how much to read from each connection.
+    /// Begins a turn of the event loop: grants memory to the connections that wait for it, and appends to
+    /// `reads` how many bytes to read from each connection in `busy`, the queue of those with work.
     pub(super) fn reads(&mut self, now: Instant, reads: &mut Vec<Read>) {
         self.turn_began = now;
         // First, because these steps add connections to `busy`, and decide which ones to close.
@@ -279,16 +286,19 @@ impl Clients {
             return;
         }
 
+        // Each busy connection gets an equal share of the turn and of the free memory.
         let share = self.memory.share(self.busy.len());
         let mut room = self.unread_room();
-        // `room` is for backlogs. `lacking` is the part of it that the pool does not have at present. That
-        // part is taken from the reserve for stalled connections first.
+        // `room` is for backlogs: input that is received from blocked clients, and from *stalled* ones, which
+        // do not read their replies. `reserve` is the part for stalled clients only. `lacking` is the part
+        // that the node does not have at present; it is taken from the reserve first.
         let lacking = (self.used_bytes() + room).saturating_sub(self.memory.room).min(room);
         room -= lacking;
         let reserve = self.stall_reserve().saturating_sub(lacking);
 
         for connection in self.busy.iter().take(self.memory.connections_per_turn()) {
             let Some(client) = self.connections.get_mut(connection) else { continue };
+            // The remaining commands of a closed connection are still executed, but with a smaller share.
             client.room.share = if client.input.has_closed() {
                 self.memory.share_after_close(self.busy.len())
             } else {
@@ -329,8 +339,9 @@ impl Clients {
         }
     }
 
-    /// Continues each WAIT whose pause is over, and all clients at the end of CLIENT PAUSE.
-    /// Closes connections a while after a protocol error was sent.
+    /// Wakes the connections that wait for a time. At the end of CLIENT PAUSE, these are all in `delayed`.
+    /// `paused` has the others: a WAIT, SYNC or SAVE before its next step, and a connection whose input is
+    /// discarded after a protocol error, until it is closed.
     pub(super) fn resume(&mut self, now: Instant) {
         if self.modes.pause.get().is_some_and(|pause| pause.until <= now) {
             self.modes.pause.set(None);
@@ -352,7 +363,8 @@ impl Clients {
             self.paused.pop_first();
             if let Some(client) = self.connections.get_mut(&connection) {
                 if client.has_ended_output() {
-                    // The error was sent, and the client has had time to read it.
+                    // The protocol error was sent, and the client has had time to read it. So the connection
+                    // can be closed.
                     client.input.stop_discarding();
                 } else if client.input.is_discarded() {
                     // The client is still reading earlier replies.
@@ -375,9 +387,11 @@ impl Clients {
         }
     }
 
-    /// The users have changed. Closes the connections of deleted users, after the replies in progress.
+    /// Closes the connections whose user was deleted, after their replies in progress. Called when `users`
+    /// has changed.
     pub(super) fn close_for_deleted_users(&mut self, users: &Users) {
-        // A user can also be missing because this node has not applied the entry yet that creates it.
+        // `created` is the revision at which the client's user was created. If `users` is older, the user is
+        // only missing because this node is behind. Another `created` means a new user with the same name.
         let is_deleted = |user: &AuthenticatedUser| {
             user.created <= users.revision()
                 && users.get(&user.name).is_none_or(|it| it.created != user.created)
@@ -431,8 +445,9 @@ impl Clients {
         }
     }
 
-    /// Called after a change of a connection that is not in `busy`. Updates its memory usage, closes it if it
-    /// is finished, and adds it to `busy` if it has work.
+    /// Does the bookkeeping after a change of a connection that is not in `busy`, the queue of those with
+    /// work. Counts its error replies, updates its memory usage, and queues it again if it has work. If the
+    /// connection is finished, or has sent its last output, tells the event loop through `actions`.
     fn update(&mut self, connection: ConnectionId, actions: &mut Vec<Action>) {
         let Some(client) = self.connections.get_mut(&connection) else { return };
         client.is_queued = false;
@@ -444,7 +459,8 @@ impl Clients {
         }
 
         client.update_reservation(self.turn_began, connection, &mut self.reservations);
-        // A claim may wait for the memory of the output that was sent.
+        // A *parked* connection had a large unsent reply. If the client has read it now, that memory is free,
+        // so the connections that wait for memory are checked again.
         self.reservations.has_changed |= client.stall.is_parked && !client.is_stalled();
 
         client.free_unused(self.memory.is_scarce());
@@ -455,6 +471,8 @@ impl Clients {
         if client.has_work() {
             enqueue(&mut self.busy, connection, client);
         }
+        // After a protocol error, only the sending side is closed at first, so that the client gets the
+        // error.
         if client.has_ended_output() {
             actions.push(Action::EndOutput(connection));
         }

@@ -47,9 +47,9 @@ impl RedisPort {
         self.clients.tracking.borrow().has_readers().then(|| self.up_to_date.deadline())
     }
 
-    /// Tells clients which of their cached keys were changed in this turn. If this node may have missed some
-    /// changes, or is too far behind, the clients must empty their caches.
-    /// Writes the postponed replies to writes in between.
+    /// Tells the clients with CLIENT TRACKING which of their cached keys were changed in this turn. The
+    /// replies to their writes were `postponed`, and are written here, so that replies and invalidations have
+    /// the order of the log. Also disconnects clients that do not read their messages.
     pub(super) fn deliver_invalidations(
         &mut self,
         now: Now,
@@ -62,6 +62,8 @@ impl RedisPort {
             tracking.borrow_mut().record_script_reads(Index(index), keys);
         }
 
+        // This node has missed changes, or has not executed a write that is already confirmed. It cannot name
+        // the keys, so the clients must empty their caches.
         if changes.has_gap || changes.has_stale_caches {
             tracking.borrow_mut().invalidate_all();
         }
@@ -74,7 +76,8 @@ impl RedisPort {
         let slow = if tracking.borrow().is_empty() { Vec::new() } else { self.clients.slow_subscribers() };
         let waiting_bytes = self.clients.waiting.get();
 
-        // The replies to writes, by the origin that their changes have in the log.
+        // `writers` gets the postponed replies to writes. Its keys are *origins*: the numbers by which log
+        // entries name the client that has made a change.
         let is_writer =
             |(id, _): &mut (ConnectionId, _)| self.clients.get(*id).is_some_and(|it| it.timing.is_writing());
         let writers = self.postponed.extract_if(.., is_writer);
@@ -82,8 +85,9 @@ impl RedisPort {
             .map(|(id, outcome)| (tracking.borrow().origin_of(id.0 as u64).0, (id, outcome)))
             .collect();
 
-        // Each writer gets its reply just before the invalidations of its first own change, and after those
-        // of all earlier changes. `reported` counts the changes that were passed on.
+        // `changes.outdated` has the changed keys of each log entry, and `reported` counts the entries that
+        // were passed on. Each writer gets its reply just before the invalidations of its first own change,
+        // and after those of all earlier changes.
         let mut reported = 0;
         for (place, (_, keys)) in changes.outdated.iter().enumerate() {
             if let Some((client, outcome)) = keys.iter().find_map(|key| writers.remove(&key.origin?.0)) {
@@ -186,7 +190,9 @@ impl Clients {
     }
 }
 
-/// Encodes an invalidation message. Without `keys`, the client has to empty its cache.
+/// Encodes the message of CLIENT TRACKING that tells a client that its cached `keys` are outdated. Without
+/// `keys`, the client has to empty its cache. A client with RESP3 gets a push, and one with RESP2 a message
+/// on the channel `__redis__:invalidate`.
 fn encode(form: Form, keys: Option<&[Key]>) -> Vec<u8> {
     let mut bytes = Vec::new();
     let protocol = if form == Form::Push { Protocol::Resp3 } else { Protocol::Resp2 };

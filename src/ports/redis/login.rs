@@ -36,18 +36,21 @@ pub(super) struct Login {
 type CommandWords = Vec<Vec<u8>>;
 
 impl Login {
-    /// Begins to handle AUTH or HELLO. Returns the command with which the leader checks the password; `None`
-    /// if that is not necessary.
+    /// Parses AUTH or HELLO. Returns the login, which `finish` completes, and the command with which the
+    /// leader checks the password. That command is `None` if no check is needed.
     pub(super) fn begin(
         client: &ClientState,
         words: &[&[u8]],
         node: &NodeInfo,
     ) -> Result<(Login, Option<CommandWords>), CommandError> {
         let Handshake { credentials, hello } = Handshake::parse(words, client.protocol)?;
+        // The password in this node's settings is not replicated yet, so any password would be accepted.
         if node.awaits_password {
             return Err(awaits_password());
         }
 
+        // The reply to HELLO names the role of this node. At a listener that presents the cluster as a single
+        // server, every node calls itself the master.
         let hello = hello.map(|hello| hello.at(client.role, node));
         let is_leader = node.is_leader() || client.role.on(node) == ListenerRole::Single;
         let login = Login { user: None, password: None, hello, is_leader };
@@ -61,8 +64,9 @@ impl Login {
             };
         };
 
-        // The user `default` needs no password, so any password is accepted. The client remains
-        // unauthenticated, which gives it the same permissions.
+        // If the user `default` needs no password, any password is accepted. The client remains
+        // unauthenticated, which gives it the same permissions. A node that `lacks_users` cannot know that:
+        // it has just joined, or repairs its log.
         let is_open = node.needs_no_password() && !node.lacks_users;
         if client.user.is_none() && user == Some(DEFAULT_USER.as_bytes()) && is_open {
             return Ok((login, None));
@@ -133,8 +137,8 @@ fn no_user() -> CommandError {
     CommandError(text.into())
 }
 
-/// Whether a client may send a command to this node. Not inlined, to keep the caller short: most clusters
-/// have no users and do not need this check.
+/// Checks by this node's copy of the users whether a client may send a command, and returns the error reply
+/// otherwise. Not inlined, to keep the caller short: most clusters have no users and skip this check.
 #[inline(never)]
 pub(super) fn check(
     client: &ClientState,
@@ -143,7 +147,9 @@ pub(super) fn check(
     node: &NodeInfo,
     is_in_transaction: bool,
 ) -> Result<(), CommandError> {
-    // While this node lacks its users, it would permit everything.
+    // The copy could permit too much: the first password is not replicated yet (`awaits_password`), or this
+    // node has just joined or repairs its log (`lacks_users`). `needs_users` selects the commands that
+    // nothing but this copy protects.
     if node.awaits_password && !command.flags.has(Flags::NO_AUTH) {
         return Err(awaits_password());
     }

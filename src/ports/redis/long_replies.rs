@@ -44,7 +44,8 @@ fn count_nested(values: &[Value], mut room: usize) -> Option<usize> {
 }
 
 impl RedisPort {
-    /// Passes the outcome of a request to a Redis client, or first to a job if the replies are long.
+    /// Passes the outcome of a request to its client. Replies with very many elements are first encoded by a
+    /// job on a background thread, and reach the client in a later turn.
     pub(super) fn reply_to_client(
         &mut self,
         now: Now,
@@ -52,14 +53,16 @@ impl RedisPort {
         mut outcome: Outcome,
         cluster: &mut ClusterView<'_>,
     ) {
-        // Encoding very many elements would delay all other clients. If too many jobs run, it happens here
-        // anyway.
+        // Encoding on this thread would delay all other clients. If too many jobs run, it happens here
+        // anyway. `count_nested` returns `None` if the replies have more elements than the limit.
         if let Some(values) = outcome.values_mut()
             && count_nested(values, lower_limits::for_work(LONG_REPLY_VALUES)).is_none()
             && self.long_replies.encoding.len() < ENCODING_JOBS_MAX
             && let Some(session) = self.clients.get_mut(client).map(|client| &client.session)
         {
             let protocol = session.settings().protocol;
+            // The job leaves the outer list of EXEC unencoded, because the session still inserts replies
+            // there.
             let has_transaction = session.awaits_transaction();
             let values = std::mem::take(values);
             cluster.start_job(client, move || encode_all(values, protocol, has_transaction));

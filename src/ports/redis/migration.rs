@@ -76,7 +76,8 @@ pub(super) enum Next {
 }
 
 impl Migration {
-    /// Begins a migration. Its first step is [`Migration::read`].
+    /// Parses the `words` of MIGRATE, which copies keys to another server and deletes them here, and creates
+    /// its state. The first step is [`Migration::read`].
     ///
     /// # Errors
     ///
@@ -86,6 +87,7 @@ impl Migration {
         let address = Address::parse_only(&format!("tcp:{}", request.target), Url::Redis);
         let address = address.map_err(|reason| CommandError::new(&format!("invalid target: {reason}")))?;
 
+        // All batches of the migration begin as copies of this one, so they have the client's permissions.
         let mut empty = Batch::default();
         empty.set_user(client.user.as_ref().map(commands::AuthenticatedUser::id));
 
@@ -105,6 +107,7 @@ impl Migration {
             restored: Vec::new(),
             buffers: Buffers::default(),
             held: Vec::new(),
+            // The timeout starts only when the migration waits for the other server.
             deadline: Instant(u64::MAX),
             has_found_key: false,
             error: None,
@@ -145,7 +148,9 @@ impl Migration {
         self.deadline = now + self.request.timeout;
     }
 
-    /// Handles the outcome of a batch, which has either read the keys of a round, or deleted them.
+    /// Continues MIGRATE with the outcome of its last batch, and returns the next step. MIGRATE works in
+    /// *rounds*: a batch reads some keys, they are sent to the other server, and another batch deletes them.
+    /// `rest` has the commands of the batch that were not executed.
     pub(super) fn handle_outcome(&mut self, outcome: Outcome) -> Next {
         let (values, rest) = match outcome {
             Outcome::Done(values) => (values, None),
@@ -155,12 +160,14 @@ impl Migration {
         };
 
         let Step::Reading(read) = &mut self.step else {
+            // The batch has deleted keys. When no deletion remains, `read` begins the next round.
             self.check_deletions(&values);
             return rest.map_or_else(|| self.read(), Next::Submit);
         };
 
-        // The round goes on as soon as one key is read completely; unread keys wait for the next round. No
-        // reply at all means that the next one is too large for the share of the connection.
+        // A key needs `READS` replies. As soon as one key has them all, the round goes on, and unread keys
+        // wait for the next round. No reply at all means that the next one needs more memory than the
+        // connection has; `SubmitLarge` reserves that.
         let needs_room = values.is_empty();
         read.extend(values);
         match rest.filter(|_| read.len() < READS) {
@@ -183,8 +190,9 @@ impl Migration {
         Next::Reply(Value::Error(error.into()))
     }
 
-    /// Writes RESTORE for the keys that were read completely. `read` has three replies for each of the first
-    /// waiting keys: its revision, PTTL and DUMP.
+    /// Prepares the RESTORE commands that MIGRATE sends to the other server, for the keys that were read
+    /// completely, and returns the next step. `read` has three replies for each of the first keys in
+    /// `waiting`: its revision, PTTL and DUMP.
     fn send(&mut self, read: &[Value]) -> Next {
         let (keys, _) = read.as_chunks::<READS>();
         let is_first = !self.has_found_key;
@@ -196,10 +204,13 @@ impl Migration {
         for (values, key) in keys.iter().zip(self.waiting.drain(..keys.len().min(self.waiting.len()))) {
             match values {
                 [Value::Integer(revision), Value::Integer(ttl @ -1..), Value::Bytes(payload)] => {
-                    // For RESTORE, 0 means that the key does not expire.
+                    // PTTL returns -1 for a key that does not expire. RESTORE wants 0 for that, so a real 0
+                    // becomes 1.
                     let ttl = if *ttl < 0 { 0 } else { (*ttl).max(1) }.to_string();
                     let words = [b"RESTORE", key.as_bytes(), ttl.as_bytes(), payload, b"REPLACE"];
+                    // The fifth word is only sent if MIGRATE has the option REPLACE.
                     write_request(&words[..4 + usize::from(self.request.replaces)], &mut restores);
+                    // The key is later deleted here only if it still has this revision.
                     let revision = Revision(revision.unsigned_abs());
                     self.sent.push_back(WatchedKey { database: self.database, key, revision });
                 }
@@ -214,6 +225,7 @@ impl Migration {
             }
         }
 
+        // There is nothing to send, so the next round of keys is read, or MIGRATE ends.
         if self.sent.is_empty() {
             return self.read();
         }
@@ -221,6 +233,8 @@ impl Migration {
         self.has_found_key = true;
         self.step = Step::Sending;
         if is_first {
+            // The first keys are `held` until AUTH and SELECT have succeeded, so that none gets into a wrong
+            // database.
             self.greet();
             self.held = restores;
         } else {
@@ -241,13 +255,17 @@ impl Migration {
         self.step = Step::Greeting(1 + usize::from(!credentials.is_empty()));
     }
 
-    /// Handles replies from the other server: first those to AUTH and SELECT, then one for each RESTORE. When
-    /// all have arrived, the accepted keys are deleted here.
+    /// Handles the bytes that the target server of MIGRATE has sent: first the replies to AUTH and SELECT
+    /// (`Step::Greeting`, which counts the missing ones), then one reply for each RESTORE. `sent` has the
+    /// keys without a reply, and `restored` the accepted ones.
+    ///
+    /// Returns `Next::Exchange` while replies are missing. After that, the accepted keys are deleted here.
     pub(super) fn receive(&mut self, bytes: &[u8]) -> Next {
         self.buffers.receive(bytes);
 
         while !self.sent.is_empty() {
             let (error, length) = match ReplyView::parse(self.buffers.input()) {
+                // The reply is incomplete. A valid one is a single line, so its length is limited.
                 Ok(None) if self.buffers.input().len() <= RESP_LINE_BYTES_MAX => return Next::Exchange,
                 Ok(Some((ReplyView::Simple(b"OK"), length))) => (None, length),
                 Ok(Some((ReplyView::Error(error), length))) => {
@@ -259,7 +277,7 @@ impl Migration {
             self.buffers.consume(length);
 
             match &mut self.step {
-                // After a failed AUTH or SELECT, the held keys are never sent.
+                // `held` has the first RESTORE commands. After a failed AUTH or SELECT, they are never sent.
                 Step::Greeting(_) if error.is_some() => self.sent.clear(),
                 Step::Greeting(missing @ 2..) => *missing -= 1,
                 Step::Greeting(_) => {

@@ -226,7 +226,8 @@ impl RedisPort {
         }
     }
 
-    /// Submits the next batch of each client that has one.
+    /// Handles the received requests of the clients, and submits each client's commands for the store as one
+    /// batch. Then delivers the lines for MONITOR, and requests a snapshot if a command has asked for one.
     fn submit_batches(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         cluster.update_clock(now);
         cluster.count_clients(self.counts());
@@ -234,8 +235,8 @@ impl RedisPort {
         let info = cluster.info(now);
 
         self.clients.handle_requests(now, &info, &mut |client, batch, pipeline| {
-            // A read such as EVAL_RO does not reach the log. Its script must, so that EVALSHA finds it on
-            // every node. The batch waits for that write.
+            // A read such as EVAL_RO does not reach the log, but its script must, so that EVALSHA finds it on
+            // every node. So a `write` that stores the script is submitted first, and the batch waits for it.
             if let Some(write) = quorate_commands::keeping_scripts(cluster.store(), &batch.request.batch)
                 && cluster.reaches_leader()
             {
@@ -243,7 +244,9 @@ impl RedisPort {
                 return cluster.submit_for_session(now, client, ClientBatch::new(write), true);
             }
 
-            // MONITOR shows the commands of a script when this node executes it, and later ones must follow.
+            // Whether the reply must wait until this node has executed the log entries before it. CLIENT
+            // TRACKING needs that for its invalidations. MONITOR shows the commands of a script when this
+            // node executes it, and must show the client's next commands after them.
             let reads_own_node = info.tracking.borrow().contains(client.0 as u64)
                 || batch.is_write() && !info.modes.monitors.borrow().is_empty();
             cluster.submit_for_session(now, client, batch, reads_own_node)
@@ -280,11 +283,14 @@ impl Port for RedisPort {
     /// Admits a new client, or closes its connection with an error: because of `protected-mode`, or because
     /// there are too many clients.
     fn accept(&mut self, now: Instant, id: ConnectionId, caller: Caller<'_>, cluster: &mut ClusterView<'_>) {
+        // `awaits_password`: the settings have a first password, but it is not replicated yet.
+        // `needs_protection`: `protected-mode` admits this remote client only if there is a password.
         let awaits_password = cluster.awaits_password();
         let needs_protection = !caller.is_local && cluster.is_protected();
 
         if needs_protection && !awaits_password && cluster.store().users().needs_no_password() {
-            // Without a leader, this node possibly has not applied the log entry yet that sets the password.
+            // A node without a leader, or one that still has to get the users from the others, may not know
+            // of the password yet. It tells the client to try again.
             let is_early = cluster.status().leader.is_none();
             cluster.count_rejection(Rejection::ProtectedMode);
             let reply = match (is_early, cluster.lacks_users()) {
@@ -300,6 +306,8 @@ impl Port for RedisPort {
             if awaits_password && let Some(client) = self.clients.get_mut(id) {
                 client.session.await_password(self.first_password, needs_protection);
             }
+            // If memory is short, only a few connections are admitted, for administration. One may have to
+            // go.
             if let Some(replaced) = self.clients.restrict_if_full(id, cluster.pool()) {
                 self.close(replaced, format!("-{NO_MEMORY}\r\n").as_bytes(), cluster);
             }
@@ -393,7 +401,9 @@ impl ClientPort for RedisPort {
         self.report_subscribers(now, cluster);
     }
 
-    /// Passes the outcome of a request to its client, at once or after the pushes of this turn.
+    /// Passes the outcome of a request to its client, after adapting errors to the client and noting denials
+    /// for ACL LOG. For a subscriber or a client with CLIENT TRACKING, the reply is `postponed` until the
+    /// messages and invalidations of this turn are queued.
     fn answer(
         &mut self,
         now: Now,
@@ -402,16 +412,19 @@ impl ClientPort for RedisPort {
         cluster: &mut ClusterView<'_>,
     ) {
         if self.clients.get(client).is_some_and(|connection| connection.pipeline.awaits_scripts()) {
-            // This write has stored the scripts of a read. Its outcome is ignored, so that EVAL_RO also works
-            // while writes are refused.
+            // This request has only stored the script of a read such as EVAL_RO, which can be submitted now.
+            // The outcome is ignored, so that EVAL_RO also works while writes are refused.
             self.ready_readers.push(client);
             return self.submit_reads_after_scripts(now, cluster);
         }
 
+        // Until the first success after the start, a missing leader can be reported as `LOADING`, for which
+        // applications wait.
         if !self.has_served {
             self.report_loading(client, &mut outcome, cluster);
         }
 
+        // For a client with TLS, `MOVED` must name the TLS address of the other shard.
         let Some(connection) = self.clients.get(client) else { return };
         if let Some(shard) = cluster.store().shard().filter(|_| connection.settings().is_tls) {
             outcome.values_mut().into_iter().flatten().for_each(|reply| redirect_to_tls(shard, reply));

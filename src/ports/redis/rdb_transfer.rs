@@ -70,7 +70,9 @@ pub(super) enum Next {
 }
 
 impl RdbTransfer {
-    /// Begins a transfer.
+    /// Begins SYNC, which sends all keys as an RDB file, for `redis-cli --rdb`. `options` are what the client
+    /// has set with REPLCONF. If it accepts an *end mark*, a random text follows the file. Otherwise the size
+    /// must precede the file.
     ///
     /// # Errors
     ///
@@ -83,11 +85,13 @@ impl RdbTransfer {
             return Err(CommandError::new(text));
         }
 
-        // The bytes for the end mark.
+        // As in Redis, the end mark has 40 hexadecimal digits.
         let mut random = [0; 20];
         (node.process.random)(&mut random);
 
-        // The file can be sent at once only if neither its size nor its format has to be found first.
+        // The file is sent at once only if neither its size nor its format has to be found by a measuring
+        // pass. Redis and Valkey have different formats for hash fields that expire. `stand_in` is set if
+        // this node runs in place of one of these servers.
         let stand_in = node.modes.stand_in.get();
         let has_expiring_fields = node.keyspace.expiring_hashes.iter().any(|count| *count > 0);
         let (writer, pass) = if options.accepts_end_mark && !has_expiring_fields {
@@ -117,9 +121,12 @@ impl RdbTransfer {
         ClientBatch { is_complete: true, ..batch }
     }
 
-    /// Handles the outcome of the request, and appends the next part of the file to `output`. The requests
-    /// follow each other: ask the leader for the last log entry, find a snapshot that includes it, and read
-    /// that snapshot in chunks.
+    /// Continues SYNC with the outcome of its last request, and appends the next part of the RDB file to
+    /// `output`. Returns what the connection does next. `notices` gets warnings for the operator.
+    ///
+    /// The requests follow each other: ask the leader for the last log entry (`self.request` is `None`),
+    /// `Find` a snapshot that includes this entry, and `Read` that snapshot in chunks. The index and term of
+    /// its `last` entry identify the snapshot.
     pub(super) fn handle(
         mut self: Box<Self>,
         outcome: &Outcome,
@@ -159,19 +166,24 @@ impl RdbTransfer {
         Next::Request(self, Span(0))
     }
 
-    /// Ends the file, or begins to send it if it was only measured. `last` names the snapshot.
+    /// Ends one pass of SYNC over the snapshot, which is identified by its `last` log entry. A measuring pass
+    /// only finds the size and format of the RDB file, and another pass follows. After the sending pass, the
+    /// end of the file goes to `output`, and the connection is closed.
     fn finish(mut self: Box<Self>, last: Position, output: &mut Vec<u8>, notices: &mut Vec<Notice>) -> Next {
+        // Tell the operator, once, of keys that some servers would misread.
         if let Some(warning) = self.writer.warning()
             && matches!(self.pass, Pass::Sending(_))
         {
             notices.push(Notice::AmbiguousRdbFile { warning: warning.into() });
         }
 
+        // `must_restart`: a value has needed another RDB format. The new writer uses that format from the
+        // start. `end` has the last bytes of the file.
         let must_restart = self.writer.must_restart();
         let next = self.writer.restarted();
         let end = std::mem::replace(&mut self.writer, next).finish();
         self.pass = match self.pass {
-            // The size depends on the format.
+            // Without an end mark, the client needs the size, which must be measured again in the new format.
             Pass::Measuring(_) if must_restart && self.end_mark.is_none() => Pass::Measuring(0),
             Pass::Measuring(size) => Pass::Sending(size + end.len()),
             Pass::Sending(_) => {
@@ -193,7 +205,9 @@ impl RdbTransfer {
         if has_sent_nothing { Next::Error(error.to_owned()) } else { Next::Close }
     }
 
-    /// Converts the blocks that are complete with this chunk. Returns `None` if the snapshot is damaged.
+    /// Takes the next `chunk` of the snapshot for SYNC, and converts each block that is complete now into the
+    /// RDB format. The sending pass appends the result to `output`. Returns `None` if the snapshot is
+    /// damaged.
     fn convert(&mut self, chunk: &[u8], output: &mut Vec<u8>) -> Option<Converted> {
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.push(chunk);
@@ -207,7 +221,7 @@ impl RdbTransfer {
             }
         }
 
-        // The first pass only counts the bytes.
+        // A measuring pass, which can precede the sending pass, only counts the bytes.
         let mut write = |bytes: &[u8]| match &mut self.pass {
             Pass::Measuring(size) => *size += bytes.len(),
             Pass::Sending(_) => output.extend(bytes),
@@ -217,6 +231,7 @@ impl RdbTransfer {
         let mut block = Vec::new();
 
         while snapshot.has_next_block() {
+            // `false` means the end of the snapshot.
             if !snapshot.next_block(&mut block).ok()? {
                 return Some(Converted::Complete);
             }
@@ -226,6 +241,7 @@ impl RdbTransfer {
             }
 
             let read = self.reader.read(&block, |database, keys, key, entry| {
+                // The store keeps expiry in the cluster's own time, and an RDB file in Unix time.
                 let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
                 if !self.omits_keys {
                     entry.with_value(|value| {
@@ -237,6 +253,7 @@ impl RdbTransfer {
             });
             read.ok()?;
 
+            // The libraries of FUNCTION LOAD are part of the file, even if the client wants no keys.
             for library in self.reader.take_scripts().iter().flat_map(|it| it.libraries().values()) {
                 writer.function(&library.code);
             }

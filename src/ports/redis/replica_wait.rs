@@ -43,8 +43,10 @@ impl ReplicaWait {
         ClientBatch::new(quorate_commands::replica_count(index))
     }
 
-    /// Handles the leader's answer. Returns the reply to the client; as an error, the state of a WAIT that
-    /// continues after a pause.
+    /// Continues WAIT with the leader's answer, which has the log index of the last write before WAIT, and
+    /// the number of nodes that have this write. Returns `Ok` with the reply to the client if enough nodes
+    /// have it, or if the timeout (`until`) has passed. Otherwise returns `Err(self)`, and the caller asks
+    /// again after `pause`, which doubles each time.
     pub(super) fn handle_answer(mut self, now: Instant, outcome: Outcome) -> Result<Outcome, ReplicaWait> {
         match &outcome {
             Outcome::Done(values) => {
@@ -66,7 +68,8 @@ impl ReplicaWait {
             return Err(self);
         }
 
-        // After the timeout, the reply is the last known count, or the error if there is none.
+        // The reply is the last known count, or the error if there is none. `true` is for WAITAOF, which also
+        // reports that the writes are confirmed.
         Ok(count.map_or(outcome, |count| Outcome::Done(vec![self.request.reply(true, count)])))
     }
 }

@@ -133,17 +133,23 @@ impl Reserved {
         beside_copies.max(supply.spare / 16).min(most)
     }
 
-    /// The limit with which a command is tried next, in bytes. `None` if it has to wait for memory.
+    /// Decides how many bytes the reply of a command may have in its next attempt, given the reservations
+    /// that are summed up in `self` and the memory in `supply`. `None` if the command has to wait for memory.
+    ///
+    /// The size of a reply is unknown in advance, so a command is tried with `size` `Short`, `Long` and
+    /// `Longest` in turn. At most `CLIENT_PERMITS_MAX` replies have a reservation at once.
     fn reply_limit(&self, size: ReplySize, supply: &Supply) -> Option<usize> {
         // With short replies, all permitted commands together use at most half of the spare memory.
         let part = supply.spare / (2 * REPLY_COPIES * CLIENT_PERMITS_MAX);
         let longest = supply.reply_max;
+        // If memory is limited, a short reply also stays below the size at which a batch of reads is split.
         let short = part.min(if part < REPLY_BYTES_MAX { READ_REPLY_BYTES - 1 } else { longest });
         // The command waits until it can have `least`, and gets at most `most`. A reply needs `REPLY_COPIES`
         // times its size while it is encoded.
         let (least, most, is_allowed) = match size {
             ReplySize::Short => (short, short, supply.allows_short),
-            // A string can exceed the limit, so only one reply at a time gets less than the longest.
+            // The first long reply need not wait for the full limit. Further ones must, because a single
+            // string is returned even if it exceeds a lower limit.
             ReplySize::Long if !self.has_long_reply => {
                 ((longest / 3).max(READ_REPLY_BYTES + 1), longest, supply.allows_long)
             }
@@ -157,6 +163,8 @@ impl Reserved {
             || supply.awaits_readers
             || self.request_bytes - self.waiting_bytes > supply.spare / 8;
 
+        // If no memory will come back, the command runs anyway. Its limit is what is left, without the memory
+        // that unexecuted log entries may need, but within `least` and `most`.
         let fits = least <= left / REPLY_COPIES || !can_get_more;
         (fits && is_allowed && self.replies < CLIENT_PERMITS_MAX)
             .then(|| (left / REPLY_COPIES).min(supply.unpromised).clamp(least, most))
@@ -224,30 +232,37 @@ impl Reservations {
         !self.would_fit(supply, |_, it| it.reply_bytes.is_none())
     }
 
-    /// Grants the claims that fit, oldest first, and returns the changed reservations.
+    /// Grants the claims that fit into `supply`, oldest first, and returns the changed reservations. A
+    /// *claim* is the memory that a connection waits for, for a large request or reply. Its *ticket* is its
+    /// place in the queue. `reserved` is the sum of all reservations, and `reserved.grant` only tests whether
+    /// a claim fits.
     pub(super) fn grant(&mut self, supply: &Supply) -> Vec<(Ticket, Reservation)> {
         let Some(first) = self.first_waiting() else { return Vec::new() };
         let mut reserved = self.sum(|_, _| true);
         let mut granted = Vec::new();
 
-        // If the oldest claim does not fit, later ones may pass it, unless they cause its wait: that is,
-        // unless it would fit without the later reservations, or without the later ones for replies.
+        // If the oldest claim does not fit (`is_waiting`), later ones may pass it, unless they cause its
+        // wait. New requests stop if it would fit without all later reservations. Replies stop if it would
+        // fit without the later ones for replies.
         let is_waiting = reserved.grant(self.waiting[&first], supply).is_none();
         let stops_requests = is_waiting && self.would_fit(supply, |ticket, _| ticket <= first);
         let stops_replies =
             is_waiting && self.would_fit(supply, |ticket, it| ticket <= first || it.reply_bytes.is_none());
 
+        // The memory that no unexecuted log entry may need. Claims get only this memory.
         let mut unpromised = supply.unpromised;
         for (ticket, old) in &self.waiting {
-            // A request that has begun frees its memory only if it can continue.
+            // A request that already has memory is never stopped: it frees that memory only if it can
+            // continue.
             let is_stopped = match old.claim {
                 Some(Claim::Request(_)) => stops_requests && old.request_bytes == 0,
                 _ => stops_replies,
             };
             if !is_stopped && let Some(new) = reserved.grant(*old, supply) {
-                // Memory that entries in the log may need is not granted.
+                // A claim that would use up `unpromised` is not granted.
                 match unpromised.saturating_sub(old.claimed_bytes(supply.reply_max)) {
-                    // It may take long until this claim is the oldest, and counts in the pool.
+                    // Try the later claims. Memory is set aside only for the oldest claim, and it may take
+                    // long until this one is the oldest.
                     0 if is_waiting => continue,
                     0 => break,
                     left => unpromised = left,

@@ -298,10 +298,12 @@ impl Session {
         output: &mut Vec<u8>,
     ) -> Handled {
         let words = Words::new(request.iter());
+        // Clients often repeat a command, so the look-up tries the last one first.
         let command = match commands::find_again(self.last_command, &words) {
             Ok(command) => command,
             Err(_) if is_http(request.name()) => return Handled::Http,
             Err(error) => {
+                // If the name is known, the number of arguments is wrong, and the statistics count that.
                 self.last_command = commands::find_named(&words);
                 if let Some(named) = self.last_command {
                     node.statistics.borrow_mut().record_wrong_arity(named);
@@ -311,14 +313,16 @@ impl Session {
             }
         };
 
-        // This node decides on such a command from its own copy of the data, which may be outdated.
+        // This node decides by itself on a command that needs no store, and on a client that has not logged
+        // in. Its copy of the data may be outdated, so it may first have to execute the confirmed writes.
         if (!command.uses_store() || !self.is_authenticated(node))
             && self.must_catch_up(command, &words, node, batch)
         {
             return Handled::Deferred;
         }
 
-        // A deferred command comes again, so it must neither count twice nor precede itself.
+        // A deferred command comes again. So it is not counted yet, and `last_command` gets its old value
+        // back.
         let previous = self.last_command.replace(command);
         let handled = self.handle_command(command, previous, (request, &words), node, batch, output);
         match handled {
@@ -328,8 +332,9 @@ impl Session {
         handled
     }
 
-    /// Checks whether the client may send a command, and handles it according to its kind ([`Run`]).
-    /// `previous` is the client's command before this one.
+    /// Checks whether the client may send a command, and then executes it, queues it or adds it to `batch`.
+    /// `words` are the name and arguments in `request`. `previous` is the client's command before this one,
+    /// which matters because CLIENT CACHING applies only to the next command.
     fn handle_command(
         &mut self,
         command: &'static Command,
@@ -339,7 +344,8 @@ impl Session {
         batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
-        // The store checks the permissions, so the batch names the user. A login ends a batch.
+        // The store checks the permissions, so the batch names the user. A login ends a batch, so all its
+        // commands have the same user.
         if batch.request.batch.is_empty() {
             batch.request.batch.set_user(self.state.user.as_ref().map(AuthenticatedUser::id));
         }
@@ -355,7 +361,10 @@ impl Session {
         self.dispatch(command, (request, words), node, batch, output)
     }
 
-    /// Handles a permitted command according to its kind ([`Run`]). Inside MULTI, most kinds are only queued.
+    /// Handles a permitted command according to its kind ([`Run`]): this node answers a `Local` command by
+    /// itself, a `Special` one needs the session's own code, and the others are added to `batch` for the
+    /// store. Inside MULTI, most kinds are only queued, and `LOCAL_REPLY_BYTES` is the assumed size of a
+    /// local reply. After [`Handled::Deferred`], the caller passes the same request again later.
     #[inline]
     fn dispatch(
         &mut self,
@@ -369,15 +378,16 @@ impl Session {
             _ if self.transaction.is_some() && command.flags.has(Flags::NO_MULTI) => {
                 self.reject(&CommandError::from(ErrorKind::NotInTransaction), output);
             }
-            // A script must count the subscriptions that precede it in a pipeline, so it waits for their
-            // report.
+            // A script that publishes must count this client's new subscriptions, so it waits until they are
+            // reported through the log.
             Run::Script { .. } | Run::Special(Special::Once)
                 if self.state.is_subscriber()
                     && node.subscriptions.borrow().is_new_subscriber(self.state.id) =>
             {
                 return Handled::Deferred;
             }
-            // Unlike the other modes, ON cannot remove a part of the reply to EXEC.
+            // CLIENT REPLY is of this kind. MULTI allows only an ON that changes nothing: OFF and SKIP would
+            // remove a part of the reply to EXEC.
             Run::Subscription(_) if self.transaction.is_some() && self.keeps_replies_on(command, words) => {
                 self.queue_request(request, LOCAL_REPLY_BYTES, output);
             }
@@ -407,10 +417,12 @@ impl Session {
                     Err(error) => self.reject(&error, output),
                 }
             }
+            // A blocking command, such as BLPOP.
             _ if self.transaction.is_none() && commands::may_wait(command, command.arguments(words)) => {
                 return self.block(command, command.arguments(words), node, batch, output);
             }
             _ => {
+                // For a script, the mark says that this client may cache the result.
                 let mark = self.caching_mark(command, node);
                 self.add(mark, command, command.arguments(words), node, batch, output);
             }
@@ -471,8 +483,9 @@ impl Session {
         }
     }
 
-    /// Adds a command that may have to wait for an element. It is a batch of its own, because the replies of
-    /// a batch are sent together.
+    /// Adds a blocking command, such as BLPOP, to `batch`, and sets the time until which it may wait. The
+    /// command gets a batch of its own, because the replies of a batch are sent together. So it is deferred
+    /// while `batch` has earlier commands.
     fn block(
         &mut self,
         command: &Command,
@@ -497,14 +510,16 @@ impl Session {
         if !batch.is_empty()
             && let Ok(timeout) = timeout
         {
+            // Without a timeout, the command waits forever.
             batch.blocks_until = Some(timeout.map_or(Instant(u64::MAX), |timeout| node.now + timeout));
             batch.is_complete = true;
         }
         Handled::Done
     }
 
-    /// Changes the subscriptions of the connection. This waits until all earlier replies are written, because
-    /// no message must precede them.
+    /// Executes a command that changes what the connection receives, such as SUBSCRIBE, UNSUBSCRIBE or
+    /// MONITOR, by calling its handler `run`. The command is deferred while earlier replies wait in `queue`,
+    /// because no message must precede those replies.
     fn subscribe(
         &mut self,
         (command, run): (&Command, fn(&mut Call<'_, '_>)),
@@ -520,13 +535,15 @@ impl Session {
             return Handled::Deferred;
         }
 
-        // If very many clients subscribe at once, they take turns; see `subscriber_reports`.
+        // New subscriptions are reported through the log, and their replies need memory until then. If the
+        // next report is full, this client waits for the one after it; see `subscriber_reports`.
         let adds = matches!(command.name, "subscribe" | "psubscribe" | "ssubscribe");
         if adds && node.subscriptions.borrow_mut().wait_if_report_is_full(self.state.id) {
             return Handled::Deferred;
         }
 
-        // The reply waits until the other nodes know of the change, so that PUBLISH counts it everywhere.
+        // Where the cluster acts as a single server, the reply waits until the other nodes know of the
+        // change, so that PUBLISH counts it everywhere.
         let before = (self.state.subscriptions, self.state.is_monitor);
         let reply = self.call(run, words, node);
         self.write(reply, output);
@@ -556,10 +573,12 @@ impl Session {
         self.state.user.is_some() || node.needs_no_password()
     }
 
-    /// Whether the client may send this command. For commands that the store executes, the store checks the
-    /// permissions of the user.
+    /// Checks whether the client may send this command, and returns the error reply otherwise. For commands
+    /// that the store executes, the store checks the permissions of the user later.
     fn check(&self, command: &'static Command, words: &[&[u8]], node: &NodeInfo) -> Result<(), CommandError> {
-        // First the refusals that do not depend on the user.
+        // First the refusals that do not depend on the user: the node had no memory for this connection
+        // (`is_restricted`), its SELECT has failed (`lacks_database`), or the command does not suit the role
+        // of the listener or a subscriber.
         if self.is_restricted && !restriction::is_for_administrators(command) {
             return Err(CommandError(restriction::NO_MEMORY.into()));
         }
@@ -569,7 +588,7 @@ impl Session {
         self.state.role.check(command, node)?;
         self.state.check_subscriptions(command)?;
 
-        // The usual case, in which no permission is needed.
+        // The usual case: clients may do everything without a login.
         if self.state.user.is_none() && node.is_open() {
             return Ok(());
         }
@@ -589,8 +608,9 @@ impl Session {
         })
     }
 
-    /// AUTH and HELLO change the user or the protocol version of later commands, so they wait for the replies
-    /// to earlier ones.
+    /// Handles AUTH and HELLO. If there is a password to check, adds that check to `batch`; the login then
+    /// ends with the leader's reply. Both commands change the user or the protocol version of later commands,
+    /// so they are deferred while earlier replies wait in `queue`.
     fn log_in(
         &mut self,
         request: Request<'_>,
@@ -607,6 +627,8 @@ impl Session {
         }
 
         let words = Words::new(request.iter());
+        // Remember the credentials until they are accepted or rejected. If there is no leader to check them,
+        // they still let an operator read the state of this node.
         self.begin_attempt(&words, node);
         match Login::begin(&self.state, &words, node) {
             Err(error) => self.reject(&error, output),
@@ -625,7 +647,12 @@ impl Session {
         Handled::Done
     }
 
-    /// Handles a command that changes how the connection works, or that is not executed by the store.
+    /// Handles a command that needs the session's own code: one that changes how the connection works, or
+    /// that the store does not execute. After [`Handled::Deferred`], the caller passes the same request again
+    /// when the earlier commands have their replies.
+    ///
+    /// `queue` has the replies that wait for the store, and an *open* WATCH still waits for the revisions of
+    /// its keys. Inside MULTI, `queue_request` keeps a command for EXEC, with the assumed size of its reply.
     fn handle_special(
         &mut self,
         special: Special,
@@ -702,8 +729,9 @@ impl Session {
         node.tracking.borrow_mut().remove(self.state.id);
         node.modes.monitors.borrow_mut().remove(&self.state.id);
 
-        // These outlive RESET: statistics and questions that were not collected yet, the certificate, and
-        // what this node has imposed on the connection.
+        // These outlive RESET: the statistics (`counts`, `errors`) and the `questions` for other nodes that
+        // were not collected yet, the TLS certificate in `local_login`, and the refusals that this node has
+        // imposed for lack of memory (`is_restricted`) or after a failed command (`fence`).
         let counts = std::mem::take(&mut self.counts);
         let errors = std::mem::take(&mut self.errors);
         let state = self.state.reset();
@@ -720,6 +748,8 @@ impl Session {
 
         // A client with a certificate becomes its user again.
         self.admit(node);
+        // Where the cluster acts as a single server, the reply waits until the other nodes know that the
+        // subscriptions have ended.
         if was_subscriber {
             self.ask_other_nodes(node, || ClientsQuestion::Confirm);
         }
@@ -752,11 +782,13 @@ impl Session {
     ) {
         let mut arguments: Vec<&[u8]> = request.iter().skip(2).collect();
         if matches!(arguments[..], [word] if word.eq_ignore_ascii_case(b"failed")) {
-            // After an earlier report, a failure adds nothing: that report just grows older.
+            // The tool reports that archiving has failed. After an earlier report, that adds nothing: the
+            // earlier report just grows older.
             if node.statistics.borrow().archive().is_some() {
                 return self.reply(output, |writer| writer.simple("OK"));
             }
-            // An archive that has never worked ends in 1970.
+            // An archive that has never worked is reported with the largest possible age (`i64::MAX`), so
+            // that it counts as complete only up to 1970.
             arguments = vec![b"complete", b"9223372036854775807"];
         }
 
@@ -839,8 +871,8 @@ impl Session {
         }
     }
 
-    /// `ACL SETUSER`. Only this node sees an invalid rule, so it replies, unless the store will deny the
-    /// command.
+    /// Handles `ACL SETUSER name rule ...` outside of a transaction: adds the command to `batch`, or rejects
+    /// it if a rule is invalid. Only this node sees an invalid rule, so the store cannot report that error.
     fn set_user(
         &mut self,
         command: &Command,
@@ -851,20 +883,22 @@ impl Session {
     ) {
         let user = self.state.user.as_ref().map(commands::AuthenticatedUser::id);
         let access = commands::Access { users: &node.users, user };
-        // `add` ends the batch after this command, which is undone below if it is not necessary.
+        // `add` marks the batch as complete, so that no command follows this one. That is undone below if it
+        // is not necessary.
         let was_complete = batch.is_complete;
         let is_allowed = commands::allows_request(access, self.state.database, command, words);
 
-        // An error about the rules must not replace the error for a missing permission.
+        // A client without permission must get the store's denial, and not an error about the rules.
         match commands::check_rules(&node.users, node.version, command.arguments(words)) {
             Err(error) if is_allowed => self.reject(&error, output),
             _ => self.add(None, command, command.arguments(words), node, batch, output),
         }
 
-        // A change of another user does not affect the next commands of this client, so one log entry can
-        // create many users. With shards, each change is a request of its own.
+        // `words[2]` is the changed user. A change of another user does not affect the next commands of this
+        // client, so one log entry can create many users. With shards, each change is a request of its own.
         let is_other = |name: &str| name.as_bytes() != words[2];
         if node.shard.is_none() && is_other(DEFAULT_USER) && is_other(self.state.user_name()) {
+            // The client's next batch must still find the change on this node.
             batch.changes_users |= batch.is_complete;
             batch.is_complete = was_complete;
         }
@@ -902,10 +936,14 @@ impl Session {
             }
         };
 
+        // WAIT covers the client's earlier writes, so these must end first.
         if !batch.is_empty() {
             return Handled::Deferred;
         }
 
+        // `certain` other nodes have every confirmed write, because a majority has stored it. Before cluster
+        // version 4, the leader cannot say how many more have it. `true` tells WAITAOF that the writes are
+        // confirmed.
         let certain = certain_replicas(node);
         // Before cluster version 4, the leader cannot say how many more nodes have the writes.
         if wait.replicas <= certain || !node.version.has(Rule::ReplicaCounts) {
@@ -980,7 +1018,9 @@ impl Session {
         encoded
     }
 
-    /// `ONCE token command ...`: the command takes effect once, however often and wherever it is repeated.
+    /// `ONCE token command ...`: adds the inner command to `batch`, together with the token. The store
+    /// remembers the token, so the command takes effect once, however often and at whichever node the client
+    /// repeats it.
     fn once(
         &mut self,
         request: Request<'_>,
@@ -988,7 +1028,8 @@ impl Session {
         batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) -> Handled {
-        // In earlier versions, the token belongs to a whole request, so the command must begin a batch.
+        // In newer cluster versions, each command carries its own token, in a *mark*. In earlier ones, the
+        // token belongs to the whole batch, so the command must begin a batch.
         let is_marked = node.version.has(Rule::TimedTokens);
         if !is_marked && !batch.is_empty() {
             return Handled::Deferred;

@@ -31,7 +31,13 @@ fn has_foreign_login(client: &ClientState, users: &Users) -> bool {
 }
 
 impl RedisPort {
-    /// Closes the connections whose login is not valid with the users that have arrived from other shards.
+    /// Keeps the logins of open connections correct in a cluster that is a shard, where users also arrive
+    /// from other shards. A cluster that joins the shards replaces its users by theirs. This closes each
+    /// connection whose login is *foreign*: the new users would not accept its password.
+    ///
+    /// It also maintains `no_password_at`, the latest time at which certainly no password was needed. As in
+    /// Redis, connections that were open then keep their access when the first password is set.
+    ///
     /// Called after entries were executed, before the other checks of changed users.
     pub(crate) fn check_shard_logins(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
         let store = cluster.store();
@@ -42,8 +48,8 @@ impl RedisPort {
             return;
         }
 
-        // While the cluster joins the shards, a change of the users replaces them. All logins are checked
-        // then.
+        // Until the cluster has joined, a new revision of the users means that they were replaced. All
+        // connections then become `unchecked`.
         let users = store.users();
         let had_joined = std::mem::replace(&mut logins.has_joined, !store.versions().is_joining);
         if !had_joined && users.revision() != clients.checked_users {
@@ -52,8 +58,9 @@ impl RedisPort {
             logins.unchecked.sort_unstable();
         }
 
-        // Tools send the first password to all masters, over connections that they have opened before. Only a
-        // leader knows that these are older than the password.
+        // Tools send the first password to all masters, over connections that they have opened before, so it
+        // can arrive from another shard first. `present` is set while this node leads and no password is
+        // needed. If that has ended within one term, no password was needed in the last turn.
         let term = cluster.term_as_current_leader().filter(|_| logins.has_joined);
         let present = term.filter(|_| users.needs_no_password()).map(|term| (term, now));
         if let Some((former, time)) = std::mem::replace(&mut logins.led_without_password, present)
@@ -65,7 +72,7 @@ impl RedisPort {
 
         // That the replaced users needed no password says nothing about the new ones.
         clients.no_password_at.take_if(|time| Some(*time) <= logins.replaced_at);
-        // The reply to a change of the users can come long after its execution.
+        // Let the older connections keep their access now: the reply to the change can come much later.
         clients.keep_default_user(users);
 
         // A connection stays unchecked while it has a request from before the replacement, which may be AUTH.

@@ -45,9 +45,12 @@ impl KnownShard {
         self.moved.front().map(|moved| moved.deadline)
     }
 
-    /// Records the slots that have moved away. Returns whether messages of another shard may be missing.
+    /// Compares the shards in `store` with what this node knew in the last turn. Adds the slots that this
+    /// shard has lost to `moved`, so that the subscribers of their shard channels are told. Returns whether
+    /// published messages of another shard may be missing.
     fn update(&mut self, now: Instant, store: &Store) -> bool {
-        // The store counts the gaps in the messages of other shards. Its digest changes with the shards.
+        // `relay_gaps` counts the gaps in the messages from other shards. The digest changes whenever the
+        // shards do, so with an equal digest, nothing else is to be done.
         let has_gap = std::mem::replace(&mut self.relay_gaps, store.relay_gaps()) != store.relay_gaps();
         if std::mem::replace(&mut self.digest, store.shard_digest()) == store.shard_digest() {
             return has_gap;
@@ -60,12 +63,14 @@ impl KnownShard {
         let slots =
             before.as_ref().map_or_else(|| SlotSet::all().without(&shard.slots()), |it| lost(it, shard));
         if !slots.is_empty() {
-            // A cluster that has just become a shard has no move to announce.
+            // The subscribers are told when all shards know of the move (`moves` is its number), or at the
+            // deadline. A cluster that has just become a shard has no move that the others must learn.
             let deadline = if before.is_some() { now + NOTICE_DELAY_MAX } else { now };
             self.moved.push_back(MovedSlots { slots, moves: shard.directory.moves(), deadline });
         }
 
-        // A lost shard may have confirmed messages that it has not sent.
+        // A shard that was removed or replaced since the last turn may have confirmed messages that it has
+        // not passed on.
         let is_lost = |it: Arc<Shard>| {
             let is_gone =
                 |id| shard.directory.is_forgotten(id) || shard.directory.has_replaced(id, &it.directory);

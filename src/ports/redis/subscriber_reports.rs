@@ -75,13 +75,15 @@ impl SubscriberReports {
 }
 
 impl RedisPort {
-    /// Holds the replies to new subscriptions, and sends the next report about the numbers of subscribers
-    /// through the log. Scripts count them there.
+    /// Reports the numbers of this node's subscribers through the log, so that a script that publishes counts
+    /// the same receivers on every node. The reply to SUBSCRIBE is `held` until its report is in the log. One
+    /// report is in progress at a time, and a failed one is repeated.
     ///
     /// `current` has the new subscribers in the report in progress, and `later` those for the next one. While
-    /// the log takes no reports, they get their replies anyway, and are *uncounted*.
+    /// the log takes no reports, these clients get their replies anyway, and are *uncounted*.
     pub(crate) fn report_subscribers(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let added = self.clients.subscriptions.borrow_mut().take_new_subscribers();
+        // There is nothing to report until this node has had a subscriber, now or before a restart.
         self.reports.is_in_use |=
             !added.is_empty() || cluster.store().subscribers().of_node(cluster.id().0).is_some();
         if !TriggeredStep::SubscriberReports.is_due(self.reports.is_in_use) {
@@ -116,6 +118,8 @@ impl RedisPort {
             self.confirm_uncounted(cluster.time(now.monotonic));
         }
 
+        // If no client waits for the next report, its size is counted from zero again. The cluster is told of
+        // uncounted subscribers, so that scripts wait for them.
         let SubscriberReports { current, later, .. } = &self.reports;
         if later.held.is_empty() {
             self.clients.subscriptions.borrow_mut().begin_report();
@@ -154,12 +158,16 @@ impl RedisPort {
         }
     }
 
-    /// Submits the next report, if there is anything to report. Changes that do not fit into one report wait
-    /// in `rest`, and are sent before any newer ones.
+    /// Submits the next report to the log, if there is anything to report. A *report* has the changed numbers
+    /// of this node's subscribers, which scripts need. Changes that do not fit into one report wait in
+    /// `rest`, and are sent before any newer ones.
     ///
-    /// A report has the numbers of subscribers that have changed. Reports are numbered within a
-    /// *series*. `later` has the clients whose subscriptions are in no report yet, and `current` those in
-    /// this one; they are `held` until it is in the log, or were confirmed `uncounted`.
+    /// Reports are numbered from 0 within a *series*. A new series begins after a restart, or if the store
+    /// has lost this node's numbers, and replaces all earlier numbers.
+    ///
+    /// `later` has the clients whose subscriptions are in no report yet, and `current` those in this report.
+    /// The reply to such a client is either `held` until the report is in the log, or was sent without one
+    /// (`uncounted`).
     fn send_next_report(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let node = cluster.id().0;
         if self.reports.rest.is_empty() {
@@ -177,7 +185,8 @@ impl RedisPort {
             reports.rest = self.clients.subscriptions.borrow_mut().take_unreported();
             reports.current = std::mem::take(&mut reports.later);
             if !has_news {
-                // Any new subscribers have replaced others, so the log has the right numbers.
+                // Any new subscribers have replaced others, so the log has the right numbers, and the clients
+                // get their replies at once.
                 return self.confirm_counted(None, cluster);
             }
         }

@@ -18,15 +18,20 @@ use super::push_queue::Frame;
 use crate::port::RedisPort;
 
 impl RedisPort {
-    /// Passes the messages of this turn to the subscribers, after the replies. All subscribers are
-    /// disconnected if earlier messages may be missing (`has_gap`), or if the next ones may never arrive
-    /// (`is_cut_off`).
+    /// Passes the messages that were published in this turn to the subscribers. First disconnects the clients
+    /// that have lost their permissions, and those that do not read their messages.
+    ///
+    /// A subscriber must not miss a message unnoticed. So all are disconnected if earlier messages may be
+    /// missing (`has_gap`), or if the next ones may never arrive: this node has long had no leader
+    /// (`is_cut_off`), or an `obstacle` keeps it from serving, such as its removal from the cluster.
     pub(super) fn deliver_messages(&mut self, changes: &Changes, cluster: &mut ClusterView<'_>) {
         let Changes { ref messages, has_gap, is_cut_off, .. } = *changes;
 
-        // A client that has lost its permission must not get the messages of this turn.
+        // A client that has lost its permission must not get the messages of this turn. `checked_users` is
+        // the revision of the users at the last check.
         let users = cluster.store().users();
         if users.revision() != self.clients.checked_users {
+            // As in Redis, open connections keep their access when the first password is set.
             self.clients.keep_default_user(users);
             self.clients.close_for_deleted_users(users);
             let mut forbidden = self.clients.forbidden_subscribers(users);
@@ -128,8 +133,8 @@ impl Clients {
     pub(super) fn slow_subscribers(&mut self) -> Vec<ConnectionId> {
         let total_limit = self.messages_bytes_max();
         let limit = self.subscriber_limit().min(total_limit);
-        // If the messages for all subscribers together do not exceed the limit, those for one subscriber do
-        // not either.
+        // `self.waiting` is the size of all unread messages, in bytes. If even that is within the limit for
+        // one subscriber, no subscriber exceeds it.
         if self.waiting.get() <= limit {
             return Vec::new();
         }
@@ -158,8 +163,9 @@ impl Clients {
         slow
     }
 
-    /// Passes a message to those of its subscribers that are `wanted`. It is encoded once for each version of
-    /// the protocol.
+    /// Queues a published message for each subscriber of its channel, or of a matching pattern, for which
+    /// `wanted` returns true. The subscribers share the encoded message (*frame*), so it is encoded only once
+    /// for each pattern and version of the protocol.
     fn deliver(&mut self, message: &Message, wanted: impl Fn(&ClientState) -> bool) {
         let subscriptions = Rc::clone(&self.subscriptions);
         for (pattern, clients) in subscriptions.borrow().receivers_of(message) {
@@ -179,6 +185,8 @@ impl Clients {
                         pattern,
                         &mut ReplyWriter::new(&mut bytes, protocol),
                     );
+                    // The frame counts in `waiting`, the size of all unread messages, until it is sent to
+                    // all.
                     Frame::new(bytes, &self.waiting)
                 });
                 self.push(connection(*client), frame);

@@ -49,8 +49,9 @@ impl Client {
         self.timing.connected_at < since && self.timing.began().is_none() && self.output.unsent_bytes() == 0
     }
 
-    /// Submits a batch with `submit`, while the log ends at `log_end`. `room`: what its reply is known to
-    /// need.
+    /// Hands a batch of this client's commands to the cluster by calling `submit`, and makes the connection
+    /// wait for the outcome. `log_end` is the last index of this node's log. `room` is set if the reply is
+    /// known to exceed the connection's share of the memory.
     #[inline]
     pub(crate) fn submit(
         &mut self,
@@ -64,28 +65,35 @@ impl Client {
         let is_write = batch.is_write();
         let may_block = batch.blocks_until.is_some();
 
-        // `own_log_end` counts the entries of this client, so that `is_too_late` can tell whether others have
-        // written since it has closed its side. The second entry of a blocking command is its removal.
+        // `own_log_end` is where the log would end if only this client had written since it closed its side.
+        // `is_too_late` compares that with the real end. A blocking command has a second entry, which ends
+        // its wait.
         let entries = if may_block { 2 } else { u64::from(is_write) };
         let before = self.own_log_end.filter(|_| self.input.has_closed()).unwrap_or(log_end);
         self.own_log_end = Some(Index(before.0 + entries));
 
-        // Such a batch has no commands of the client, and so no replies: it only waits for this node.
+        // A catch-up has no commands of the client, and so no replies. It only waits until this node has
+        // executed the confirmed writes.
         if batch.catch_up.is_some() {
             self.state = State::CatchingUp(submit(batch, &mut self.pipeline));
             return;
         }
 
+        // An earlier catch-up does not cover this batch, so later commands may have to wait again.
         self.session.barrier.reset();
+        // One write can wake many blocked clients with the same reply, which they then share.
         self.session.expects_equal_replies = may_block;
         self.input.note_batch();
         self.timing.begin(now, is_write);
         self.output.expect_replies(is_write);
         if may_block {
+            // A client that has closed its side must not wait for an element. TCP reports a close only after
+            // all earlier bytes, so further input is received into the backlog during the wait.
             batch.is_cancelled = self.input.has_closed();
             self.input.let_backlog_grow(true);
         }
 
+        // The reply may use the memory that is reserved for it, or else the connection's share.
         let share = lower_limits::for_large(self.room.share.memory_bytes);
         batch.request.reply_bytes_max = self.room.reply_bytes.unwrap_or(share);
         quorate_commands::accept_encoded_replies(&mut batch.request.batch, self.session.settings().protocol);
@@ -160,8 +168,10 @@ impl Client {
         step
     }
 
-    /// Writes the replies that a batch has got, unless CLIENT REPLY has turned them off. If it was executed
-    /// only in part, keeps the rest, which is submitted when the client has read these replies.
+    /// Carries out `step`, which was decided from the outcome of a batch: writes the replies or errors,
+    /// unless CLIENT REPLY has turned them off. If the batch was executed only in part, keeps the other
+    /// commands, which are submitted when the client has read these replies. `shared` is the node's table of
+    /// large replies.
     #[inline]
     pub(crate) fn take_step(&mut self, step: NextStep, shared: &SharedReplies) {
         let output = self.output.buffer.writer();
@@ -182,6 +192,7 @@ impl Client {
             NextStep::Refuse(error) => {
                 self.session.write_wanted(output, |session, output| session.write_errors(&error, output));
             }
+            // A command such as BLPOP has begun to wait, and has no reply yet.
             NextStep::Block => {}
         }
 

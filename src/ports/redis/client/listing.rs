@@ -15,8 +15,11 @@ pub(crate) struct Totals {
 }
 
 impl Client {
-    /// The line of this client, with the fields of Redis in their order. `fd` is its number, and the fields
-    /// about buffers that do not exist here are 0. `redirect` is that of CLIENT TRACKING.
+    /// The line of this client in CLIENT LIST and CLIENT INFO, with the fields of Redis in their order. `id`
+    /// is the client's id as the sender of that command sees it. The field `fd` shows the number of the
+    /// connection, and the fields about buffers that do not exist here are 0.
+    ///
+    /// `redirect` is `None` without CLIENT TRACKING. Otherwise it has the id in the option REDIRECT, if any.
     pub(crate) fn describe(&self, now: Instant, id: u64, redirect: Option<Option<u64>>) -> String {
         let seconds = |since: Instant| (now - since).0 / 1_000_000;
         let ClientState { id: number, address, local_address, library: (library, version), .. } =
@@ -27,6 +30,7 @@ impl Client {
         let database = self.settings().database.number();
         let protocol = self.settings().protocol.version();
 
+        // As in Redis, -1 means "outside of MULTI" or "not tracking", and `redir=0` means "not redirected".
         let (queued, watched) = self.session.transaction_size();
         let queued = queued.map_or("-1".into(), |count| count.to_string());
         let redirect = redirect.map_or("-1".into(), |id| id.unwrap_or(0).to_string());

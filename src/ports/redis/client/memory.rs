@@ -48,10 +48,14 @@ impl Room {
 
 /// Reservations.
 impl Client {
-    /// Gives back what the connection no longer needs, and claims what it needs next.
-    /// A reservation is memory beyond the share of the connection; see [`crate::reservations`].
+    /// Updates the reservation of the connection `id` in the node's table `all`: gives back the memory that
+    /// the connection no longer needs, and claims what it needs next.
+    ///
+    /// A *reservation* is memory for a request or reply that exceeds the connection's share; see
+    /// [`crate::reservations`]. A *claim* asks for such memory, and the connection waits until it is granted.
     #[inline]
     pub(crate) fn update_reservation(&mut self, now: Instant, id: ConnectionId, all: &mut Reservations) {
+        // The reservation stays as it is while a batch is in progress or a claim waits.
         if !self.state.is_reading() && !self.state.is_blocked() {
             return;
         }
@@ -63,8 +67,9 @@ impl Client {
             return;
         }
 
-        // Claims are granted in the order of `reserved_at`. A new request goes to the end of that queue, but
-        // a command that is repeated with more room keeps its place.
+        // Claims are granted in the order of `reserved_at`. A new request goes to the end of that queue. A
+        // command that is repeated with more room for its reply keeps its place. `has_ended`: some of the
+        // reserved memory is given back now.
         let is_repeated = matches!(new.claim, Some(Claim::Reply(ReplySize::Long | ReplySize::Longest)));
         let has_ended = old.reply_bytes.is_some() || new.request_bytes < old.request_bytes;
         if old == Reservation::default() || has_ended && !is_repeated {
@@ -73,7 +78,8 @@ impl Client {
             self.room.waited = Span(0);
         }
 
-        // If a reply remains unsent after its reservation has ended, it counts in `clients::stalls`.
+        // The reply may still be unsent when its reservation ends. The connection is then *parked*: its
+        // memory counts toward the limit for clients that do not read; see `clients::stalls`.
         self.stall.is_parked |= has_ended;
         self.room.request_bytes = new.request_bytes;
         self.room.reply_bytes = None;
@@ -83,18 +89,20 @@ impl Client {
         all.set((self.room.reserved_at, id), new);
     }
 
-    /// The reservation that this connection needs now: the bytes that it keeps for its request, and a claim
-    /// if it has to wait for more memory.
+    /// The reservation that this connection needs now, that is, memory beyond its `share`. The result has the
+    /// bytes that the connection keeps for its request, and a *claim* if it has to wait for more memory.
     #[inline]
     fn needed_reservation(&self) -> Reservation {
+        // The size that the partly received request is known to reach, plus the session's memory, such as the
+        // commands since MULTI.
         let announced = self.input.announced_bytes() + self.session.held_bytes();
         let share = self.room.share.request_bytes;
         let next = self.pipeline.next_batch();
         // With smaller reservations, many requests would begin, and few would have the memory to end.
         let rounded = |bytes: usize| bytes.max(CLIENT_SHARE_BYTES_MIN);
 
-        // What is reserved only shrinks here. It is kept while a large batch waits, and ends when the share
-        // is enough.
+        // The reserved bytes only shrink here. They are kept while the next batch is large or needs `room`
+        // for a large reply, and given back when the share is enough.
         let mut request_bytes = self.room.request_bytes;
         if request_bytes > 0 {
             let needed = announced + self.pipeline.deferred_bytes();
@@ -105,8 +113,8 @@ impl Client {
             };
         }
 
-        // A waiting batch needs room for its reply. Otherwise, the request that arrives may have outgrown its
-        // room.
+        // A batch that is ready to be submitted may need room for its reply. Without such a batch, the
+        // arriving request may have outgrown both the share and the reservation.
         let claim = match next {
             Some((_, room)) => room.map(Claim::Reply),
             None => (announced > share.max(request_bytes)).then_some(Claim::Request(rounded(announced))),

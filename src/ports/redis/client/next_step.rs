@@ -60,8 +60,12 @@ impl Repetition {
     }
 }
 
-/// The step after an attempt. `reserved`: the limit for its reply, if it had a reservation. `later`: the
-/// commands that follow it, if it had only the first ones of a batch.
+/// Decides what a connection does with the outcome of one `attempt` to execute its batch: reply, submit the
+/// unexecuted commands again, reply with an error, or wait for an element.
+///
+/// `reserved` is the memory that was reserved for the reply, in bytes. `later` has the commands that were
+/// held back, if the attempt had only the first ones of the batch. `fence` refuses writes to the keys of a
+/// command whose result did not fit, such as the LTRIM behind a failed LRANGE.
 #[inline]
 pub(super) fn next_step(
     attempt: &Attempt,
@@ -70,11 +74,14 @@ pub(super) fn next_step(
     mut outcome: Outcome,
     fence: &mut WriteFence,
 ) -> NextStep {
+    // `attempt.reads` is set if the reads can be repeated with more memory. A read that has failed for lack
+    // of memory then counts as not executed.
     if let Some(reads) = &attempt.reads {
         outcome = without_refused_reads(reads, outcome);
     }
 
     if let Some(values) = outcome.values_mut() {
+        // An error about a result that did not fit raises the fence.
         fence.note_replies(values);
     }
 
@@ -89,7 +96,7 @@ pub(super) fn next_step(
     };
 
     let mut repetition = Repetition { batch, room: None, later };
-    // A result has not fit, so writes to the keys of its command are refused; see `write_fence`.
+    // The first of the remaining commands get errors, as long as the fence stops them.
     if fence.is_up() {
         values.extend(refuse_stopped_writes(&mut repetition, fence));
         if repetition.batch.is_empty() {
@@ -97,6 +104,7 @@ pub(super) fn next_step(
         }
     }
 
+    // The next attempt may need more memory for its reply, above all if this one has returned no value.
     choose_room(attempt, reserved, !values.is_empty(), &mut repetition);
     NextStep::Repeat(values, repetition)
 }

@@ -32,7 +32,11 @@ impl Client {
         true
     }
 
-    /// Handles the outcome of a request of SYNC. Returns the pause before the next one, if there is a pause.
+    /// Continues SYNC, which sends an RDB file to the client and reads the snapshot with one request after
+    /// another. Passes the outcome of the last request to `transfer`, and queues the next request, unless the
+    /// transfer has ended. `notices` gets warnings for the operator.
+    ///
+    /// Returns a pause if the next request has to wait. The caller resumes the connection after that time.
     pub(crate) fn continue_transfer(
         &mut self,
         transfer: Box<RdbTransfer>,

@@ -48,12 +48,14 @@ impl Client {
         self.input.mark_readable();
     }
 
-    /// Returns how many bytes to read from the socket now. If there is a backlog, takes the next input from
-    /// there instead, or lets it grow by up to `room` bytes, and subtracts these. The last `reserve` bytes
-    /// of the room are for stalled connections, which cannot continue without them.
+    /// Returns how many bytes to read from this client's socket in this turn.
     ///
-    /// The *backlog* holds input that cannot be parsed yet: the client waits for an element, or is *stalled*,
-    /// which means that it does not read its replies.
+    /// The *backlog* holds input that cannot be parsed yet: the client waits in a command such as BLPOP, or
+    /// is *stalled*, which means that it does not read its replies. A backlog either grows from the socket,
+    /// or passes its oldest bytes to the input buffer; in that case, the result is 0.
+    ///
+    /// `room` is the number of bytes by which all backlogs may still grow, and is lowered by this backlog's
+    /// part. Its last `reserve` bytes are for stalled connections, which cannot continue without them.
     pub(crate) fn prepare_read(&mut self, room: &mut usize, reserve: usize) -> usize {
         let budget = self.read_budget();
         if self.needs_backlog() {
@@ -61,6 +63,8 @@ impl Client {
         }
         let Some(backlog) = self.input.backlog() else { return budget };
 
+        // `fence.is_receiving()`: an error is held back until the requests that were sent before it have been
+        // received; see `write_fence`.
         let awaits_element = self.blocking_request().is_some();
         let has_room = if awaits_element || self.session.fence.is_receiving() {
             *room > reserve && backlog.len() < BLOCKED_BACKLOG_BYTES_MAX
@@ -93,25 +97,29 @@ impl Client {
         self.input.has_more_requests() && self.blocking_request().is_some() && self.input.backlog().is_none()
     }
 
-    /// How many bytes are to be added to the input buffer now. It holds at most one read, or one large
-    /// request, however much the client sends.
+    /// How many bytes may be added to this client's input buffer now. The buffer holds at most one read, or
+    /// one large request, however much the client sends.
     pub(super) fn read_budget(&self) -> usize {
         if !self.input.can_read() {
             return 0;
         }
         if self.input.is_discarded() {
+            // After a protocol error, the input is dropped at once, so it needs no memory.
             return READ_BYTES_PER_TURN;
         }
         if self.is_blocked() && self.blocking_request().is_none() {
-            // Read a little, because not every event loop reports when a client disconnects.
+            // The client waits for a time or for the target of MIGRATE. Read a little, because not every
+            // event loop reports when a client disconnects.
             return CLIENT_SHARE_BYTES_MIN.saturating_sub(self.input.buffer.unparsed().len());
         }
-        // While a batch is executed in parts, the slow log may still need its commands in the input.
+        // Nothing is read while the buffer has a complete request, or while requests are not handled. While a
+        // batch is executed in parts, the slow log may still need its commands in the buffer.
         if !self.input.needs_more || !self.takes_requests() || self.pipeline.has_next_batch() {
             return 0;
         }
 
-        // The rest of a large request is read at once. Reading much more would exceed its reservation.
+        // Usually the limit is the connection's share of a turn. The rest of a request with reserved memory
+        // is read at once; reading much more would exceed that reservation.
         let missing = if self.room.has_large_request() { self.input.missing_bytes() } else { 0 };
         self.room.share.turn_bytes.max(missing).min(READ_BYTES_PER_TURN)
     }
@@ -133,8 +141,12 @@ impl Client {
 /// From the input buffer to a batch.
 impl Client {
     /// Handles the received requests: answers those that need no store, and adds the others to `batch`, which
-    /// is empty. If the pipeline has commands that were parsed earlier, `batch` gets those instead.
+    /// is empty. If commands of an earlier batch remain to be submitted, `batch` gets those instead.
+    ///
+    /// `bounds` has the size limits for requests. `Collected::Commands` contains the room that the reply
+    /// needs, if it is known to be large. `Collected::Http` means that the client has sent an HTTP request.
     pub(crate) fn collect(&mut self, node: &NodeInfo, bounds: &Bounds, batch: &mut ClientBatch) -> Collected {
+        // This drops the input only after a protocol error.
         self.input.discard();
         if !self.takes_requests() {
             return Collected::Commands(None);
@@ -143,6 +155,7 @@ impl Client {
             *batch = *next;
             return Collected::Commands(room);
         }
+        // `protected-mode` forbids the connection if the cluster has turned out to have no password.
         if !self.session.admit(node) {
             self.output.buffer.writer().extend_from_slice(PROTECTED);
             node.statistics.borrow_mut().reject(Rejection::ProtectedMode);
@@ -151,7 +164,8 @@ impl Client {
         }
 
         let bounds = &Bounds { authenticated: self.session.is_authenticated(node), ..*bounds };
-        // The slow log reads the command from the input, which does not contain a deferred request any more.
+        // A *deferred* request was parsed in an earlier turn, but had to wait, so it comes first. The slow
+        // log cannot find its words in the input any more.
         self.timing.first_command = FirstCommand::Unknown;
         if let Some(request) = self.pipeline.take_deferred()
             && self.session.receive(request.view(), node, batch, self.output.buffer.writer())
@@ -168,7 +182,8 @@ impl Client {
         }
 
         if batch.bytes() >= lower_limits::for_large(LARGE_INPUT_BYTES) {
-            // The log entry can then reuse this memory, which is much faster than getting new pages.
+            // Free a large input now: the log entry can then reuse this memory, which is much faster than
+            // getting new pages. The slow log keeps a copy of the first words.
             self.timing.first_command = FirstCommand::Copied(self.first_words(bounds));
             self.input.buffer.free_parsed();
         }
@@ -217,7 +232,11 @@ impl Client {
             || self.session.counts.total() >= share.turn_operations as u64
     }
 
-    /// Handles the next request in the input.
+    /// Parses the next request in the input, and passes it to the session, which replies or adds the command
+    /// to `batch`. A request that has to wait is kept for a later turn. A request above the size limits in
+    /// `bounds` gets an error. After a malformed one, the rest of the input is discarded.
+    ///
+    /// Returns `Parsed::Nothing` if the request is incomplete or malformed.
     fn handle_request(&mut self, node: &NodeInfo, bounds: &Bounds, batch: &mut ClientBatch) -> Parsed {
         let output = self.output.buffer.writer();
         let step = match self.input.parser.parse(self.input.buffer.unparsed(), bounds) {
@@ -232,6 +251,8 @@ impl Client {
 
         // The parser does not need these bytes again, even if the request is incomplete.
         let used = step.used;
+        // After some errors, the fence refuses the requests that had arrived before the error was sent. It
+        // counts bytes to find the last of these requests.
         self.session.fence.note_parsed(used);
 
         let mut parsed = Parsed::Request;

@@ -23,8 +23,9 @@ const DRAINING_PER_TURN: usize = 16;
 
 /// Requests.
 impl Clients {
-    /// Handles the requests that were received, and passes those that need the store to `submit`, which
-    /// returns their numbers.
+    /// Handles the received requests of the connections in `busy`, the queue of those with work, as far as
+    /// the memory allows in one turn. The commands that need the store go to `submit`, in one batch for each
+    /// connection. `submit` returns the number of the request to the cluster.
     pub(crate) fn handle_requests(
         &mut self,
         now: Now,
@@ -32,6 +33,7 @@ impl Clients {
         submit: &mut impl FnMut(ConnectionId, ClientBatch, &mut Pipeline) -> RequestNumber,
     ) {
         self.modes.memory_bytes_max.set(node.keyspace.memory_limit.bytes);
+        // A copy of `node` with the TLS addresses, which is created for the first client with TLS.
         let mut node_for_tls = None;
         let mut asking = Vec::new();
 
@@ -39,6 +41,7 @@ impl Clients {
         let count = self.memory.connections_per_turn().min(self.busy.len());
         self.busy.rotate_left(count);
 
+        // Counts the closed connections that this turn serves; `serve` limits their number.
         self.draining_served = 0;
         for position in self.busy.len() - count..self.busy.len() {
             let connection = self.busy[position];
@@ -47,18 +50,22 @@ impl Clients {
             }
         }
 
-        // These commands show or change other connections, so they follow the requests of all.
+        // `asking` has the connections with a command such as CLIENT LIST, or with a question for other
+        // nodes. These commands show or change other connections, so they follow the requests of all.
         for connection in asking {
             self.begin_request(now, connection, node);
         }
     }
 
-    /// Handles the requests of one connection, and submits its batch. Returns whether they need other
-    /// connections or other nodes. `node_for_tls` is `node` with the addresses for TLS, created on first use.
+    /// Handles the requests of one connection, and submits its batch. Returns whether a command remains that
+    /// needs other connections or other nodes, such as CLIENT LIST. `node_for_tls` is `node` with the
+    /// addresses for TLS, created on first use.
     ///
-    /// A batch is not submitted if it must first get room for its reply. The connection is closed instead if
-    /// the batch could take an element for a client that has left, or if this node is cut off and the client
-    /// should try another one.
+    /// A large batch is postponed until memory is reserved for its reply (`room`). The connection is closed
+    /// (`killed`) instead if its blocking command could take an element for a client that has left, or if
+    /// this node has long had no leader (`cut_off_since`) and the client should try another node.
+    ///
+    /// A batch with `catch_up` has no commands: it waits until this node has executed the confirmed writes.
     #[inline]
     fn serve(
         &mut self,
@@ -114,6 +121,7 @@ impl Clients {
             client.submit(now.monotonic, log_end, batch, room, |batch, rest| submit(connection, batch, rest));
         }
 
+        // The next request could not be handled. SAVE waits for its file, others for the end of CLIENT PAUSE.
         if client.may_pause() {
             if let Some(Operation::Save(_)) = client.session.operation {
                 await_save(now.monotonic, connection, client, &mut self.paused);
@@ -156,7 +164,9 @@ impl Clients {
         self.continue_operation(now, connection, outcome);
     }
 
-    /// Handles the outcome of a step of WAIT, SYNC or MIGRATE, or that of the batch before a SAVE.
+    /// Continues a client's *operation*, a command that needs several steps, with the outcome of its last
+    /// request. The operation is WAIT, SYNC, MIGRATE or SAVE. If the next step has to wait, its time is noted
+    /// in `paused`.
     fn continue_operation(&mut self, now: Now, connection: ConnectionId, outcome: Outcome) {
         let client = self.connections.get_mut(&connection).expect("it is open");
         if let Some(migration) = client.session.migration_mut() {
@@ -165,44 +175,50 @@ impl Clients {
         }
 
         match client.session.operation.take() {
-            // SYNC makes its next request after a pause.
+            // SYNC pauses while the snapshot that it sends is not complete yet.
             Some(Operation::Sync(transfer)) => {
                 let pause = client.continue_transfer(transfer, &outcome, &mut self.notices);
                 self.paused.extend(pause.map(|pause| (now.monotonic + pause, connection)));
             }
             Some(Operation::Wait(wait)) => match wait.handle_answer(now.monotonic, outcome) {
                 Ok(reply) => self.write_outcome(now, connection, reply),
-                // Too few nodes have the writes yet.
+                // Too few nodes have the writes yet. Ask again after the pause, at the latest at the timeout.
                 Err(wait) => {
                     self.paused.insert(((now.monotonic + wait.pause).min(wait.until), connection));
                     client.pause_wait(wait);
                 }
             },
             save => {
-                // SAVE is still deferred, and this is the outcome of the commands before it.
+                // SAVE has no request of its own, and still waits. The outcome is that of the commands before
+                // it.
                 client.session.operation = save;
                 self.write_outcome(now, connection, outcome);
             }
         }
     }
 
-    /// Takes the step that follows the outcome of a batch, and updates the statistics.
+    /// Handles the outcome of a client's batch: writes the replies, and keeps the unexecuted commands for
+    /// another attempt. Also updates the statistics, and the state of CLIENT TRACKING and HOTKEYS.
     fn write_outcome(&mut self, now: Now, connection: ConnectionId, outcome: Outcome) {
         let client = self.connections.get_mut(&connection).expect("it is open");
         let began = client.timing.began();
         let step = client.end_attempt(outcome);
 
-        // A success without a login proves that no password was needed when the batch began.
+        // As in Redis, open connections keep their access when the first password is set. `no_password_at` is
+        // the latest time at which certainly none was needed. A success without a login proves that for the
+        // time at which the batch began.
         if let NextStep::Reply(values) = &step
             && client.session.needed_no_password(values)
         {
             self.no_password_at = self.no_password_at.max(began);
-            // If this client has set the password, its next commands must not wait until this node knows it.
+            // If this client has just set the password, it keeps its access at once, although this node may
+            // not have executed that change yet.
             if client.session.last_command().is_some_and(|command| command.flags.has(Flags::SETS_USER)) {
                 client.session.keep_default_user(&Users::default());
             }
         }
 
+        // A batch is not complete if it has commands left, or waits for an element.
         let is_complete = matches!(step, NextStep::Reply(_) | NextStep::Refuse(_));
         if is_complete {
             let mut statistics = self.statistics.borrow_mut();

@@ -75,14 +75,19 @@ impl Clients {
         self.memory.spare / 4
     }
 
-    /// What the reservations can have after the node has freed all that it can. Replies that clients have not
-    /// read yet decide whether further large replies are allowed.
+    /// Computes how much memory is available for large requests and replies (*reservations*), and whether
+    /// further large replies are allowed. That depends on the replies that clients have not read yet. All
+    /// sizes are in bytes.
+    ///
+    /// The result assumes that the node has freed all that it can (`spare`). `grant_claims` lowers `bytes`,
+    /// `free` and `unpromised` to what is available at the moment.
     pub(super) fn supply(&self) -> Supply {
         let spare = self.memory.spare;
         let unread_max = self.memory.unread_max();
 
         // `parked` is the memory of connections with a large unsent reply. `stalled` is that of all
-        // connections that do not read.
+        // connections that do not read. Both include the `shared` replies, which are in memory once for all
+        // their readers. `largest` is the size of the largest shared reply.
         let (shared, largest) = self.shared_replies.parked_bytes();
         let mut parked = shared;
         let mut stalled = shared;
@@ -91,7 +96,8 @@ impl Clients {
             stalled += client.stall.accounted;
         }
 
-        // The largest shared reply is left out, so that it alone cannot stop all short replies.
+        // Unread replies have two limits: `unread_max` from the node's memory, and one from its settings. The
+        // largest shared reply is left out, so that it alone cannot stop all short replies.
         let by_settings = self.modes.unread_limit().0.saturating_add(CLIENTS_BYTES_MAX);
         let allows_short = parked - largest < unread_max.min(by_settings);
 
@@ -104,15 +110,17 @@ impl Clients {
             reply_max: self.memory.reply_max(),
             allows_short,
             allows_long: allows_short && parked < unread_max,
+            // Whether waiting is of use, because much memory becomes free when these clients read.
             awaits_readers: !allows_short || stalled > spare / 8,
         }
     }
 
-    /// Lets the connections continue for which there is memory now. A young claim gets only memory that is
-    /// really available. The longer the oldest claim has waited, the more of these cautions are dropped.
+    /// Grants the claims for which there is memory now, and lets their connections continue. A *claim* is the
+    /// memory that a connection waits for, for a large request or reply.
     ///
-    /// A *claim* is the memory that a connection waits for, for a large request or reply. `since` is the time
-    /// of the oldest one.
+    /// `supply` begins with all that the node could free. The three conditions below lower it to what is
+    /// available at the moment. Each holds only for a limited time, so that no claim waits forever. `since`
+    /// is the time of the oldest claim.
     pub(super) fn grant_claims(&mut self, now: Instant) {
         let Some((since, _)) = self.reservations.first_waiting() else { return };
         let mut supply = self.supply();
@@ -122,11 +130,13 @@ impl Clients {
         if self.request_slower_than(UPLOAD_TIME, now).is_none() {
             supply.free = self.memory.room.saturating_sub(self.unreserved_bytes());
         }
-        // Entries in the log keep the memory that they may need.
+        // Unexecuted log entries keep the memory that they may need; `unpromised` is the rest. Without a
+        // majority, they are never executed, so this wait ends.
         if now - since < EXECUTION_TIME {
             supply.unpromised = self.memory.unpromised;
         }
-        // The node gets time to free memory before it is handed out.
+        // The node gets time to free memory before it is handed out. Caches make room only when the memory is
+        // taken, so this wait ends, too.
         if now - since < FREEING_TIME {
             // The elements of a reply can use the memory that the pool keeps free for the execution.
             let free = (self.memory.room + supply.spare / 4).saturating_sub(self.unreserved_bytes());

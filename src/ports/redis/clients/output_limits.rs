@@ -27,8 +27,9 @@ impl Clients {
         }
     }
 
-    /// Returns the connections to close, before the output of this turn is sent: those at their hard limit,
-    /// and those that have been at their soft limit for too long.
+    /// Applies `client-output-buffer-limit`, before the output of this turn is sent. Returns the connections
+    /// to close: those at their hard limit, and those that have been at their soft limit for too long. A
+    /// limit of 0 is off. `soft_deadlines` has the time at which each client above its soft limit is closed.
     pub(crate) fn exceed_output_limits(&mut self, now: Instant) -> Vec<ConnectionId> {
         let limits = self.modes.output_limits.get();
         // The hard limit for subscribers is applied where their messages are queued.
@@ -38,7 +39,8 @@ impl Clients {
             return Vec::new();
         }
 
-        // Only the output of busy connections can have grown.
+        // Check the connections with work in this turn (`busy`), because only their output can have grown,
+        // and those whose deadline has passed.
         let mut exceeding = Vec::new();
         let due = self.soft_deadlines.iter().filter(|(_, deadline)| **deadline <= now).map(|(id, _)| id);
         let mut checked: Vec<ConnectionId> = self.busy.iter().chain(due).copied().collect();
@@ -48,12 +50,12 @@ impl Clients {
         for id in checked {
             let deadline = self.soft_deadlines.remove(&id);
             let Some(client) = self.connections.get(&id) else { continue };
-            // SYNC writes its next part only when the client has read most of the output.
+            // SYNC needs no limit: it writes its next part only when the client has read most of the output.
             if let Some(Operation::Sync(_)) = client.session.operation {
                 continue;
             }
 
-            // As in Redis, the soft limit must be exceeded for more than its whole seconds.
+            // Redis counts whole seconds, and closes only after more than `soft_seconds`. Hence the `+ 1`.
             let limit = if client.settings().is_subscriber() { for_subscribers } else { limits.normal };
             let deadline = deadline.unwrap_or(now + Span::milliseconds((limit.soft_seconds + 1) * 1_000));
             let reaches = |limit| reaches(client.output.bytes(), limit);

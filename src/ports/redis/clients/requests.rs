@@ -23,18 +23,18 @@ fn locate(id: u64, ids_of: Option<NodeId>) -> Option<(Option<NodeId>, u64)> {
 }
 
 impl Clients {
-    /// Executes the command of a client, and replies, unless other nodes have to be asked first. Also asks
-    /// the questions that its commands of this turn have caused.
+    /// Executes the command about connections that `caller` has sent in this turn, if any, such as CLIENT
+    /// LIST or CLIENT KILL. Also queues the `questions` for other nodes that its commands have caused.
     ///
-    /// This is a command about connections, such as CLIENT LIST or CLIENT KILL. At a listener with the role
-    /// `single`, it covers the clients of all nodes, so the result here waits for their answers. Without such
-    /// a command, the questions only hold back the client's output.
+    /// A listener with the role `single` presents the cluster as one server. There, the command covers the
+    /// clients of all nodes, so its reply is written when they have answered (`Purpose::Reply`). Otherwise
+    /// the reply is written now, and any questions only delay its sending (`Purpose::Confirmation`).
     pub(super) fn begin_request(&mut self, now: Now, caller: ConnectionId, node: &NodeInfo) {
         let Some(client) = self.get_mut(caller) else { return };
         let request = client.session.clients_request.take();
         let mut questions = std::mem::take(&mut client.session.questions);
 
-        // `ids_of` is this node if the client uses the ids of a single server.
+        // At a `single` listener, client ids include a node id. `ids_of` is then this node.
         let state = client.settings();
         let ids_of = state.node_in_ids;
         let covers_cluster = state.role.on(node) == ListenerRole::Single;
@@ -46,6 +46,7 @@ impl Clients {
                 ClientsRequest::List(_) if covers_cluster => ClientsAnswer::default(),
                 _ => self.execute_request(now, &request, Some(caller), ids_of),
             };
+            // Whether the reply needs the other nodes. CLIENT INFO is only about the caller.
             let mut is_asked = covers_cluster && *request != ClientsRequest::Info;
 
             // CLIENT TRACKING concerns another node only if its REDIRECT names a connection there.
@@ -71,7 +72,8 @@ impl Clients {
             }
         }
 
-        // The output of the client is held until the other nodes have answered.
+        // The output of the client is held until the other nodes have answered. It also waits for `ending`:
+        // the blocked requests that this command has ended, until the leader has removed them.
         let ending = std::mem::take(&mut self.ending);
         if !questions.is_empty() {
             self.hold(caller);
@@ -94,8 +96,11 @@ impl Clients {
         }
     }
 
-    /// Executes a command for the connections of this node. `caller` is `None` for a client of another node.
-    /// `ids_of` is this node if the caller uses the ids of a single server.
+    /// Executes CLIENT INFO, LIST, KILL or UNBLOCK for the connections of this node. Returns the lines of the
+    /// listing, or the number of affected connections.
+    ///
+    /// `caller` has sent the command; it is `None` for a client of another node. `ids_of` is this node if the
+    /// caller sees the cluster as a single server, where each client id includes the id of a node.
     pub(crate) fn execute_request(
         &mut self,
         now: Now,
@@ -136,11 +141,13 @@ impl Clients {
                 found.len() as u64
             }
             ClientsRequest::Unblock(id, end) => {
+                // `locate` returns no node if the id belongs to a connection of this node.
                 let own = locate(*id, ids_of).filter(|(node, _)| node.is_none());
                 let connection = own.and_then(|(_, number)| self.find(number));
                 let was_blocked = connection.is_some_and(|it| self.unblock(now, it, *end));
                 u64::from(was_blocked)
             }
+            // CLIENT TRACKING takes effect later, in `write_result`.
             ClientsRequest::Track(_) => 0,
         };
         ClientsAnswer { count, ..ClientsAnswer::default() }
@@ -159,14 +166,16 @@ impl Clients {
         }
     }
 
-    /// Writes the reply to a command, from its result on one node or on all.
+    /// Writes the reply to a command about connections, such as CLIENT LIST or CLIENT KILL, to the connection
+    /// `caller`. `result` is from this node, or the sum of all nodes. It `is_incomplete` if the command has
+    /// not reached all nodes, or if a listing was too long.
     pub(crate) fn write_result(
         &mut self,
         caller: ConnectionId,
         request: &ClientsRequest,
         result: &ClientsAnswer,
     ) {
-        // CLIENT TRACKING takes effect only now, when it is known whether the target of its REDIRECT exists.
+        // CLIENT TRACKING takes effect only now, when `count` says whether the target of its REDIRECT exists.
         if let ClientsRequest::Track(words) = request
             && !result.is_incomplete
         {

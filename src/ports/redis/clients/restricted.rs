@@ -24,8 +24,9 @@ impl Clients {
         }
     }
 
-    /// Restricts a new connection if the pool has no memory for it. Returns a connection that must be closed
-    /// to make room.
+    /// Restricts a new connection if the node's memory `pool` has no room for it. A *restricted* connection
+    /// can only inspect the node and free memory, so that an administrator still gets in. If there are too
+    /// many of these now, returns the one that the caller must close.
     pub(crate) fn restrict_if_full(&mut self, connection: ConnectionId, pool: &Pool) -> Option<ConnectionId> {
         self.account_connections(pool);
         if self.account.fits(pool) {
@@ -44,7 +45,8 @@ impl Clients {
         let others = self.restricted[..RESTRICTED_MAX].iter().map(|id| (*id, &self.connections[id]));
         let idle = others.filter(|(_, client)| client.may_be_idle() && !client.output.is_ready());
         let replaced = idle.min_by_key(|(_, client)| {
-            // Applications send PING and AUTH, too.
+            // A dangerous command suggests an administrator. Other permitted commands do not: applications
+            // send PING and AUTH, too.
             let is_rare = |command: &Command| command.categories().has(Categories::DANGEROUS);
             (client.session.last_command().is_some_and(is_rare), client.timing.last_active)
         });

@@ -38,10 +38,14 @@ pub(super) struct Stalls {
 }
 
 impl Stalls {
-    /// Called after a change of a connection. Lists it for the regular checks while it is stalled, and
-    /// updates the memory of its backlog and its parked reply.
+    /// Updates the list of stalled connections and their memory total, after a change of one connection.
+    ///
+    /// A connection is *stalled* while its client does not read its replies. It is *listed* for regular
+    /// checks if it also has more input or a large unsent reply. With such a reply, it is *parked*: its
+    /// memory counts in this total, and does not lower the shares of the other connections.
     pub(super) fn update(&mut self, connection: ConnectionId, client: &mut Client) {
         let needs_checks = client.needs_stall_checks();
+        // The usual case: the connection is not listed, and has no bytes in the total (`accounted`).
         if !needs_checks && !client.stall.is_listed && client.stall.accounted == 0 {
             return;
         }
@@ -118,8 +122,9 @@ impl Clients {
         self.stalls.next_check(now)
     }
 
-    /// Checks the stalled connections, once in [`CHECK_INTERVAL`]. Begins a backlog for each client that
-    /// still sends. If memory is lacking for that, or for a reservation, ends one connection.
+    /// Checks the *stalled* connections, whose clients do not read their replies, once in [`CHECK_INTERVAL`].
+    /// If such a client still sends, its requests are received into a *backlog*. If memory is lacking for
+    /// that, or for other clients, ends one connection.
     pub(super) fn handle_stalls(&mut self, now: Instant) {
         if self.stalls.next_check(now).is_none_or(|at| now < at) {
             return;
@@ -128,12 +133,15 @@ impl Clients {
 
         let has_room = self.unread_room() > 0;
         let supply = self.supply();
+        // Whether another client's large request or reply waits for memory that stalled clients hold.
         let is_starving = supply.awaits_readers && self.reservations.is_starved(&supply);
         let mut is_room_needed = is_starving || self.unread_bytes() > self.unread_budget();
         let mut largest = None;
 
         for connection in &self.stalls.connections {
             let Some(client) = self.connections.get_mut(connection) else { continue };
+            // `stalled_for` starts again whenever the client reads something; `listed_for` does not. So the
+            // latter also catches a client that reads very slowly.
             let stalled_for = now - *client.stall.since.get_or_insert(now);
             let listed_for = now - *client.stall.listed_at.get_or_insert(now);
 

@@ -41,15 +41,16 @@ impl Clients {
         enqueue(&mut self.busy, connection, client);
     }
 
-    /// Opens the connections that migrations need, passes them what has arrived, and closes those that are
-    /// not needed any more.
+    /// Serves the *targets*: the connections that MIGRATE opens to other servers. Opens new ones, passes the
+    /// received bytes to their migrations, and closes a connection when its MIGRATE has ended. `exchanging`
+    /// has the clients whose MIGRATE has begun to wait for the other server in this turn.
     pub(crate) fn serve_targets(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         if self.exchanging.is_empty() && self.targets.is_empty() {
             return;
         }
 
         for client in std::mem::take(&mut self.exchanging) {
-            // All rounds of a MIGRATE use the same connection.
+            // MIGRATE sends its keys in rounds, which all use the same connection.
             let has_target = self.targets.values().any(|target| target.client == client);
             let Some(migration) = self.migration_of(client).filter(|_| !has_target) else { continue };
             let id = cluster.new_call_id(ConnectionKind::Client);
@@ -76,7 +77,7 @@ impl Clients {
                 }
             };
             match migration.map(advance) {
-                // The connection may have output to send.
+                // The migration still waits for the server. `sockets().1` lists the connections with output.
                 Some(Next::Exchange) if target.is_open => cluster.sockets().1.push(id),
                 Some(Next::Exchange) | None => {}
                 Some(next) => self.continue_migration(now, target.client, next),

@@ -24,8 +24,9 @@ pub(super) struct Answer {
 }
 
 impl RedisPort {
-    /// Answers a question of the node `from`, which has given it this `number`. The answer is sent at the end
-    /// of the turn, after the reports about subscriptions.
+    /// Answers a question of the node `from` about the clients of this node, for example for a CLIENT LIST
+    /// that covers the whole cluster. `number` identifies the question. The answer is queued, and sent at the
+    /// end of the turn, after the reports about subscriptions.
     pub(super) fn answer_node(
         &mut self,
         now: Now,
@@ -37,8 +38,10 @@ impl RedisPort {
         let answer = match question {
             // The empty answer only proves that the earlier reports of this node have arrived.
             ClientsQuestion::Confirm => ClientsAnswer::default(),
-            // A removed node does not learn which permissions were revoked since.
+            // The asking node has checked its client's permissions. A removed node cannot be trusted with
+            // that, because it does not learn which permissions were revoked since.
             _ if !cluster.is_member(from) => incomplete(),
+            // CLIENT TRACKING with REDIRECT: `count` is 1 if the connection `target` exists here.
             ClientsQuestion::Redirect(node, target) => {
                 let is_open = node == cluster.id() && self.accept_redirect(from, target);
                 ClientsAnswer { count: is_open.into(), ..ClientsAnswer::default() }
@@ -49,7 +52,8 @@ impl RedisPort {
             },
         };
 
-        // Half of the patience, so that the answer arrives while the other node still waits.
+        // The answer waits until the blocked requests that the command has ended (`ending`) are removed. The
+        // other node waits for at most `patience`, so the answer is sent after half of that in any case.
         self.others.answers.push(Answer {
             to: from,
             message: ClientsMessage::Answer(number, answer),
@@ -71,8 +75,9 @@ impl RedisPort {
         }
     }
 
-    /// Executes a command for the clients of this node. `None` if this is no such command, or if it is not
-    /// valid here.
+    /// Executes a command that another node has passed on because it concerns the clients of all nodes, such
+    /// as CLIENT PAUSE or CLIENT KILL. Returns this node's part of the result. `None` if `words` are no such
+    /// command, or if its arguments are not valid here.
     fn execute(&mut self, now: Now, words: &[Bytes], cluster: &ClusterView<'_>) -> Option<ClientsAnswer> {
         let request = OwnedRequest::new(words)?;
         let words: Vec<&[u8]> = request.view().iter().collect();
@@ -80,6 +85,7 @@ impl RedisPort {
         let node = cluster.info(now);
 
         match command.run {
+            // A command such as CLIENT PAUSE, which only has an effect.
             Run::Local(run) => {
                 // The command gets a dummy client, and its reply is dropped: the asking node writes its own.
                 let client = &mut ClientState::new(0, "");
@@ -88,6 +94,7 @@ impl RedisPort {
                 run(&mut Call { words: &words, client, node: &node, reply });
                 Some(ClientsAnswer::default())
             }
+            // A command such as CLIENT LIST or CLIENT KILL, which returns lines or a count.
             Run::Special(special) => {
                 let request = ClientsRequest::parse(special, request.view(), &node.users).ok()?;
                 Some(self.clients.execute_request(now, &request, None, Some(node.id)))

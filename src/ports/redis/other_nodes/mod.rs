@@ -94,8 +94,11 @@ impl RedisPort {
         self.clients.close_redirecting_to(node);
     }
 
-    /// Handles a message of another node about clients. A *reader* is a node that counts the clients of this
-    /// one, and a *source* is a node whose clients this one counts.
+    /// Handles a message of the node `from` about clients. Nodes exchange these messages so that a listener
+    /// with the role `single` (`is_single`) can present the clients of all nodes as those of one server.
+    ///
+    /// A *reader* is a node that counts the clients of this one, and a *source* is a node whose clients this
+    /// one counts. `Interest` asks for reports, or ends them. `Subscriptions` and `Totals` are the reports.
     pub fn receive_from_node(
         &mut self,
         now: Now,
@@ -109,17 +112,19 @@ impl RedisPort {
             ClientsMessage::Interest(true) => drop(self.others.readers.insert(from, Reader::default())),
             ClientsMessage::Interest(false) => drop(self.others.readers.remove(&from)),
             ClientsMessage::Monitoring(is_on) => {
+                // Whether the reader wants this node's lines for MONITOR.
                 if let Some(reader) = self.others.readers.get_mut(&from) {
                     reader.has_monitors = is_on;
                 }
             }
-            // The reports were requested before a restart, or before this cluster became a shard.
+            // This node wants no reports. It has asked for them before a restart, or before its cluster
+            // became a shard.
             ClientsMessage::Subscriptions { .. }
                 if !self.others.is_single || cluster.store().shard().is_some() =>
             {
                 cluster.send_about_clients(from, ClientsMessage::Interest(false));
             }
-            // That node counts as not responding, and is asked for a new copy when it responds again.
+            // The sender counts as not responding. It is asked for all subscriptions when it responds again.
             ClientsMessage::Subscriptions { .. } if source.is_none() => {}
             ClientsMessage::Subscriptions { is_first, counts } => {
                 let mut subscriptions = self.clients.subscriptions.borrow_mut();
@@ -141,6 +146,8 @@ impl RedisPort {
                 self.answer_node(now, (from, number), question, cluster);
             }
             ClientsMessage::Answer(number, answer) => self.add_answer(from, number, &answer),
+            // For CLIENT TRACKING with REDIRECT to another node. Here, `reader` is the client that caches
+            // keys.
             ClientsMessage::Invalidation { reader, target, keys } => {
                 self.receive_invalidation(from, (reader, target), &keys, cluster);
             }
@@ -173,10 +180,13 @@ impl RedisPort {
         if is_outdated { Some(now) } else { self.others.deadline }
     }
 
-    /// Begins to count the clients of the nodes that respond, and forgets those of all others.
+    /// Updates the *sources*: the other nodes whose clients this node counts, so that it can present the
+    /// cluster as one server. Asks each responding node for reports about its clients, and forgets the
+    /// clients of all other nodes.
     fn update_sources(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
         let mut responding = cluster.nodes_with_clients();
-        // Only a single server without shards counts the clients of others.
+        // Only a node with a `single` listener, in a cluster without shards, counts the clients of others. A
+        // `late` node has let a question time out.
         let is_wanted = self.others.is_single && cluster.store().shard().is_none();
         responding
             .retain(|node| is_wanted && !self.others.late.contains_key(node) && cluster.responds(now, *node));
@@ -184,17 +194,21 @@ impl RedisPort {
         let lost = self.others.sources.extract_if(.., |node, _| !responding.contains(node));
         for (node, _) in lost.collect::<Vec<_>>() {
             self.clients.subscriptions.borrow_mut().forget_node(node);
+            // Invalidations of CLIENT TRACKING cannot pass between the two nodes any more. The affected
+            // clients are disconnected, or told to empty their caches.
             self.end_redirects(node);
             self.close_killed(cluster);
             self.sum_totals();
         }
 
-        // A request that could not be sent is repeated in the next call.
+        // `is_asked` and `is_monitored` record which requests a source has got, so one that could not be sent
+        // is repeated in the next call. `needs_copies`: this node has ignored subscriptions for lack of
+        // memory, and has room for them now.
         let has_monitors = self.clients.has_monitors_of_cluster();
         let needs_copies = self.clients.subscriptions.borrow_mut().take_need_of_copies();
         for node in responding {
             let source = self.others.sources.entry(node).or_default();
-            // This makes the node begin again, so it also forgets the request for MONITOR.
+            // `Interest` makes the source send all subscriptions again, and forget the request for MONITOR.
             if !source.is_asked || needs_copies {
                 source.is_asked = cluster.send_about_clients(node, ClientsMessage::Interest(true));
                 source.is_monitored = false;

@@ -66,10 +66,13 @@ impl RedisPort {
         }
     }
 
-    /// Sends the questions of a client to the other nodes, and records whose answers it waits for.
+    /// Sends the questions that a client's commands have caused (`need`) to the other nodes. Records a
+    /// *round*: the nodes whose answers the client's output waits for, and a deadline.
     ///
-    /// A `Confirm` is for the nodes that count the clients of this one, and a `Redirect` for one node. A
-    /// command to execute goes to nodes that do not respond, too, but nobody waits for these.
+    /// `Confirm` is for the `readers`, which count the clients of this node; the answer proves that they know
+    /// a new subscription. `Redirect` asks one node whether a connection exists. `Execute` passes on a
+    /// command such as CLIENT KILL. It also goes to nodes that do not respond, but the round does not wait
+    /// for these.
     fn begin_round(&mut self, now: Instant, mut need: Need, cluster: &mut ClusterView<'_>) {
         let others = &mut self.others;
         let mut awaited = Vec::new();
@@ -86,7 +89,8 @@ impl RedisPort {
                 let is_asked = match question {
                     ClientsQuestion::Confirm => responds && (count > 1 || others.readers.contains_key(&node)),
                     ClientsQuestion::Redirect(only, _) => responds && (count > 1 || only == node),
-                    // A frozen node executes it when it continues: it may have got CLIENT PAUSE before.
+                    // A frozen node executes the command when it continues, which matters if it has got
+                    // CLIENT PAUSE before. CLIENT LIST has no effect, so such a node is spared that.
                     ClientsQuestion::Execute(_) => {
                         let is_last_list = is_list && place + 1 == count;
                         responds || !(is_last_list || cluster.is_congested(node))
@@ -99,6 +103,7 @@ impl RedisPort {
                     awaited.push(node);
                 }
                 if let Purpose::Reply(_, result) = &mut need.purpose {
+                    // The client gets an error if the question could not be sent to a responding node.
                     result.is_incomplete |= is_asked && responds && !is_sent;
                 }
             }
@@ -136,13 +141,16 @@ impl RedisPort {
         });
     }
 
-    /// Ends the rounds that wait for nothing any more: writes their replies, and releases their clients.
+    /// Ends the rounds that wait for nothing any more. A *round* holds back the output of a client until
+    /// other nodes have answered a question, such as CLIENT LIST for the whole cluster. Writes the reply, if
+    /// it depends on the answers, and lets the client continue.
     fn end_rounds(&mut self, now: Now, cluster: &ClusterView<'_>) {
         let others = &mut self.others;
         let time = cluster.timeout_clock(now.monotonic);
 
-        // A round does not wait for a node that has stopped responding, and only until its deadline for the
-        // blocked requests that its command has ended.
+        // `awaited` has the nodes that have not answered; only those that still respond (`sources`) count.
+        // `ending` has the blocked requests that CLIENT KILL or CLIENT UNBLOCK has ended. The round waits for
+        // their removal, but only until its deadline.
         let is_over = |_: &u64, round: &mut Round| {
             round.awaited.retain(|node| others.sources.contains_key(node));
             round.need.ending.retain(|number| cluster.is_pending(*number) && round.deadline > time);

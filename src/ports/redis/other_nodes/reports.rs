@@ -71,15 +71,20 @@ impl Reader {
         }
     }
 
-    /// Brings this reader's copy of the subscriptions up to date: sends the changed names, and then the next
-    /// part of the full copy. `has_room`: the connection is not congested. Returns `false` if something has
-    /// to wait for room.
+    /// Updates the copy that another node (this *reader*) keeps of this node's subscriptions, `own`. Sends
+    /// the counts of the `changed` channels and patterns, and then the next part of the full copy, if that is
+    /// unfinished.
+    ///
+    /// `has_room` says that the connection to the reader is not congested, and `send` returns whether it has
+    /// sent the message. Returns `false` if the full copy has to wait, or if a message could not be sent.
     fn update(
         &mut self,
         own: &Subscriptions,
         has_room: bool,
         send: &mut dyn FnMut(ClientsMessage) -> bool,
     ) -> bool {
+        // A few changes are sent even over a congested connection, because the reply to SUBSCRIBE waits for
+        // them.
         while !self.changed.is_empty() && (has_room || self.changed_bytes <= SHORT_BYTES) {
             let counts = next_part(own, &mut std::iter::from_fn(|| self.changed.pop_first()));
             self.changed_bytes -= counts.iter().map(|(_, name, _)| name.len() + COUNT_BYTES).sum::<usize>();
@@ -131,8 +136,9 @@ fn next_part(
 }
 
 impl RedisPort {
-    /// Sends what has changed to each node that counts the clients of this one: subscriptions at once, and
-    /// the totals at most once in [`TOTALS_INTERVAL`].
+    /// Sends what has changed to each *reader*: a node that counts the clients of this one. Subscriptions are
+    /// sent at once. The *totals* (the numbers of connected, blocked and tracking clients) change often, and
+    /// are sent at most once in [`TOTALS_INTERVAL`]. Schedules another turn if something remains to be sent.
     pub(super) fn report(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
         let mut own = self.clients.subscriptions.borrow_mut();
         let changed = own.take_changes();
@@ -144,7 +150,7 @@ impl RedisPort {
         let mut next = None;
         let is_due = self.others.next_totals <= now;
 
-        // A new member can ask before this node knows that it is one.
+        // Forget removed nodes. A connected one stays: a new member can ask before this node knows of it.
         self.others.readers.retain(|node, _| cluster.is_member(*node) || cluster.is_connected_from(*node));
         let reachable = cluster.nodes_with_clients();
 
@@ -152,7 +158,8 @@ impl RedisPort {
             reader.add_changes(&own, &changed);
             let has_room = !cluster.is_congested(*node);
             let mut send = |message| cluster.send_about_clients(*node, message);
-            // The next message from that node, or the next heartbeat, causes another attempt.
+            // If the reader cannot be updated now, its next message or the next heartbeat causes another
+            // attempt.
             if !reachable.contains(node) || !reader.update(&own, has_room, &mut send) {
                 continue;
             }
@@ -162,7 +169,8 @@ impl RedisPort {
                 self.others.next_totals = now + TOTALS_INTERVAL;
             }
 
-            // An unfinished copy continues at once. Changed totals wait for their interval.
+            // The first transfer of all subscriptions (`copy`) continues at once. Changed totals wait for
+            // their interval.
             if !matches!(reader.copy, Progress::All) {
                 next = Some(now);
             } else if reader.totals != Some(totals) && !is_due {

@@ -20,6 +20,9 @@ impl Session {
         let word = request.get(1).expect("SELECT has an argument");
         let selected = self.to_selected(word, node);
 
+        // A node that runs as `redis-server` (`stand_in`) can have fewer databases than its configuration
+        // declares. Some libraries only log a failed SELECT, and would then use the wrong database. So the
+        // connection has none (`lacks_database`) until a SELECT succeeds.
         if let Err(error) = &selected
             && node.modes.stand_in.get().is_some_and(|stand_in| declares_database(stand_in, word))
         {
@@ -29,7 +32,8 @@ impl Session {
         }
 
         match &mut self.transaction {
-            // Its effect would depend on the result of EXEC.
+            // Inside MULTI, SELECT cannot end that state, because its effect would depend on the result of
+            // EXEC.
             Some(_) if self.lacks_database => self.reject(&CommandError::new(NO_DATABASE), output),
             Some(transaction) => {
                 // An invalid database does not abort the transaction: EXEC returns the error as a reply.

@@ -18,8 +18,9 @@ const SAMPLES_MAX: usize = 1_024;
 const WORD_FRAME_BYTES: usize = 7;
 
 impl Session {
-    /// Handles a command with [`Session::handle`]. During a pause, the command is deferred. Its reply is
-    /// dropped if the client wants none.
+    /// Handles a command while CLIENT PAUSE, CLIENT REPLY, MONITOR or HOTKEYS is in use. Defers the command
+    /// during a pause. Otherwise passes it to [`Session::handle`], records it for MONITOR and HOTKEYS, and
+    /// drops its reply if the client wants none.
     pub(super) fn handle_in_modes(
         &mut self,
         request: Request<'_>,
@@ -32,16 +33,17 @@ impl Session {
         let words = Words::new(request.iter());
         let command = commands::find(&words).ok();
 
-        // Libraries must still find the leader.
+        // A Sentinel listener is never paused, because libraries must still find the leader there.
         let pause = node.modes.pause.get().filter(|_| self.state.role != ListenerRole::Sentinel);
         if command.zip(pause).is_some_and(|(command, pause)| {
+            // A pause for writes also delays an EXEC whose transaction writes.
             let ends_writes = command.is(Special::Exec) && self.has_queued_writes();
             delays(pause, node.now, command, &words, ends_writes)
         }) {
             return Handled::Deferred;
         }
 
-        // SKIP ends before the command is handled, and is restored below if the command has to come again.
+        // CLIENT REPLY SKIP covers this one command. It ends before the command is handled.
         if mode == ReplyMode::SkipNext {
             // The command can be CLIENT REPLY SKIP again.
             self.state.reply_mode = ReplyMode::On;
@@ -49,6 +51,7 @@ impl Session {
 
         let handled = self.handle(request, node, batch, output);
         if handled != Handled::Done {
+            // The command comes again, so CLIENT REPLY SKIP still applies to it.
             self.state.reply_mode = mode;
             return handled;
         }
@@ -149,8 +152,9 @@ fn delays(pause: Pause, now: Instant, command: &Command, words: &[&[u8]], writes
 /// Adds the line for MONITOR about a command that a client has sent. Administrative commands are not shown,
 /// because they can contain passwords, and the passwords of AUTH, HELLO and MIGRATE are hidden.
 ///
-/// In one turn, the lines can exceed `bytes_max` by one line. Then the node disconnects the clients that have
-/// sent MONITOR.
+/// `lines` collects the output of one turn. Once it exceeds the limit `bytes_max`, no line is added. The node
+/// later notices the excess, and disconnects the clients that have sent MONITOR, because they would miss
+/// lines.
 fn show(words: &[&[u8]], client: &ClientState, node: &NodeInfo) {
     let mut lines = node.modes.lines.borrow_mut();
     let Ok(command) = commands::find(words) else { return };

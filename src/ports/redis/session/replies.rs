@@ -84,7 +84,9 @@ impl Session {
     /// Replies to a request that was too large and has been dropped. The error names the setting to raise.
     pub(crate) fn reject_oversized(&mut self, oversized: Oversized, bounds: &Bounds, output: &mut Vec<u8>) {
         let error = match oversized {
-            // The request is within the fixed limit, so the lower limit for the memory has refused it.
+            // A request has two limits: one follows from `value-bytes-max`, and `client::bounds` computes it;
+            // the other follows from the node's memory. This request is within the first, so the second has
+            // refused it.
             Oversized::Request(bytes) if bytes <= client::bounds(bounds.bulk_bytes_max).request_bytes_max => {
                 let error = format!(
                     "OOM nothing was done: this node has no memory for a request of at least {bytes} bytes \
@@ -178,8 +180,13 @@ impl Session {
         self.queue = queue;
     }
 
-    /// Writes a queued reply, for which it takes the next `values` from the store. If they run out, because
-    /// the batch was executed only in part, it returns what remains of the reply.
+    /// Writes one reply from the queue of those that wait for the store. `values` are the store's results, in
+    /// the order of the commands, and the reply takes as many as it needs. Returns `None` if the reply is
+    /// complete. If the values run out, because the batch was executed only in part, returns what remains.
+    ///
+    /// `Encoded` is a finished reply of this node, and `Values` stands for several ordinary commands.
+    /// `Published` has the number of receivers, which this node has counted. `errors` collects error replies
+    /// for the statistics, and `queued_bytes` is the memory of the queue.
     fn write_queued(
         &mut self,
         reply: QueuedReply,
@@ -212,6 +219,7 @@ impl Session {
             }
             QueuedReply::Exec(replies, new_database) => {
                 self.queued_bytes -= bytes_of(&replies);
+                // A SELECT in the transaction takes effect only if the transaction was executed.
                 if let Value::Array(_) = &value
                     && let Some(database) = new_database
                 {
@@ -220,7 +228,7 @@ impl Session {
                 self.write_transaction(value, replies, output);
             }
             QueuedReply::Login(login) => {
-                // After other errors, such as a missing leader, the attempt remains; see `local_login`.
+                // After other errors, such as a missing leader, the credentials are kept; see `local_login`.
                 let is_decided = match &value {
                     Value::Error(error) => ErrorKind::WrongPassword.matches(error.as_bytes()),
                     _ => true,
@@ -277,12 +285,14 @@ impl Session {
         });
     }
 
-    /// Writes the reply to EXEC: the store's replies, and between them those that this node has created
-    /// itself.
+    /// Writes the reply to EXEC. `value` is the store's result for the transaction. `replies` has an item for
+    /// each queued command: either the reply that this node has created itself (`Encoded`), or a place for
+    /// the store's next reply.
     fn write_transaction(&mut self, value: Value, replies: Vec<ExecReply>, output: &mut Vec<u8>) {
         let mut writer = ReplyWriter::new(output, self.state.protocol);
-        // The error for an undone transaction names the position of a command. The store does not count
-        // the commands that this node answers by itself, but the client does.
+        // If the store has rolled the transaction back, its error names the position of the failed command.
+        // The store does not count the commands that this node answers by itself, but the client does, so the
+        // position is translated.
         let mut stored = (0..replies.len()).filter(|at| !matches!(replies[*at], ExecReply::Encoded(_)));
         if let Value::Error(text) = &value
             && let Some(undone) = UndoneTransaction::parse(text)
@@ -313,7 +323,8 @@ impl Session {
         }
     }
 
-    /// Writes all queued replies, with this error in place of those that need a value from the store.
+    /// Writes all queued replies after the client's batch has failed. Each command that waits for the store
+    /// gets `error`. The replies that this node has already created itself (`Encoded`) are written unchanged.
     pub(crate) fn write_errors(&mut self, error: &str, output: &mut Vec<u8>) {
         let value = Value::Error(error.into());
         for reply in std::mem::take(&mut self.queue) {

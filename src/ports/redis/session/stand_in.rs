@@ -7,8 +7,8 @@ use quorate_wire::resp::{OwnedRequest, Request};
 use super::{Handled, Operation, Session};
 
 impl Session {
-    /// Handles a request on a node that runs as `redis-server`, where `rename-command` may have given its
-    /// command another name.
+    /// Handles a request on a node that runs as `redis-server`; `stand_in` has the settings for that.
+    /// `rename-command` may have given the command another name, so the original name is restored first.
     pub(super) fn receive_renamed(
         &mut self,
         stand_in: &StandIn,
@@ -23,6 +23,7 @@ impl Session {
                 self.receive_command(request, node, batch, output)
             }
             Err(error) => {
+                // The client has used the original name of a renamed command, which counts as unknown.
                 self.last_command = None;
                 self.write_wanted(output, |session, output| session.reject(&error, output));
                 Handled::Done
@@ -61,7 +62,7 @@ fn with_original_names(
 ) -> Result<Option<OwnedRequest>, CommandError> {
     let mut words: Option<Vec<&[u8]>> = None;
 
-    // `ONCE token command` has a second name.
+    // The name of the command is word 0. In `ONCE token command`, word 2 is a name, too.
     for at in [0, 2] {
         let Some(mut name) = request.get(at) else { break };
         if let Some([old, _]) = renamed.iter().find(|[_, new]| new.eq_ignore_ascii_case(name)) {

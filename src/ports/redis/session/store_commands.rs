@@ -8,7 +8,9 @@ use quorate_store::Rule;
 use super::Session;
 
 impl Session {
-    /// Adds a command for the store to the transaction, or to the batch if there is none.
+    /// Adds a command for the store to the open transaction, or else to `batch`, where it gets a place in the
+    /// queue of replies. A refused command gets its error instead. A `mark` is extra data that goes to the
+    /// store with the command, such as the token of ONCE.
     #[inline]
     pub(super) fn add(
         &mut self,
@@ -19,8 +21,9 @@ impl Session {
         batch: &mut ClientBatch,
         output: &mut Vec<u8>,
     ) {
-        // The commands that a script calls are renamed, too. Every node executes the script, so the names
-        // travel with it, in a mark.
+        // On a node that runs as `redis-server` (`stand_in`), `rename-command` also applies to the commands
+        // that a script calls. Every node executes the script, so the names travel with it, in a mark that
+        // wraps the given one.
         let renamed;
         let mut mark = mark;
         if let Run::Script { .. } = command.run
@@ -48,7 +51,9 @@ impl Session {
         is_needed.then(|| node.tracking.borrow().caching_origin(self.state.id))?.map(Mark::Cached)
     }
 
-    /// Adds a command for the store to the batch. If the client may cache what it reads, tracks the keys.
+    /// Adds a command for the store to `batch`, or returns the error that refuses it. A `mark` is extra data
+    /// that goes with the command, such as the token of ONCE. For CLIENT TRACKING, records the keys that are
+    /// read.
     pub(super) fn add_to_batch(
         &mut self,
         mark: Option<Mark<'_>>,
@@ -58,6 +63,8 @@ impl Session {
         batch: &mut ClientBatch,
     ) -> Result<(), CommandError> {
         let database = self.state.database;
+        // The *fence* refuses commands that the client has sent before it could know that an earlier one has
+        // failed, such as the LTRIM behind an LRANGE whose result did not fit.
         if let Some(error) = self.fence.error_for(database, command, arguments) {
             return Err(CommandError(error.into()));
         }
@@ -67,7 +74,8 @@ impl Session {
         batch.request.batch.select(database);
         batch.request.batch.push_marked(mark, command, arguments)?;
 
-        // If the result of this command does not fit, the fence stops later writes to the keys that it reads.
+        // The fence needs the keys that this command reads (its *sources*), in case its result does not fit.
+        // The size of a write tells whether a lack of memory is due to the request instead.
         self.fence.sources.add(position, database, command, arguments);
         if command.is_write() {
             self.fence.sources.note_write(position, batch.bytes() - size_before);

@@ -129,7 +129,8 @@ impl Session {
         self.confirm_queued(request.len(), request_bytes + reply_bytes, output);
     }
 
-    /// Replies QUEUED after a command was added, or an error if the transaction is too large now.
+    /// Counts a command that was just added to the transaction, with its number of `words` and its size in
+    /// `bytes`. Replies QUEUED, or an error if the transaction exceeds a limit now.
     fn confirm_queued(&mut self, words: usize, bytes: usize, output: &mut Vec<u8>) {
         let Some(transaction) = &mut self.transaction else { return };
         transaction.bytes += bytes + QUEUED_COMMAND_BYTES;
@@ -149,6 +150,7 @@ impl Session {
             return self.reply(output, |writer| writer.simple("QUEUED"));
         };
 
+        // `refusal` keeps the first such error, which all further commands of the transaction get, too.
         let error = transaction.refusal.take().unwrap_or(error);
         // Frees the memory of the commands: EXEC will not execute them. The new limit is 0 bytes, so all
         // further commands are rejected, too.
@@ -191,8 +193,15 @@ impl Session {
         self.reply_ok(output);
     }
 
-    /// EXEC: adds the transaction to the batch as a single command. The replies that this node itself adds
-    /// are created now, and wait for those of the store.
+    /// EXEC: adds the transaction to the batch as a single command. The replies to commands that this node
+    /// answers by itself (`Local`), such as PING, are created now, and wait for those of the store.
+    ///
+    /// The transaction is discarded if a command was rejected, if it is too large, or if the `fence` stops
+    /// it: the client has sent it before it could know that an earlier command has failed. It is also
+    /// discarded if it changes users or settings and saves them, because the files would be written before
+    /// the change.
+    ///
+    /// `note_sources` tells the fence which keys the transaction reads, in case its own result does not fit.
     pub(super) fn exec(&mut self, node: &NodeInfo, batch: &mut ClientBatch, output: &mut Vec<u8>) {
         let Some(transaction) = self.transaction.take() else {
             return self.reply(output, |writer| writer.error("ERR EXEC without MULTI"));
@@ -276,14 +285,16 @@ impl Session {
         }
     }
 
-    /// The reply to a command of a transaction that this node answers by itself.
+    /// During EXEC, executes a queued command that this node answers by itself, such as PING or SELECT, and
+    /// returns its encoded reply.
     fn call_queued(&mut self, request: Request<'_>, node: &NodeInfo) -> Vec<u8> {
         let words = Words::new(request.iter());
         let command = commands::find(&words);
         // Permissions are checked again, because they may have changed since the command was queued.
         let checked = command.and_then(|command| {
             self.check(command, &words, node)?;
-            // If the request was valid, it would be in the batch of the transaction.
+            // A valid CONFIG SET of a cluster setting goes to the store. This one is invalid, so get its
+            // error.
             if commands::is_for_cluster(command, &words) {
                 commands::cluster_settings(&words, node)?;
             }
@@ -297,6 +308,8 @@ impl Session {
                 self.encode(|writer| write_selected(writer, self.to_selected(words[1], node)))
             }
             Ok((command, Run::Special(Special::Wait))) => match commands::Wait::parse(command, &words[1..]) {
+                // WAIT cannot block in a transaction. It reports the nodes that are certain to have each
+                // write.
                 Ok(wait) => {
                     self.encode(|writer| write_value(writer, &wait.reply(true, certain_replicas(node))))
                 }
@@ -331,6 +344,7 @@ impl Session {
             return self.reply(output, |writer| writer.error("ERR WATCH inside MULTI is not allowed"));
         }
 
+        // As in Redis Cluster, all keys must have the same hash slot.
         if node.shard.is_some()
             && let Err(error) = commands::common_slot(request.iter().skip(1))
         {

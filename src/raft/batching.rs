@@ -44,7 +44,9 @@ enum SendPolicy {
 }
 
 impl Raft {
-    /// When the follower with this priority may receive entries.
+    /// When the leader may send new entries to a follower: at every flush if commits wait for the follower,
+    /// and otherwise later, in a batch. `priority` is the follower's place in the leader's list. The first
+    /// followers in that list form a majority with the leader.
     fn send_policy(&self, priority: usize) -> SendPolicy {
         let Role::Leader(leader) = &self.role else { return SendPolicy::WithHeartbeats };
         let voters = self.memberships.voters();
@@ -55,12 +57,14 @@ impl Raft {
         }
 
         match self.config.replication {
-            // Each commit waits for the holders of leases (R20).
+            // Each commit waits for the followers that hold a read lease (R20).
             _ if leader.grants.holders().any(|id| id == leader.followers[priority].id) => {
                 SendPolicy::EveryFlush
             }
+            // In this mode, only the followers that the majority needs get entries at once.
             Replication::Majority if priority < voters.needed_others() => SendPolicy::EveryFlush,
             Replication::Majority => SendPolicy::WithHeartbeats,
+            // In this mode, the other followers get batches, unless the interval is zero.
             Replication::All { batch_interval }
                 if batch_interval > Span(0) && self.can_batch(leader, priority) =>
             {
@@ -70,17 +74,22 @@ impl Raft {
         }
     }
 
-    /// When the follower with this priority gets its next batch.
+    /// When the leader sends the next batch of entries to a follower that the majority does not need. That is
+    /// usually after one `interval`. `priority` is the follower's place in the leader's list.
+    ///
+    /// `is_low_latency` is the mode of [`Raft::enable_low_latency`]. Only that mode has long batches, which
+    /// save the follower disk writes under a heavy load.
     fn batch_due_at(&self, leader: &Leader, priority: usize, interval: Span) -> Instant {
         let follower = &leader.followers[priority];
         // The interval counts from the last append with low latency, and otherwise from the last message.
         let began = if self.is_low_latency { follower.batch_at } else { follower.sent_at };
-        // Its clients must not wait for the interval, so the batch is due already.
+        // Clients of the follower wait for these entries, so the batch is due already.
         if follower.clients_need_entries() {
             return began;
         }
 
-        // Under a heavy load, a batch grows for longer, unless the follower needs an announced commit.
+        // A batch is long if many entries are unsent. But it must not hold back entries whose commit the
+        // leader has announced, because clients of the followers wait for those.
         let is_long = self.is_low_latency
             && follower.state == ProgressState::Replicate
             && follower.next.0 + LONG_BATCH_ENTRIES_MIN <= self.log.last().index.next().0
@@ -122,17 +131,22 @@ impl Raft {
         Some(appends.chain(self.log.oldest_write_expected_by()).min()? + self.config.batch_interval())
     }
 
-    /// When to ask the follower with this priority to confirm reads. With low latency, one that the majority
-    /// does not need is only asked if the others have not replied within a batch interval, or are further
-    /// away.
+    /// When the leader asks a follower for a reply that confirms pending reads. `None`: the follower needs no
+    /// extra message. `priority` is the follower's place in the leader's list; the first followers form a
+    /// majority with the leader.
+    ///
+    /// Reads are confirmed in numbered *rounds*: a majority must reply to a message that was sent after the
+    /// round started (R9). Followers of the majority are asked at once, and the others only as substitutes.
     pub(super) fn confirmation_at(&self, priority: usize) -> Option<Instant> {
         let leader = self.as_leader()?;
         let follower = &leader.followers[priority];
-        // Nothing is due unless a round has started after the last one that the follower was asked for.
+        // Nothing is due unless a round has started after the last one that the follower was asked for. With
+        // low latency, only heartbeats count as asking, because the reply to an append waits for a disk.
         let asked =
             if self.is_low_latency { follower.round_requested } else { follower.reply_requested.round };
         let started = leader.reads.started_after(asked)?;
 
+        // Whether `other` has a clearly longer round trip than this follower.
         let is_further = |other: &Progress| {
             follower.last_acked.is_some() && follower.heartbeat_latency + NEARER_BY < other.heartbeat_latency
         };
@@ -142,7 +156,10 @@ impl Raft {
             // This follower may have committed entries by itself, so reads need its report (R35).
             _ if follower.delegation.granted > self.commit => Some(started),
             SendPolicy::WithHeartbeats => None,
+            // The next batch also serves as the question.
             SendPolicy::NotBefore(at) if !self.is_low_latency => Some(at),
+            // With low latency, a follower that is nearer than one of the majority is asked at once. Any
+            // other is asked if the round is still open after a batch interval.
             SendPolicy::NotBefore(_) if leader.followers[..priority].iter().any(is_further) => Some(started),
             SendPolicy::NotBefore(_) => Some(started + self.config.batch_interval()),
         }
@@ -168,12 +185,16 @@ impl Raft {
         leader.followers.iter().enumerate().filter(may_get_something).filter_map(due).min()
     }
 
-    /// Called when a follower has stored entries. If this follower receives batches and is much faster than
-    /// the slowest one of the majority, they exchange priorities.
+    /// Called on a leader when the follower `id` has stored entries. The first followers in the leader's list
+    /// form the majority and get entries at once; the others get batches. If `id` gets batches and is much
+    /// faster than the slowest follower of the majority, the two exchange their places (*priorities*).
     pub(super) fn promote_if_faster(&mut self, now: Instant, id: NodeId) {
         let needed = self.memberships.voters().needed_others();
         let Role::Leader(leader) = &self.role else { return };
         let Some(priority) = leader.priority_of(id) else { return };
+
+        // Priorities also decide who starts the next election. So there is at most one exchange per heartbeat
+        // interval, in which all followers learn their new priorities.
         if !matches!(self.send_policy(priority), SendPolicy::NotBefore(_))
             || now < leader.last_promotion_at + self.config.heartbeat
         {
@@ -185,6 +206,8 @@ impl Raft {
             .filter_map(|(priority, follower)| follower.append_latency.map(|latency| (latency.0, priority)))
             .max();
         let latency = leader.followers[priority].append_latency;
+
+        // The factor keeps the usual variations of the latency from changing the order.
         if let (Some(latency), Some((latency_of_slowest, slowest))) = (latency, slowest_needed)
             && latency.times(PROMOTION_FACTOR).0 < latency_of_slowest
             && let Role::Leader(leader) = &mut self.role

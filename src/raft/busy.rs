@@ -10,13 +10,18 @@ use super::node::{Raft, Role};
 use super::types::{Index, NodeId};
 
 impl Raft {
-    /// Calls `send` with the messages that show that this node is running: the heartbeats of a leader, or a
-    /// follower's reply to the last message of its leader. They may be sent again and again until the next
-    /// call of [`Raft::receive`] or [`Raft::flush`]. A follower needs [`Raft::enable_fast_failover`].
+    /// Prepares the messages that show that this node is running while it executes a long command (R30).
+    /// Calls `send` with the heartbeats of a leader, or with a follower's reply to the last message of its
+    /// leader.
+    ///
+    /// The caller may send them again and again until the next call of [`Raft::receive`] or [`Raft::flush`].
+    /// A follower only has a reply after [`Raft::enable_fast_failover`], which makes it keep the stamp of
+    /// that last message.
     pub fn heartbeats_while_busy(&self, now: Instant, mut send: impl FnMut(Envelope)) {
         let (from, term) = (self.config.id, self.hard_state.term);
         let mut send = |to: NodeId, message| send(Envelope { from, to, term, message });
 
+        // `is_copy` and the commit index 0 make sure that these messages say nothing about the logs.
         match (&self.role, &self.failover) {
             (Role::Leader(leader), _) => {
                 for (priority, follower) in leader.followers.iter().enumerate() {

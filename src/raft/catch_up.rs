@@ -38,12 +38,15 @@ impl Raft {
         }
     }
 
-    /// Called with the entries from `first` on, which were read from disk for the follower `to`. `None`: the
-    /// log no longer has these entries, so the follower needs a snapshot.
+    /// On a leader, sends the follower `to` old entries that the caller has read from disk, as
+    /// [`Effects::storage_reads`] has requested. `range` has the entries from `first` on. If it is `None`,
+    /// the log files no longer have them, and the follower gets a snapshot instead.
     pub fn entries_loaded(&mut self, now: Instant, to: NodeId, first: Index, range: Option<EntryRange>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(priority) = leader.priority_of(to) else { return };
         let follower = &mut leader.followers[priority];
+
+        // While the disk was read, the follower may have come to need other entries, or a snapshot.
         if follower.pending_read.take_if(|wanted| *wanted == StoredData::Entries(first)).is_none()
             || follower.next != first
             || follower.is_receiving_snapshot()
@@ -81,8 +84,11 @@ impl Raft {
         last > self.commit || self.is_paused && last > self.applied && last <= self.log.durable()
     }
 
-    /// Called with a snapshot chunk that was read from disk for the follower `to`. `None`: the snapshot was
-    /// deleted because there is a newer snapshot, or it is damaged and the caller will take another snapshot.
+    /// On a leader, sends the follower `to` the chunk at `offset` of the snapshot `id`. The caller has read
+    /// the chunk from disk, as [`Effects::storage_reads`] has requested.
+    ///
+    /// `bytes` is `None` if the snapshot was deleted because there is a newer one, or if it is damaged. In
+    /// the second case, the caller will take another snapshot.
     pub fn snapshot_chunk_loaded(
         &mut self,
         now: Instant,
@@ -120,7 +126,11 @@ impl Raft {
         self.send(to, Message::Snapshot { header, id, offset, bytes });
     }
 
-    /// Handles the reply to a snapshot chunk. The follower needs another chunk, or it has the whole snapshot.
+    /// On a leader, handles the reply to a snapshot chunk. The follower asks for the chunk at an offset
+    /// (`Continue`), or needs no more chunks because it has the log up to an index (`Matched`).
+    ///
+    /// `stamp` identifies the message that is answered. `last`, the last entry in the snapshot, identifies
+    /// the snapshot.
     pub(super) fn on_snapshot_reply(
         &mut self,
         now: Instant,
@@ -182,9 +192,11 @@ impl Raft {
         }
     }
 
-    /// Reports that a received snapshot is on disk and loaded into the state machine. `membership` is that
-    /// of the snapshot; `None` means the initial voters. Returns `false` if the snapshot has no new entries;
-    /// then nothing changes.
+    /// On a follower, replaces the start of the log by a received snapshot, and replies to the leader. The
+    /// caller has stored the snapshot on disk and loaded it into the state machine. `membership` is that of
+    /// the snapshot; `None` means the initial voters.
+    ///
+    /// Returns `false` if this node does not need the snapshot. Then the log stays as it is.
     pub fn install(&mut self, id: SnapshotId, membership: Option<Membership>) -> bool {
         self.is_storing_chunk = false;
 
@@ -195,6 +207,8 @@ impl Raft {
                 id.last.term <= self.hard_state.term,
                 "the snapshot has a higher term than this node (S15)"
             );
+
+            // The *tail* is the entries after the snapshot. It is removed unless it continues the snapshot.
             let keeps_tail = self.log.restore_snapshot(id.last);
             if !keeps_tail {
                 // The removed entries must not be acknowledged (R2).
@@ -214,6 +228,7 @@ impl Raft {
             self.applied = id.last.index;
         }
 
+        // The last chunk of the snapshot has no reply yet.
         if let Some((to, stamp)) = self.chunk_reply_to.take() {
             // The reply is sent after the new start of the log is on disk.
             let outcome = SnapshotOutcome::Matched(self.commit);

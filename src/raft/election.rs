@@ -178,8 +178,11 @@ impl Raft {
         }
     }
 
-    /// Sends requests to all voters whose reply can still change the result. A rejected vote is final within
-    /// its term. A rejected pre-vote is not: the voter's leader may fail in the meantime.
+    /// On a candidate or pre-candidate, sends requests for votes or pre-votes to all voters whose reply can
+    /// still change the result, and schedules the next repetition with twice the wait.
+    ///
+    /// A rejected vote is final within its term. A rejected pre-vote is not: the voter's leader may fail in
+    /// the meantime.
     fn request_votes(&mut self, now: Instant) {
         let (last, term) = (self.log.last(), self.hard_state.term);
         let (campaign, is_vote) = match &mut self.role {
@@ -191,6 +194,8 @@ impl Raft {
         campaign.resend_at = now + campaign.resend_interval;
         campaign.resend_interval = campaign.resend_interval.times(2);
 
+        // If the leader has requested this election, voters grant their votes although they have a leader
+        // (R14).
         let transfer = campaign.is_transfer;
         for to in self.memberships.voters().others(self.config.id) {
             let message = match campaign.votes.get(&to) {
@@ -205,7 +210,8 @@ impl Raft {
         }
     }
 
-    /// Becomes a candidate after a won pre-vote, and leader after a won election.
+    /// Becomes a candidate after a won pre-vote, and leader after a won election. Gives up the campaign if
+    /// this node must not lead: it may have lost log entries, or its disk is stalled.
     ///
     /// A candidate waits until its own vote is on disk (R2). This only matters if it is the only voter: other
     /// voters receive their requests after the vote was stored.
@@ -217,6 +223,8 @@ impl Raft {
             {
                 self.become_follower(now, None);
             }
+            // `campaign.commit` is the highest commit index that the voters have reported. `is_transfer`: the
+            // leader has requested this election.
             Role::PreCandidate(campaign) if campaign.is_won(self.memberships.voters()) => {
                 self.become_candidate(now, campaign.commit, campaign.is_transfer);
             }

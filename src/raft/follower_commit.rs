@@ -75,14 +75,18 @@ impl Raft {
         }
     }
 
-    /// After a flush, calls `send` for each follower whose clients wait for the progress of this leader: for
-    /// a commit index, or for the permission to commit a forwarded write by itself (R35). `send` returns
-    /// whether it has sent the message.
+    /// On a leader, after a flush: calls `send` for each follower whose clients wait for one of two indexes.
+    /// `send` returns whether it has sent the message.
+    ///
+    /// `commit` is the leader's commit index. `delegated` is the last entry that the follower may commit by
+    /// itself as soon as its own disk has the entry. That saves a round trip for a write that the follower
+    /// has forwarded (R35).
     pub fn take_progress(&mut self, now: Instant, mut send: impl FnMut(NodeId, LeaderProgress) -> bool) {
         let (term, commit, is_stable) = (self.hard_state.term, self.commit, !self.is_changing_members());
         let Role::Leader(leader) = &mut self.role else { return };
         for follower in &mut leader.followers {
-            // The follower's log must be a prefix of this leader's: it has a committed entry of this term.
+            // The follower's log must be a prefix of the leader's. That is certain once the follower has the
+            // leader's first entry (`term_start`), and that entry is committed.
             let is_streaming = follower.state == ProgressState::Replicate && follower.removal.is_none();
             if !is_stable || !is_streaming || commit.min(follower.matched) < leader.term_start {
                 continue;
@@ -90,12 +94,16 @@ impl Raft {
 
             // The follower can only commit entries that were sent to it.
             let usable = commit.min(follower.next.previous());
-            // Usually, announcements wait for the acknowledgement, so that one is enough for many commits.
+            // The follower's clients wait for `read_index`, and for a commit that the leader has announced to
+            // all followers. An announcement usually waits for the follower's acknowledgement, so that one
+            // message covers many commits. It is only sent here if that acknowledgement is late.
             let announced =
                 if follower.is_late(now, &self.config) { leader.announced_commit } else { Index(0) };
             let needs_commit = follower.commit_sent < usable.min(follower.read_index.max(announced));
 
             // Only entries on this disk are delegated: with the follower's disk, they are on a majority.
+            // `wanted` is the follower's last forwarded write to delegate, and `granted` what was sent
+            // before.
             let delegated = follower.delegation.wanted.min(self.log.durable());
             let is_due = needs_commit || delegated > follower.delegation.granted.max(commit);
             if is_due && send(follower.id, LeaderProgress { term, commit, delegated }) {

@@ -5,7 +5,11 @@
 
 use super::node::{Raft, Role};
 
-/// Panics if an invariant is violated. `docs/internals/raft.md` defines the numbers.
+/// Panics if the state of a node violates an invariant. Runs after every flush. `docs/internals/raft.md`
+/// defines the numbers, such as S12.
+///
+/// `durable` is the last entry on this node's disk. Only in the mode with low latency may a node apply
+/// committed entries that it is still writing.
 pub(super) fn check(raft: &Raft) {
     let last = raft.log.last();
     assert!(raft.log.start().index <= raft.applied, "only applied entries are discarded (S12)");

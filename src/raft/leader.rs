@@ -200,18 +200,23 @@ impl Raft {
         self.as_leader()?.progress(follower)
     }
 
-    /// Starts a term as leader with an empty entry. When it is committed, so are all earlier entries
-    /// (sections 5.4.2 and 8).
+    /// Starts a term as leader with an empty entry, at `term_start`. When that entry is committed, so are all
+    /// earlier entries (sections 5.4.2 and 8). `commit` is the highest commit index that the voters have
+    /// reported in the election.
     pub(super) fn become_leader(&mut self, now: Instant, commit: Index) {
         // The winner has every committed entry (5.4.3). A voter that reports a higher commit index is faulty.
         self.commit_to(commit.min(self.log.last().index));
         let term_start = self.log.push(Entry { term: self.hard_state.term, payload: Payload::Noop }).index;
+
+        // Before this process started, at most the entries of earlier terms can have been committed. The
+        // caller uses this bound to know which entries an earlier process may have executed.
         self.committed_before_start.get_or_insert(term_start.previous());
 
         let others = self.memberships.active().members().iter().filter(|member| member.id != self.config.id);
         let mut followers: Vec<Progress> =
             others.map(|other| Progress::new(other, term_start, now)).collect();
-        // The previous leader has probably failed, so the majority should not depend on it.
+        // The first followers in the list get entries first. The previous leader has probably failed, so it
+        // goes to the end.
         let previous = self.failover.as_ref().and_then(|failover| failover.last_leader);
         followers.sort_by_key(|follower| Some(follower.id) == previous);
         sort_by_priority(&mut followers);

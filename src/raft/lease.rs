@@ -112,10 +112,12 @@ impl Raft {
         is_possible.then(|| leader.lease_expires(&self.config, self.memberships.voters()))?
     }
 
-    /// Handles a message about a lease. Returns whether it has given this node a lease.
+    /// Handles a message about a read lease, with which a follower answers reads without asking the leader
+    /// (R20). Returns whether the message has given this node a lease.
     ///
-    /// A leader gets requests, receipts and releases. A follower gets grants and revocations, which count
-    /// only if they come from its leader and are meant for this process.
+    /// A leader gets requests, receipts and releases. A follower gets grants and revocations, and keeps its
+    /// state in `holder`. They count only if they come from its leader and are meant for this `process`:
+    /// after a restart, the follower may lack entries that it had received.
     pub fn receive_lease_message(&mut self, from: NodeId, message: LeaseMessage) -> bool {
         let LeaseMessage { term, process, step } = message;
         match (&mut self.role, &mut self.holder) {
@@ -126,6 +128,7 @@ impl Raft {
             (Role::Follower { leader, .. }, Some(holder))
                 if *leader == Some(from) && holder.term == term && holder.process == process =>
             {
+                // `take_lease_messages` gives up a revoked lease, and tells the leader.
                 holder.is_revoked |= matches!(step, LeaseStep::Revoke { .. });
 
                 // A late grant for a request that was released since must not be used: the leader no longer
@@ -133,6 +136,7 @@ impl Raft {
                 if let LeaseStep::Grant { requested_at, duration, commit } = step
                     && holder.released < Some(requested_at)
                 {
+                    // A lease has an end, and is only valid once the log has the entry `needed`.
                     let (end, needed) = holder.lease.unwrap_or_default();
                     holder.lease = Some((end.max(requested_at + duration), needed.max(commit)));
                     return true;
@@ -143,8 +147,12 @@ impl Raft {
         false
     }
 
-    /// After a flush, calls `send` with the messages about leases. Unless `is_able`, a leader grants no
-    /// lease, and a follower gives up its own. A follower needs no timer, because heartbeats wake it.
+    /// After a flush, calls `send` with the messages about read leases (R20). A leader grants and revokes
+    /// leases. A follower asks for one, reports the entries that it has received, or gives its lease up. A
+    /// follower needs no timer for that, because heartbeats wake it.
+    ///
+    /// With `is_able` false, the caller rules out leases for now: a leader grants none, and a follower gives
+    /// up its own.
     pub fn take_lease_messages(
         &mut self,
         now: Instant,
@@ -156,16 +164,19 @@ impl Raft {
         };
 
         let (term, last) = (self.hard_state.term, self.log.last());
-        // A log that ends with an entry of this term is a prefix of the leader's.
+        // A lease needs a log that is a prefix of the leader's, which holds if it ends with an entry of this
+        // term.
         let is_wanted = is_able && last.term == term && !self.is_disk_stalled(now);
 
+        // `holder` is this follower's lease state, if leases are enabled. A new term resets all of it except
+        // the id of this process.
         let Some(holder) = &mut self.holder else { return };
         let process = holder.process;
         if holder.term != term {
             *holder = Holder { process, term, ..Holder::default() };
         }
 
-        // A lease is renewed with about every heartbeat.
+        // Requests are at least half a heartbeat interval apart, so about every heartbeat renews the lease.
         if let Some(step) = holder.next_step(now, is_wanted, last.index, self.config.heartbeat.divided(2)) {
             send(leader, LeaseMessage { term, process, step });
         }

@@ -76,8 +76,9 @@ impl Grants {
         self.0.iter().filter_map(|it| it.grant.as_ref()).map(next).min()
     }
 
-    /// Records a follower's request for a lease, its receipt for entries, or its release. Only members can
-    /// apply, but a removed holder is known until its lease ends.
+    /// On a leader, records a message of the follower `id` about its read lease: a request, a receipt for
+    /// entries, or a release. The list has one `Applicant` for each follower that has sent such a message.
+    /// Only members are added, but a removed member stays in the list until its lease ends.
     pub(super) fn receive(&mut self, id: NodeId, is_member: bool, message: LeaseMessage) {
         let LeaseMessage { process, step, .. } = message;
         if is_member && self.0.iter().all(|it| it.id != id) {
@@ -85,8 +86,9 @@ impl Grants {
         }
         let Some(it) = self.0.iter_mut().find(|it| it.id == id) else { return };
 
-        // The follower has restarted. The lease of the other process must end first, because the two may have
-        // received different entries.
+        // Another process id means that the follower has restarted. The lease of the earlier process must end
+        // first, because the two may have received different entries. A `penalty`, the time for which a slow
+        // follower gets no lease, outlasts the restart.
         if it.process != process {
             if it.grant.is_some() {
                 return;
@@ -94,7 +96,9 @@ impl Grants {
             *it = Applicant { penalty: it.penalty, ..Applicant::new(id, process) };
         }
 
-        // Messages can be late or repeated, so a request or release only counts if it is the latest.
+        // Messages can be late or repeated, so a request or release only counts if its time `at` is the
+        // latest. `last` is the end of the follower's log; commits wait until lease holders have `received`
+        // them.
         match step {
             LeaseStep::Request(at, last) if it.latest < Some(at) => {
                 (it.latest, it.is_asking, it.received) = (Some(at), true, it.received.max(last));
@@ -162,27 +166,29 @@ impl Raft {
         self.as_leader().into_iter().flat_map(|leader| leader.grants.holders())
     }
 
-    /// On a leader, answers the followers' requests for leases, and revokes those of holders that are slow or
-    /// removed. During a leadership transfer, it revokes all. Unless `may_grant`, no lease is granted or
-    /// renewed.
+    /// On a leader, answers the followers' requests for read leases (R20), and revokes the leases of
+    /// followers that are slow or removed. During a leadership transfer, it revokes all. Unless `may_grant`,
+    /// no lease is granted or renewed.
     pub(super) fn answer_holders(
         &mut self,
         now: Instant,
         may_grant: bool,
         mut send: impl FnMut(NodeId, LeaseMessage),
     ) {
-        // A follower's lease ends with the leader's own. That of a single voter has no end, so it is limited
-        // here.
+        // A follower's lease ends with the leader's own. The lease of a single voter has no end, so `longest`
+        // limits it. An `end` of `now` means that no lease can be granted.
         let longest = now + self.config.lease_duration();
         let end = self.leader_lease().filter(|_| may_grant).map_or(now, |own| own.min(longest));
 
         let Role::Leader(leader) = &mut self.role else { return };
         let (term, members) = (self.hard_state.term, self.memberships.active());
+
+        // The list has the followers that have asked for a lease. A removed one stays until its lease ends.
         leader.grants.0.retain(|it| it.grant.is_some() || members.get(it.id).is_some());
 
         for it in &mut leader.grants.0 {
             let must_end = leader.transfer.is_some() || members.get(it.id).is_none();
-            // Commits would wait for a follower that is behind.
+            // Commits wait for every follower with a lease, so a follower that is behind gets no new one.
             let keeps_up = || {
                 let follower = leader.followers.iter().find(|follower| follower.id == it.id);
                 follower.is_some_and(|follower| follower.keeps_up(now, &self.log, &self.config))

@@ -260,8 +260,12 @@ impl Log {
         found.filter(|position| position.term <= term)
     }
 
-    /// Creates a write with all entries that were not submitted yet, and records by when even a slow disk
-    /// should have completed it. From then on, the timeout for a stalled disk runs (R8).
+    /// Creates a log write with all entries that were not submitted to the disk yet. Returns its sequence
+    /// number, and the entries if there are any. `commit` is stored with them, so that a restarted node can
+    /// apply them without a leader.
+    ///
+    /// Also records `expected_by`: when even a slow disk, with `BYTES_PER_MICROSECOND`, should have completed
+    /// the write. The timeout for a stalled disk only begins then (R8).
     pub(super) fn start_write(&mut self, now: Instant, commit: Index) -> (WriteSequence, Option<LogAppend>) {
         let first = self.submitted.next();
         let entries: Vec<Entry> = self.suffix(first).cloned().collect();
@@ -272,7 +276,8 @@ impl Log {
         let bytes = append.iter().flat_map(|append| &append.entries).map(Entry::size).sum::<usize>();
         let write_time = Span((bytes / BYTES_PER_MICROSECOND) as u64);
         // The disk does one write after the other, so this one begins when the earlier ones should have
-        // ended. The time that a fast disk has saved on completed writes does not carry over.
+        // ended. That is at the `latest` when a slow disk that starts now has written the pending bytes.
+        // Otherwise the estimates for writes that a fast disk has long completed would add up.
         let latest = now + Span((self.pending_bytes / BYTES_PER_MICROSECOND) as u64);
         let earlier_writes_end = self.writes.back().map_or(now, |write| write.expected_by.clamp(now, latest));
 

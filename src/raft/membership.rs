@@ -210,7 +210,11 @@ impl Membership {
         found.map(|member| member.id).collect()
     }
 
-    /// Returns a reason to reject the change, if there is one. `Raft::check_quorum` checks which nodes reply.
+    /// Returns a reason to reject the change, if it does not fit the present members or exceeds their limits.
+    /// `Raft::check_quorum` checks which nodes reply.
+    ///
+    /// `Add` adds a learner. `AddVoter` adds a *staging* member: a learner that the leader promotes when it
+    /// has caught up, and that may then replace another member.
     pub(super) fn check_change(&self, change: &Change) -> Option<ChangeRejection> {
         match change {
             Change::Add { id, .. } | Change::AddVoter { id, .. } if self.get(*id).is_some() => {
@@ -241,10 +245,13 @@ impl Membership {
                 if let Some(absent) = named().find(|id| self.get(**id).is_none()) {
                     return Some(ChangeRejection::NotMember(*absent));
                 }
+
+                // One change cannot both promote and remove a member.
                 if let Some(id) = promote.iter().find(|id| remove.contains(id)) {
                     return Some(ChangeRejection::NotLearner(*id));
                 }
 
+                // This is a trial of both steps of the change, so the index of its entry does not matter.
                 let voters_after = self.with_change(change, Index(0)).leave_joint().voters().count();
                 // Initial clusters can have more voters than the maximum. Removing some is always allowed.
                 match voters_after {
@@ -256,8 +263,11 @@ impl Membership {
         }
     }
 
-    /// The membership after the first step of a valid change. It is joint if voters change. The log entry at
-    /// `index` will contain it.
+    /// The membership after the first step of a valid change. If voters change, it is *joint*: it has
+    /// `Joining` and `Leaving` members, and needs a second step (section 6).
+    ///
+    /// The log entry at `index` will contain the membership; a new member records that index as `since`. A
+    /// *staging* member is a learner that the leader promotes when it has caught up.
     pub fn with_change(&self, change: &Change, index: Index) -> Membership {
         let mut members = self.members.clone();
         match change {
@@ -281,8 +291,8 @@ impl Membership {
                 // membership.
                 members.retain(|member| !member.role.is_learner() || !remove.contains(&member.id));
                 for member in &mut members {
-                    // If the member to replace is removed now, forget it: a later member with the same id
-                    // must not be replaced.
+                    // If the member that a staging member would replace is removed now, the replacement is
+                    // cancelled: it must not hit a later member with the same id.
                     if let MemberRole::Staging { replaces } = &mut member.role {
                         *replaces = replaces.filter(|id| !remove.contains(id));
                     }
@@ -333,6 +343,7 @@ impl Membership {
 }
 
 impl fmt::Display for ChangeRejection {
+    /// The error text for the administrator whose membership change was rejected.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ChangeRejection::Busy => formatter

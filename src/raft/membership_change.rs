@@ -138,11 +138,13 @@ impl Raft {
         outcome
     }
 
-    /// Starts a membership change, if it is possible now. A `note` replaces [`Membership::note`] in the same
-    /// entry.
+    /// On a leader, checks a membership change and appends its first entry, or rejects the change if it is
+    /// not possible now. A `note` replaces [`Membership::note`], the caller's own data about the cluster, in
+    /// the same entry.
     pub fn change_now(&mut self, now: Instant, change: &Change, note: Option<&str>) -> ChangeOutcome {
         let Role::Leader(leader) = &self.role else { return ChangeOutcome::NotLeader };
-        // A leader that was removed from the cluster is about to transfer its leadership.
+        // A leader starts no change while it transfers its leadership. One that was removed from the cluster
+        // is about to do so.
         if leader.transfer.is_some() || self.memberships.active().get(self.config.id).is_none() {
             return ChangeOutcome::NotLeader;
         }
@@ -153,6 +155,7 @@ impl Raft {
             return ChangeOutcome::Rejected(ChangeRejection::Busy);
         }
 
+        // The change must be valid, and the nodes that reply must be able to commit it.
         let membership = self.memberships.active();
         if let Some(rejection) =
             membership.check_change(change).or_else(|| self.check_quorum(leader, now, change))
@@ -165,7 +168,9 @@ impl Raft {
         ChangeOutcome::Started(self.append_membership(now, next))
     }
 
-    /// Checks that the promoted learners, and enough voters to complete the change, reply and are up to date.
+    /// On a leader, returns a reason to reject a membership change that could make the cluster unavailable.
+    /// The promoted learners, and enough voters to commit the change, must reply and be up to date. Adding a
+    /// learner changes no majority, so it needs no check.
     fn check_quorum(&self, leader: &Leader, now: Instant, change: &Change) -> Option<ChangeRejection> {
         let Change::PromoteAndRemove { promote, .. } = change else { return None };
         let follower = |id: NodeId| leader.progress(id);
@@ -173,8 +178,8 @@ impl Raft {
             |id: NodeId| follower(id).is_some_and(|follower| follower.is_responsive(now, &self.config));
         let last = self.log.last().index;
 
-        // Other nodes reject a voter that lacks the entry that added it, because such a voter seems to have
-        // lost its disk (see `group::peers::identities`).
+        // A learner must have the entry that added it (`since`). Other nodes reject a voter without that
+        // entry, because such a voter seems to have lost its disk (see `group::peers::identities`).
         let is_caught_up = |id: NodeId| {
             let with_own_entry = follower(id).filter(|follower| follower.matched >= follower.since);
             with_own_entry.is_some_and(|follower| {
@@ -185,7 +190,9 @@ impl Raft {
         };
 
         let will_vote = |id: NodeId| self.memberships.active().will_vote(id);
-        // A staging member can lead, if its id had a vote in a membership that seemed current (thesis 4.2.2).
+        // A member that votes already needs no check. Neither does this leader, which in rare cases is itself
+        // a learner to promote: it was elected in an earlier membership, in which its id had a vote (thesis
+        // 4.2.2).
         let is_ready_to_vote =
             |id: NodeId| will_vote(id) || id == self.config.id || is_responsive(id) && is_caught_up(id);
         if let Some(behind) = promote.iter().find(|id| !is_ready_to_vote(**id)) {
@@ -260,15 +267,17 @@ impl Raft {
         self.memberships.update(first, self.log.suffix(first));
     }
 
-    /// Updates the list of followers after a membership change. New members get the lowest priority. Removed
-    /// members stay until they know about their removal.
+    /// On a leader that has just appended a membership, adapts the list of followers. New members go to the
+    /// end of the list, which is the lowest election priority. A removed member stays until it knows about
+    /// its removal, but at most for an election timeout.
     fn update_followers(&mut self, now: Instant) {
         let (me, changed_at) = (self.config.id, self.log.last().index);
         let removal = Removal { index: changed_at, until: now + self.config.election_timeout };
         let Role::Leader(leader) = &mut self.role else { return };
         let membership = self.memberships.active();
 
-        // A node that was removed and added again is a new member, for which `Progress` starts anew (R18).
+        // `since` is the entry that added a member. If it differs, the node was removed and added again, and
+        // its old acknowledgements must not count (R18).
         leader.followers.retain(|follower| {
             membership.get(follower.id).is_none_or(|member| member.since == follower.since)
         });

@@ -152,6 +152,9 @@ impl Raft {
     /// Creates a node from the state on its disk; a new node has `Recovered::default()`. `seed` randomizes
     /// the election timeouts. The same inputs and seed always give the same behaviour.
     ///
+    /// The node starts as a follower without a leader, and with all optional modes off. Its commit index is
+    /// `recovered.applied`, the last entry in the state machine.
+    ///
     /// # Errors
     ///
     /// If the settings are invalid.
@@ -177,6 +180,8 @@ impl Raft {
         );
 
         let is_new = hard_state == HardState::default() && log.last() == Position::default();
+
+        // Memberships in the entries after `applied` take effect even if they are not committed (section 6).
         let membership = membership.unwrap_or_else(|| config.initial_membership());
         let mut memberships = MembershipHistory::new(applied, membership);
         let first = applied.next();
@@ -389,12 +394,15 @@ impl Raft {
     /// Handles a message from another node, even if this node does not know the sender as a member: the
     /// sender may have been added by an entry that this node lacks (section 6). Votes and acknowledgements of
     /// non-members do not count.
+    ///
+    /// A message that no correct node can have sent has no effect, and is reported in [`Effects::invalid`].
     pub fn receive(&mut self, now: Instant, envelope: Envelope) {
         if envelope.to != self.config.id || envelope.from == envelope.to {
             return;
         }
 
         if let Err(reason) = self.validate(now, &envelope) {
+            // One report per sender is enough, because the caller disconnects the sender.
             if self.invalid.iter().all(|(from, _)| *from != envelope.from) {
                 self.invalid.push((envelope.from, reason));
             }
@@ -409,8 +417,8 @@ impl Raft {
             Message::PreVoteReply { campaign, granted, commit } => {
                 return self.on_pre_vote_reply(now, from, term, campaign, granted, commit);
             }
-            // While the leader is active, ignore elections against it, even in a higher term (R6). Requests
-            // of earlier terms are rejected below.
+            // While the leader is active, ignore elections against it, even in a higher term (R6), unless it
+            // has requested them for a `transfer`. Requests of earlier terms are rejected below.
             Message::Vote { transfer: false, .. }
                 if term >= self.hard_state.term && self.has_recent_leader(now) =>
             {
@@ -458,7 +466,8 @@ impl Raft {
         effects.clear();
         self.tick(now);
 
-        // The commit index comes first: the entries to apply, the messages and the write all use it.
+        // The commit index comes first: the entries to apply, the messages and the write all use it. A leader
+        // also continues membership changes, and checks whether its own disk is slow.
         if self.is_leader() {
             self.promote_staging_member(now);
             self.advance_commit(now);
@@ -469,7 +478,7 @@ impl Raft {
         }
 
         // A follower with too many unapplied entries keeps its acknowledgements out of this write, which
-        // slows down the leader (R37).
+        // slows down the leader (R37). They are put back below, for a later flush.
         let delayed =
             if self.must_delay_acknowledgements() { self.take_acknowledgements() } else { Vec::new() };
 
@@ -487,7 +496,8 @@ impl Raft {
         self.has_delayed_acknowledgements = !delayed.is_empty();
         self.send_after_write.extend(delayed);
 
-        // The caller can still return the entries after `applied`, see `return_unapplied`.
+        // `applied` is the value from before this flush. Later entries stay in memory, because the caller can
+        // still hand them back with `return_unapplied`.
         self.discard_cached_entries(applied.min(self.log.durable()));
         self.memberships.compact(applied);
         effects.members_changed = self.take_members_changed();
@@ -584,6 +594,10 @@ impl Raft {
 
     /// Handles the timeouts that have expired: starts elections, repeats messages that were not answered, and
     /// steps down if this node should no longer lead.
+    ///
+    /// A leader also forgets the read leases of followers (`grants`) that have ended. It steps down if a log
+    /// write takes too long (R8), if it was removed and has asked another node to take over, or if no
+    /// majority replies (R7).
     fn tick(&mut self, now: Instant) {
         let should_step_down = self.is_disk_stalled(now) || self.has_left_cluster();
         let is_vote_stored = self.is_vote_stored();
@@ -711,8 +725,12 @@ impl Raft {
         }
     }
 
-    /// Creates one log write with all changes. Replies are sent after it. If nothing changed but an earlier
-    /// write is in progress, the replies may depend on it, so they are sent after an empty write.
+    /// Puts one log write into `effects`, with all that has changed: term and vote (`hard_state`), the start
+    /// of the log after a snapshot, and new entries. The replies in `send_after_write` are sent when that
+    /// write is on disk (R2).
+    ///
+    /// If nothing has changed but an earlier write is in progress, the replies may depend on that write. So
+    /// they are attached to an empty write, which completes after it.
     fn write(&mut self, now: Instant, effects: &mut Effects) {
         let hard_state = (self.hard_state != self.submitted_hard_state).then_some(self.hard_state);
         self.submitted_hard_state = self.hard_state;
@@ -726,6 +744,8 @@ impl Raft {
 
         if changed || (self.log.has_pending_writes() && !self.send_after_write.is_empty()) {
             let (sequence, entries) = self.log.start_write(now, self.commit);
+
+            // `is_vote_stored` waits for this write.
             if hard_state.is_some() {
                 self.hard_state_write = sequence;
             }

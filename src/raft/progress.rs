@@ -156,8 +156,7 @@ pub(super) struct SnapshotTransfer {
 }
 
 impl SnapshotTransfer {
-    /// What a leader knows about a follower at its election, or when the member is added: nothing. So it
-    /// probes whether the logs match before `next`. The timeouts begin `now`.
+    /// A transfer of this snapshot from its beginning.
     fn new(id: SnapshotId) -> SnapshotTransfer {
         SnapshotTransfer { id, offset: 0, offset_max: 0, sent_at: None, later_reply_at: None, repeats: 0 }
     }
@@ -195,7 +194,9 @@ const TRANSFER_ELECTION_TIMEOUTS: u64 = 60;
 const READ_BACK_INFLIGHT_MAX: usize = 4;
 
 impl Progress {
-    /// The initial state, at an election or when a member is added.
+    /// What a leader knows about a follower at its election, or when the member is added: nothing. So the
+    /// leader first probes whether the logs match before `next`, the first entry to send. The timeouts begin
+    /// `now`, as if the follower had just replied.
     pub(super) fn new(member: &Member, next: Index, now: Instant) -> Progress {
         Progress {
             id: member.id,
@@ -466,16 +467,19 @@ impl Progress {
         }
     }
 
-    /// Called when a reply is late. Prepares to resend the messages in flight, unless they may still arrive.
+    /// Called on a leader when the reply of this follower is late. Prepares to resend the unacknowledged
+    /// appends or the snapshot chunk. If they may still arrive, only waits longer, because resending would
+    /// add to the delay on a slow network.
     pub(super) fn resend_after_timeout(&mut self, now: Instant, config: &Config) {
         self.missed_replies = self.missed_replies.saturating_add(1);
         let reply_timeout = self.reply_timeout(config);
 
+        // The leader must keep a snapshot that a follower has received in part (see `pinned_snapshot`). After
+        // a long silence, the transfer starts over, so that the leader can delete that snapshot.
         if now - self.last_reply_at >= config.election_timeout.times(TRANSFER_ELECTION_TIMEOUTS)
             && let ProgressState::Snapshot(transfer) = &mut self.state
             && transfer.offset > 0
         {
-            // Start over, so that the leader need not keep this snapshot (see `pinned_snapshot`).
             *transfer = SnapshotTransfer::new(transfer.id);
         }
 
@@ -484,6 +488,8 @@ impl Progress {
             return;
         }
 
+        // The messages count as lost. Rejections of messages from before `reset_at` are ignored (R3), and
+        // each repeat of a chunk gives the follower more time to store it.
         self.reset_at = now;
         if let ProgressState::Snapshot(transfer) = &mut self.state
             && transfer.sent_at.is_some()

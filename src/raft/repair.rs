@@ -70,9 +70,12 @@ impl Raft {
         LogOutline { commit, term_ends: term_ends.take(OUTLINE_TERMS_MAX).collect() }
     }
 
-    /// On a node without a leader, adds entries that another node has sent to repair this log (R38), as if
-    /// they were a late append. Returns whether the log has changed. It does not if they do not continue the
-    /// log, or would replace entries that this node may have acknowledged.
+    /// Repairs a damaged log while there is no leader (R38): adds entries that another node has sent from its
+    /// own log, as if they were a late append. `previous` is the position before them, and `commit` says how
+    /// far they are committed.
+    ///
+    /// Returns whether the log has changed. The fragment is ignored if it does not continue the log, or would
+    /// replace entries that this node may have acknowledged.
     pub fn add_fragment(&mut self, now: Instant, fragment: LogFragment) -> bool {
         let LogFragment { previous, entries, commit } = fragment;
         let term = entries.last().map_or(previous.term, |entry| entry.term);
@@ -81,7 +84,9 @@ impl Raft {
             && self.validate_term(term).is_ok()
             && self.validate_entries(term, previous, &entries).is_ok();
 
-        // The leader of the last entry's term could have sent the same entries (5.3).
+        // Conflicting entries may be replaced if the fragment's `term` is not outdated, because the leader of
+        // that term could have sent the same append (5.3). They may also be replaced if no vote or
+        // acknowledgement depends on them.
         let may_replace = term >= self.hard_state.term || self.may_replace_entries();
         if !is_usable || self.conflicts(previous.index, &entries) && !may_replace {
             return false;
@@ -94,6 +99,7 @@ impl Raft {
         let Splice { matched_to, changed_from } = self.log.splice(previous.index, entries, self.commit);
         self.commit_to(commit.min(matched_to));
 
+        // The new entries may contain memberships. A pre-vote in progress was for the old log, so it ends.
         let Some(first) = changed_from else { return false };
         self.update_memberships(first);
         self.become_follower(now, None);

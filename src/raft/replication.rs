@@ -62,8 +62,9 @@ impl Raft {
         self.advance_leadership_transfer(now);
     }
 
-    /// Confirms pending reads, with a valid lease or with the replies of a majority, and returns those that
-    /// the caller can execute now.
+    /// On a leader, confirms for pending reads that this node still leads (R9), and puts the reads that the
+    /// caller can execute now into `effects`. A valid lease confirms all reads. Otherwise they wait for a
+    /// *round*: a majority must reply to a message that was sent after the reads arrived.
     fn confirm_reads(&mut self, now: Instant, effects: &mut Effects) {
         let has_lease = self.has_lease(now);
         let Role::Leader(leader) = &mut self.role else { return };
@@ -75,6 +76,9 @@ impl Raft {
             leader.reads.confirm_all(self.commit);
         }
 
+        // The finished rounds end first, because waiting reads can then start the next round at once. That
+        // round must also cover the entries that followers may have committed by themselves (`delegated`,
+        // R35).
         self.confirm_rounds();
         let Role::Leader(leader) = &mut self.role else { return };
         let round = leader.reads.round();
@@ -107,8 +111,11 @@ impl Raft {
         });
     }
 
-    /// Sends an append, a heartbeat or nothing to the follower with this election priority. `is_batch_due`:
-    /// new entries may be sent to it now, and need not wait for the next batch.
+    /// Sends an append, a heartbeat or nothing to one follower, and requests its next entries from the disk
+    /// if they are no longer in memory. `priority` is the follower's place in the leader's list.
+    ///
+    /// `is_batch_due`: new entries may be sent now. That is always so for a follower that the majority needs;
+    /// the others get entries in batches.
     fn send_to_follower(&mut self, now: Instant, priority: usize, is_batch_due: bool, effects: &mut Effects) {
         let Role::Leader(leader) = &self.role else { return };
         let follower = &leader.followers[priority];
@@ -117,10 +124,12 @@ impl Raft {
 
         let heartbeat_due = follower.sent_at + self.config.heartbeat <= now;
 
-        // Without a reliable transport, all appends in flight may be lost. So when a heartbeat is due,
-        // another append is sent although the window is full.
+        // The number of unacknowledged appends is limited. But with datagrams, all of them may be lost. So
+        // when a heartbeat is due, another append is sent beyond the limit.
         let is_retry = heartbeat_due && self.config.transport == Transport::Datagram;
         let can_send_append = follower.can_send_append(&self.config) || is_retry;
+
+        // A new connection or term needs a first append even without new entries, to compare the logs.
         let needs_entries = can_send_append && (follower.next <= last || follower.needs_first_append());
 
         // A reply is needed for reads, and from a follower of the majority that has been silent (R7).
@@ -129,9 +138,11 @@ impl Raft {
             && now - follower.last_reply_at >= self.config.reply_interval_max();
         let needs_reply = must_confirm_reads || is_batch_due && is_silent;
 
+        // A follower that lacks more than one full append does not wait for its batch.
         let is_catching_up = needs_entries && !is_batch_due && self.is_far_behind(priority);
         if needs_entries && is_next_in_memory && (is_batch_due || heartbeat_due || is_catching_up) {
-            // An append also prevents elections. It confirms reads, too, but only after the follower's sync.
+            // An append replaces the heartbeat, but its reply waits for the follower's disk. So with low
+            // latency, an extra heartbeat confirms the reads sooner.
             if must_confirm_reads && self.is_low_latency {
                 self.send_heartbeat(now, priority, true);
             }
@@ -144,6 +155,7 @@ impl Raft {
             let reply = needs_reply || is_batch_due || follower.needs_heartbeat_reply(now, &self.config);
             self.send_heartbeat(now, priority, reply);
         } else if follower.reads_need_commit() {
+            // Reads on the follower wait for the commit index, which a heartbeat carries.
             self.send_heartbeat(now, priority, false);
         }
 
@@ -183,8 +195,8 @@ impl Raft {
         self.config.append_bytes_max.min(self.memory_limits.inflight_bytes_max)
     }
 
-    /// Sends a follower the entries after `previous`, or an empty append if the follower will probably reject
-    /// it.
+    /// Sends a follower the entries after `previous`, and records that the append awaits a reply. `priority`
+    /// is the follower's place in the leader's list.
     pub(super) fn send_append(
         &mut self,
         now: Instant,
@@ -195,6 +207,9 @@ impl Raft {
         let Role::Leader(leader) = &mut self.role else { return };
         let header = leader.header(priority, now);
         let follower = &mut leader.followers[priority];
+
+        // After a new connection or repeated rejections, the logs may well not match at `previous`. An empty
+        // append finds that out without sending entries in vain.
         if follower.needs_empty_append() {
             entries.clear();
         }
@@ -202,7 +217,11 @@ impl Raft {
         let last = Index(previous.index.0 + entries.len() as u64);
         follower.record_append(now, last, entries.iter().map(Entry::size).sum());
         follower.expect_reply(header.stamp, &self.config);
+
+        // The follower can only commit up to the last entry of this append.
         follower.commit_sent = follower.commit_sent.max(self.commit.min(last));
+
+        // The next heartbeat and the next batch are timed from now.
         (follower.sent_at, follower.batch_at) = (now, now);
 
         let to = follower.id;
@@ -278,8 +297,13 @@ impl Raft {
         behind.into_iter().for_each(|priority| self.send_heartbeat(now, priority, false));
     }
 
-    /// Handles the reply to an append. Either the follower has stored the entries, or the logs do not match
-    /// at `previous`, and the leader continues with an earlier entry.
+    /// On a leader, handles the reply to the append that `stamp` identifies. With `Matched`, the follower has
+    /// stored the entries. With `Mismatch`, the logs differ at `previous`, and the leader continues with an
+    /// earlier entry; `hint` is the follower's last entry that can still match.
+    ///
+    /// `announced` is a commit index that all followers should learn soon, because their clients wait for it.
+    /// A rejection is outdated unless it was sent after the leader last gave up its appends in flight, and
+    /// concerns an entry that is not acknowledged. While probing, it must also answer the current probe.
     pub(super) fn on_append_reply(
         &mut self,
         now: Instant,
@@ -302,7 +326,7 @@ impl Raft {
         }
 
         match outcome {
-            // Not an acknowledgement; see `report_durable`.
+            // No acknowledgement: a follower that may commit by itself reports what is on its disk (R35).
             AppendOutcome::Matched(index) if stamp.is_copy => {
                 follower.delegation.reported = follower.delegation.reported.max((stamp.round, index));
             }
@@ -336,8 +360,8 @@ impl Raft {
                     ProgressState::Snapshot(_) => false,
                 };
                 if is_relevant && follower.is_after_reset(stamp) && previous > follower.matched {
-                    // If the logs can only match before the entries in memory, the leader guesses an index
-                    // there, which the follower checks.
+                    // Without the entries at `hint` in memory, the leader cannot compare terms. It then
+                    // guesses an index before its memory, further back with each rejection.
                     let guess_max = hint.index.0.min(self.log.start().index.0.saturating_sub(1));
                     let guess = Index(guess_max.saturating_sub(follower.probe_step()));
                     let found = self.log.find_conflict_by_term(hint.index, hint.term);
@@ -361,8 +385,9 @@ impl Raft {
         }
     }
 
-    /// Handles an append. If the log contains the entry at `previous`, adds the new entries and advances the
-    /// commit index. Otherwise the reply tells the leader where the logs can match.
+    /// On a follower, handles an append of the leader `from`. If the log contains the entry at `previous`,
+    /// adds the new entries and advances the commit index. Otherwise the reply tells the leader where the
+    /// logs can match. The reply repeats `stamp`, and is sent when the entries are on disk.
     pub(super) fn on_append(
         &mut self,
         from: NodeId,
@@ -371,6 +396,8 @@ impl Raft {
         entries: Vec<Entry>,
         commit: Index,
     ) {
+        // The first append after a start shows which entries an earlier process of this node can have
+        // applied.
         self.note_first_append(previous, &entries, commit);
 
         let outcome = if previous.index < self.log.start().index {
@@ -396,6 +423,7 @@ impl Raft {
             AppendOutcome::Mismatch { previous: previous.index, hint: hint.unwrap_or(self.log.start()) }
         };
 
+        // One acknowledgement is enough for several appends.
         self.drop_superseded_replies(from, outcome);
         self.send_reply(from, Message::AppendReply { stamp, outcome });
     }

@@ -92,14 +92,17 @@ impl Raft {
         }
     }
 
-    /// If the disk of this leader has been slow for an election timeout, or thousands of writes wait for it,
-    /// starts a transfer to a much faster follower that `is_suitable` accepts. Returns that follower.
+    /// Transfers the leadership away from a slow disk: on a leader, starts a transfer to the fastest voter
+    /// that stores entries much faster and that `is_suitable` accepts. Returns that voter.
     pub fn hand_over_if_slow(
         &mut self,
         now: Instant,
         is_suitable: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
         let leader = self.as_leader()?;
+
+        // The disk has been slow for an election timeout in total, or the queue of log writes is half full.
+        // With a full queue, the node would have to wait for the disk.
         let is_due = leader.slow_disk.total >= self.config.election_timeout
             || self.log.pending_writes() >= LOG_REQUESTS_MAX / 2;
         if !is_due || leader.transfer.is_some() {
@@ -110,7 +113,8 @@ impl Raft {
         let fastest = leader.followers.iter().filter(is_better).min_by_key(|it| it.append_latency)?.id;
         let successor = self.transfer_leadership(now, Some(fastest));
 
-        // In the next term, this node would need its slow disk to answer the uncommitted requests.
+        // The transfer waits until all entries are committed. As a follower in the next term, this node would
+        // need its slow disk to answer their requests.
         if let Role::Leader(leader) = &mut self.role
             && let Some(transfer) = &mut leader.transfer
         {

@@ -47,6 +47,7 @@ pub enum InvalidMessage {
 }
 
 impl fmt::Display for InvalidMessage {
+    /// The reason why no correct node can have sent a message, as text for the operator.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             InvalidMessage::Term(term) => write!(formatter, "term {} is impossibly high", term.0),
@@ -86,6 +87,10 @@ impl Raft {
     /// Checks that a correct node can have sent this message (R27). A request must not contradict this node's
     /// leader or its committed entries. A reply must refer to a message and to entries that this leader can
     /// have sent.
+    ///
+    /// `validate_leader` checks that the term has no other leader. `validate_ack` checks the `stamp`, which a
+    /// reply copies from the leader's message, and the entry that the reply names. `Index(0)` stands for no
+    /// entry.
     pub(super) fn validate(&self, now: Instant, envelope: &Envelope) -> Checked {
         let Envelope { from, term, message, .. } = envelope;
         let own_term = self.hard_state.term;

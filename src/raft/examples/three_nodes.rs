@@ -30,11 +30,14 @@ impl Node {
         Ok(Node { raft, hard_state: HardState::default(), log: BTreeMap::new(), counter: 0, answer: None })
     }
 
-    /// Performs the work that follows from all events since the last turn.
+    /// Performs the work that follows from all events since the last turn: sends messages, writes the log,
+    /// applies committed commands to the counter, and answers a confirmed read.
     fn turn(&mut self, now: Instant, network: &mut VecDeque<Envelope>) {
         let mut effects = Effects::default();
         self.raft.flush(now, &mut effects);
         network.extend(effects.send);
+
+        // The fields `hard_state` and `log` stand for the disk.
         if let Some(write) = effects.write {
             self.hard_state = write.hard_state.unwrap_or(self.hard_state);
             if let Some(append) = write.entries {
@@ -46,11 +49,15 @@ impl Node {
             network.extend(write.then_send);
             self.raft.write_completed(WriteAck(write.sequence));
         }
+
+        // A command adds each of its bytes to the counter.
         for committed in effects.committed {
             if let Payload::Command(bytes) = committed.entry.payload {
                 self.counter += bytes.iter().copied().map(u64::from).sum::<u64>();
             }
         }
+
+        // A read must see the committed commands, so it comes after them.
         if !effects.reads_ready.is_empty() {
             self.answer = Some(self.counter);
         }
@@ -109,6 +116,8 @@ impl Cluster {
     }
 }
 
+/// Adds to a replicated counter, removes the leader, and checks that the other two nodes keep the value and
+/// accept further writes.
 fn main() -> Result<(), ConfigError> {
     let voters = [NodeId(1), NodeId(2), NodeId(3)];
     let mut cluster = Cluster::default();

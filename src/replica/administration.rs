@@ -91,17 +91,20 @@ impl Replica {
         self.raft.is_transferring_leadership()
     }
 
-    /// Starts a leadership transfer for an administrator, to the node `to` or else to the best follower. If
-    /// it starts, `finish_transfer` replies when it has ended. In all other cases, the reply is sent at once.
+    /// Starts a leadership transfer for an administrator, to the node `to` or else to the most up-to-date
+    /// follower. If the transfer starts, `finish_transfer` replies when it has ended. In all other cases, the
+    /// reply is sent at once.
     pub(super) fn request_transfer(&mut self, now: Now, reply_to: ReplyTo, to: Option<NodeId>) {
         if !self.raft.is_leader() {
-            // This tells the sender that nothing was done. `Response::NotLeader` would have to return
-            // commands.
+            // `Overwritten` tells the sender that nothing was done. `Response::NotLeader` does not fit,
+            // because it returns the commands of a request, and this request has none.
             self.reply(reply_to, Response::Overwritten);
         } else if to == Some(self.raft.id()) {
+            // This node leads already, so the reply is OK.
             self.reply(reply_to, done());
         } else if let Some(id) = to.filter(|id| !self.raft.membership().will_vote(*id)) {
-            // Not a new kind of `ChangeRejection`: nodes of an earlier release could not decode it.
+            // The error is a text, because nodes of an earlier release could not decode a new kind of
+            // `ChangeRejection`.
             let error = format!("ERR nothing was done: node {} is not a voter of this cluster", id.0);
             self.reply(reply_to, Response::Done(vec![Value::Error(error.into())]));
         } else if self.admin_requests.transfer.is_some() {

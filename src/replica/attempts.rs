@@ -53,9 +53,12 @@ impl Replica {
         self.raft.applied_position()
     }
 
-    /// Promises never to append these forwarded writes of `node` from now on, so that the node can find out
-    /// whether to repeat them. Returns the end of the log, up to which it may contain some of them. `None` if
-    /// this replica does not lead in this term.
+    /// On the leader of `term`, promises never to append certain writes that the follower `node` has
+    /// forwarded (R31). `attempts` are the numbers that the follower has given these writes. The follower
+    /// then looks for them in the log, and can safely repeat those that are missing.
+    ///
+    /// Returns the end of the log, up to which the follower must look. `None` if this replica does not lead
+    /// in `term`.
     pub fn withdraw(
         &mut self,
         now: Now,
@@ -69,7 +72,8 @@ impl Replica {
         }
 
         let withdrawn = &mut self.attempts.withdrawn;
-        // An earlier message can arrive later, on another connection.
+        // Each process of a follower has one range, which its start identifies. The range never shrinks,
+        // because an earlier withdrawal can arrive late, on another connection.
         match withdrawn.iter_mut().find(|(other, range)| *other == node && range.start() == attempts.start())
         {
             Some((_, range)) => *range = *range.start()..=*range.end().max(attempts.end()),
@@ -77,7 +81,7 @@ impl Replica {
         }
         withdrawn.drain(..withdrawn.len().saturating_sub(WITHDRAWALS_MAX));
 
-        // The node waits until it has executed the log up to here, so it needs each commit index at once.
+        // The follower waits until it has executed the log up to here, so it needs each commit index at once.
         self.attempts.awaited = status.last.index;
         self.raft.announce_commit(now.monotonic);
         Some(status.last.index)

@@ -38,14 +38,16 @@ impl Replica {
         }
     }
 
-    /// Appends the recorded cancellations of blocking commands to the log, if this replica can propose
-    /// writes. Called before each write, which could otherwise give an element to a client that has left.
+    /// Appends the recorded cancellations to the log, if this replica can propose writes. A *cancellation*
+    /// says that the client of a blocking command, such as BLPOP, has left. Called before each write, which
+    /// could otherwise give an element to that client.
     pub(crate) fn propose_cancellations(&mut self, now: Now) {
         if self.cancellations.is_empty() || !self.can_propose_writes(now) {
             return;
         }
 
-        // An entry `_unblock` names the requests of one node.
+        // The internal command `_unblock` cancels requests of one node. Old cancellations are dropped: they
+        // are in the log by now, or their node has repeated them.
         let mut by_node: BTreeMap<NodeId, Vec<u64>> = BTreeMap::new();
         for (arrived_at, node, request) in std::mem::take(&mut self.cancellations) {
             if now.monotonic < arrived_at + CANCELLATION_LIFETIME {
@@ -56,6 +58,8 @@ impl Replica {
         for (node, requests) in by_node {
             for requests in requests.chunks(CLIENT_BATCH_OPERATIONS_MAX) {
                 let batch = unblocking(node.0, requests);
+
+                // An entry may only use commands that the active cluster version has.
                 if batch.version() <= self.version()
                     && !matches!(self.propose(now, &batch), ProposalOutcome::Appended(_))
                 {

@@ -145,15 +145,18 @@ impl ClusterClock {
         ClockReading { time, wall: now.wall }
     }
 
-    /// Handles the clock reading of a message, after the message itself.
+    /// Handles the clock reading in a message of the node `from`, after the message itself. Records the
+    /// sender's wall clock, and may adopt its *cluster time*: the time by which keys expire, which the leader
+    /// advances. `reading.time` has that time, and the term of the leader that it comes from.
     ///
-    /// The cluster times of two leaders can differ by the delay of a message. If the time of the next leader
-    /// is ahead, keys expire early. So a replica only adopts the time of the leader that wrote the last entry
-    /// in its log: if the replica is elected, it commits this entry and continues with that leader's time.
-    /// The time of any other leader may be ahead of it.
+    /// The cluster times of two leaders can differ by the delay of a message, and a jump ahead lets keys
+    /// expire early. So a replica only adopts the time of the leader that wrote the last entry in its log
+    /// (`log_term`). If the replica is elected, it commits that entry and continues with that leader's time.
     pub(super) fn receive(&mut self, now: Instant, from: NodeId, raft: &Raft, reading: ClockReading) {
         self.walls.insert(from, (now, reading.wall));
         if !raft.is_leader() {
+            // `reset` drops the state of an earlier leadership. A leader keeps the `log_term` from before its
+            // election, because it may learn the time only afterwards.
             self.reset();
             self.log_term = raft.status().last.term;
         }
@@ -172,12 +175,14 @@ impl ClusterClock {
             // Ignore an earlier leader's time, and the same leader's time if a follower has passed it on.
             (Some((term, _)), Knowledge::Known(known)) if term <= known => {}
 
-            // The first time from the leader of the last entry, directly or through another node.
+            // The first time from the leader of the last entry, directly or through another node. This clock
+            // counts microseconds, and the message has milliseconds.
             (Some((term, time)), _) if term == self.log_term => {
                 self.set(now, time.0.saturating_mul(1_000));
                 self.knowledge = Knowledge::Known(term);
             }
-            // The leader does not know the time. So the cluster may be old, although this log was empty.
+            // This node started with an empty log, but its leader does not know the time, as after a restart
+            // of all nodes. So the cluster may not be new, and the timestamps in the log count.
             (None, Knowledge::Nothing) if is_from_leader => self.knowledge = Knowledge::LastTimestamp,
             _ => {}
         }
@@ -223,9 +228,12 @@ impl ClusterClock {
         !self.allows_writes() || self.check_at <= now
     }
 
-    /// Compares the wall clocks of all nodes, on a leader. Returns their offset from cluster time if the
-    /// offset in the store is wrong and must be corrected. While no client writes (`is_idle`), small errors
-    /// are ignored. `store` is `None` until all entries of earlier terms are applied.
+    /// On a leader, checks the *offset* in the store: the difference between the wall clocks and cluster
+    /// time, by which keys expire. Returns a new offset if the stored one must be corrected. A new leader
+    /// that does not know cluster time determines it first.
+    ///
+    /// `store` is `None` until all entries of earlier terms are applied. While no client writes (`is_idle`),
+    /// larger errors are tolerated, to avoid log writes.
     pub(super) fn check(
         &mut self,
         now: Now,
@@ -239,6 +247,7 @@ impl ClusterClock {
             self.check_at = now.monotonic + CHECK_INTERVAL;
         }
 
+        // `agreed` is the wall time on which a majority of the voters agrees, if there is one.
         let agreed = self.agreed_wall(now, raft);
         if self.is_known() || self.determine_time(now, agreed, store) {
             self.knowledge = Knowledge::Known(raft.status().term);
@@ -248,7 +257,8 @@ impl ClusterClock {
         let stored = store.wall_offset();
         let offset = match agreed {
             Some(wall) => WallOffset::between(self.time(now.monotonic), wall),
-            // Cluster time has continued without wall clocks, so the stored offset may be wrong.
+            // This leader has continued cluster time without wall clocks, so the stored offset may be wrong.
+            // The mark `is_doubtful` keeps the next restart from relying on it.
             None if self.is_ahead_of_store => WallOffset { is_doubtful: true, ..stored },
             None => return None,
         };
@@ -271,23 +281,28 @@ impl ClusterClock {
         (stored.time(wall).0.saturating_sub(time.0) > AGREEMENT_MS).then(|| WallOffset::between(time, wall))
     }
 
-    /// On a new leader that has learned cluster time from no message: derives it from `agreed`, the wall time
-    /// of a majority, and the offset in the store. Without agreement, the time continues from the last
-    /// timestamp after a short wait. Returns whether it is known now. `store` is `None` until all entries of
-    /// earlier terms are applied.
+    /// Determines cluster time, by which keys expire, on a new leader that has learned it from no message, as
+    /// after a restart of all nodes. Returns whether the time is known now.
+    ///
+    /// The time follows from `agreed`, the wall time of a majority, and the stored offset between wall time
+    /// and cluster time. Without agreement, the time continues from the last timestamp in the log after a
+    /// short wait. `store` is `None` until all entries of earlier terms are applied.
     fn determine_time(&mut self, now: Now, agreed: Option<WallClock>, store: Option<&Store>) -> bool {
         let is_unused = |store: &Store| store.clock() == ClusterTime::default();
-        // In a new cluster, cluster time starts with the time of the wall clocks, so the offset is zero.
+        // The cluster is new if this node started with an empty log, or no entry has set the store's clock.
+        // Then cluster time starts with the time of the wall clocks, so the offset is zero.
         let is_new_cluster = self.knowledge == Knowledge::Nothing || store.is_some_and(is_unused);
         let offset = if is_new_cluster { Some(WallOffset::default()) } else { store.map(Store::wall_offset) };
         let Some(offset) = offset else { return false };
 
+        // An offset is doubtful if the wall clocks did not agree after an earlier restart.
         if let Some(wall) = agreed.filter(|_| !offset.is_doubtful) {
             self.advance_to(now.monotonic, offset.time(wall));
             return true;
         }
 
-        // Wait for agreement only if there are clock readings: messages of the course protocols contain none.
+        // `walls` has the wall clocks of the other nodes. It stays empty with the protocols of the course
+        // simulators (`docs/course.md`), so waiting would not help there.
         if !self.walls.is_empty() {
             let Some(store) = store else { return false };
             let wait_until = *self.wait_until.get_or_insert(now.monotonic + AGREEMENT_TIMEOUT);

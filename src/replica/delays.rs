@@ -48,8 +48,11 @@ impl Replica {
         }
     }
 
-    /// On a leader, measures how long requests wait for a job or for many turns, and reports that with
-    /// [`Replica::record_delay`]: one of them may renew a lease. Called at the beginning of each turn.
+    /// On a leader, measures how long requests wait behind long commands, and reports that with
+    /// [`Replica::record_delay`]. A waiting request may renew a lease of etcd, which should not expire
+    /// because of the wait. Called at the beginning of each turn.
+    ///
+    /// The *backlog* is the committed entries and confirmed reads that earlier turns had no time for.
     pub fn measure_backlog(&mut self, now: Instant) {
         let earlier = self.expiry.backlog.take();
         if !self.raft.is_leader() || !self.has_backlog() {
@@ -72,6 +75,7 @@ impl Replica {
             reported_at: now,
         });
 
+        // A backlog that is shorter than the interval is never reported.
         if now - backlog.reported_at >= BACKLOG_INTERVAL {
             backlog.reported_at = now;
             self.record_delay(now, now - backlog.since);

@@ -36,9 +36,10 @@ impl Replica {
         }
     }
 
-    /// Proposes an entry that evicts keys, if the memory limit is exceeded. Also determines whether the store
-    /// records when keys are accessed.
+    /// On a leader, proposes an entry that evicts keys, if the memory limit is exceeded. On every replica,
+    /// also tells the store what to record about accesses to keys.
     pub(super) fn propose_eviction(&mut self, now: Now) {
+        // `usage` is what the eviction policy needs to know about accesses. Only LRU and LFU need anything.
         let usage = self.memory_limit().usage();
         self.store.databases_mut().track_usage(usage);
         if usage.is_some() {
@@ -51,13 +52,15 @@ impl Replica {
             return;
         }
 
+        // `keys` is the memory of all keys, and `due_bytes` how much of it should be freed now.
         let databases = self.store.databases();
         let keys = databases.memory();
         let victims = databases.choose_victims(self.memory_limit().policy, self.resources.due_bytes(keys));
         let bytes = victims.iter().map(|(database, key)| databases.memory_of(*database, key)).sum();
 
-        // Above `maxmemory`, keys are always evicted. Below it, they only make room for recent writes, so a
-        // large key stays until these have added enough.
+        // Above `maxmemory`, the victims are always evicted. Below it, the nodes' memory or disks are the
+        // limit, and eviction only makes room for recent writes. `claim` then refuses large victims until
+        // those writes have added enough bytes.
         if !victims.is_empty()
             && (self.resources.excess_bytes(keys) > 0 || self.resources.window.claim(bytes))
         {

@@ -55,8 +55,11 @@ pub fn execute_entry<'a>(
     })
 }
 
-/// The response to the request of an executed entry. `values` are the replies so far, and `rest` the commands
-/// of the entry that were not executed. `whole` is the request, if the entry has only its first commands.
+/// The response to the client request in an executed log entry (`update`). `values` are the replies so far,
+/// and `rest` the commands of the entry that were not executed. `whole` is the whole request, if the entry
+/// has only its first commands.
+///
+/// `is_sealed`: nothing was executed, because a hash slot of the request is being moved to another shard.
 #[inline]
 fn response_to_entry(
     update: &Update<'_>,
@@ -66,12 +69,13 @@ fn response_to_entry(
     is_sealed: bool,
 ) -> Response {
     match (whole, Batch::from(rest)) {
-        // The node of the client keeps the request until the move of its slot is decided.
+        // `NotLeader` returns the request to the client's node, which sends it again when the move is
+        // decided. `once` is the client's id for the request.
         (whole, rest) if is_sealed => {
             let batch = whole.map_or(rest, |whole| *whole);
             Response::NotLeader(Request { once: update.once.clone(), ..Request::new(batch) })
         }
-        // Not even the first reply has fit, so the client's node sends the request again with more room.
+        // Not even the first reply has fit, so the client's node reserves more memory and tries again.
         (whole, rest) if values.is_empty() && !rest.is_empty() => {
             Response::LargeReply(Request::new(whole.map_or(rest, |whole| *whole)))
         }
@@ -83,12 +87,13 @@ fn response_to_entry(
 }
 
 impl Replica {
-    /// Applies committed entries. Their keys are first loaded into the processor cache, for several entries
-    /// together (see [`PREFETCHED_BYTES`]), because most entries have only one key.
+    /// Applies the committed entries that the consensus core has returned in this turn. Entries with commands
+    /// are collected in groups, whose keys are loaded into the processor cache together: most entries have
+    /// only one key.
     ///
-    /// If the entries take long, the next turn applies the others, so that heartbeats can be sent before. If
-    /// one has a large command, it and the others wait for its job. `steps_before`: see
-    /// [`Replica::is_turn_long`].
+    /// Stops early if the turn has taken long, so that heartbeats can be sent, or if an entry must wait. The
+    /// core returns the remaining entries again in a later turn. `steps_before` is the count of script steps
+    /// when the turn began, from which the length of the turn is measured.
     pub(super) fn apply_all(&mut self, steps_before: u64) {
         let mut committed = std::mem::take(&mut self.effects.committed);
 
@@ -99,6 +104,8 @@ impl Replica {
         for Committed { index, entry } in committed.drain(..) {
             if let Payload::Command(bytes) = entry.payload {
                 size += bytes.len();
+
+                // `upgrade` converts an entry of an earlier release to the present format.
                 updates.push((index, entry.term, Update::upgrade(bytes)));
                 if size >= PREFETCHED_BYTES {
                     if !self.apply_updates(&mut updates, steps_before) {
@@ -147,8 +154,12 @@ impl Replica {
             || self.large.turn_steps > STEPS_PER_TURN
     }
 
-    /// Applies these entries to the store, and clears the list. Returns `false` if the last entries were not
-    /// applied, which the consensus core then returns again.
+    /// Decodes a group of committed entries, loads their keys into the processor cache, applies them to the
+    /// store, and clears the list. Returns `false` if the turn must apply no further entries. The consensus
+    /// core then returns the unapplied ones again later.
+    ///
+    /// `steps_before` is the count of script steps when the turn began, from which the length of the turn is
+    /// measured.
     fn apply_updates(&mut self, entries: &mut Vec<(Index, Term, Arc<[u8]>)>, steps_before: u64) -> bool {
         // Neighbouring entries often begin with the same command, which is then looked up only once.
         let mut previous = None;
@@ -161,6 +172,7 @@ impl Replica {
         let updates = entries.iter().map(|(index, term, bytes)| (*index, *term, &**bytes, decode(bytes)));
         let updates: Vec<(Index, Term, &[u8], Update<'_>)> = updates.collect();
 
+        // The prefetch also finds out whether a command may be so large that another thread must execute it.
         let may_be_large =
             commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
 
@@ -169,12 +181,15 @@ impl Replica {
                 return false;
             }
 
-            // After a long execution, the node must measure its memory. So the turn is marked as long, which
-            // also holds back new reads.
+            // An entry with a memory limit (its *room*) may have used much memory. After a long execution,
+            // the node must measure its memory before it continues. Exceeding the turn's budget of steps ends
+            // the turn, and also holds back new reads.
             if update.commands.room().is_limited() && self.needs_measurement() {
                 self.large.turn_steps = STEPS_PER_TURN + 1;
             }
 
+            // The other entries also wait if the replies of this turn use much memory, or the replaced values
+            // that a snapshot in progress still needs.
             if self.is_turn_long(steps_before)
                 || self.large.has_many_replies()
                 || self.keeps_too_many_old_values()
@@ -189,8 +204,10 @@ impl Replica {
     }
 
     /// Executes or skips one committed entry, and replies to its request. Returns `false` if the entry has to
-    /// wait or has failed. Then the consensus core gets it back. `may_be_large`: one of the commands may need
-    /// a job on another thread.
+    /// wait or has failed. Then the consensus core gets the entry back, and returns it again later.
+    ///
+    /// An entry that no node can execute is skipped: a later entry `_skip` names it (R33). `bytes` is the
+    /// encoded form of `update`. `may_be_large`: one of the commands may need a job on another thread.
     fn apply_entry(&mut self, at: Position, bytes: &[u8], update: &Update<'_>, may_be_large: bool) -> bool {
         // The store has executed an entry that the other nodes skip, so it differs from theirs.
         if self.has_missed_skip(at.index.previous()) {
@@ -199,7 +216,8 @@ impl Replica {
             return false;
         }
 
-        // The journal refuses an entry at which earlier processes have ended (R33).
+        // The journal is a file that records at which entry a process has died. It refuses an entry that has
+        // repeatedly ended the process.
         let decision = self.decision(at.index);
         if decision == Decision::Execute
             && let Err(cause) = self.health.journal.begin_entry(at.index)
@@ -209,15 +227,18 @@ impl Replica {
             return false;
         }
 
-        // An entry waits for the commit of a `_skip` that names it, for memory, or for its job. An error is
-        // the message of a panic.
+        // `Ok(false)` lets the entry wait. An error is the message of a panic, which `contain` catches.
         let is_ready = match decision {
             Decision::Skip => {
                 self.skip_entry(at.index);
                 return true;
             }
+            // A `_skip` for this entry is in the log, but not committed yet.
             Decision::Wait => Ok(false),
+            // This node may have less memory free than the entry is allowed to use.
             Decision::Execute if !self.take_room(at.index, update.commands.room()) => Ok(false),
+            // Values that a snapshot or a large read shares must be copied before a change. An entry waits
+            // for the memory for those copies, and for the job of a large command.
             Decision::Execute if !may_be_large && !self.shares_values() => Ok(true),
             Decision::Execute => contain(|| {
                 self.take_copies(update.commands)
@@ -260,22 +281,30 @@ impl Replica {
     /// Applies one entry to the store, and passes its results on: to the clients of this node that subscribe,
     /// cache or block, and to the sender of its request. `bytes` is the encoded form of `update`. An error is
     /// the message of a panic.
+    ///
+    /// `is_since_start`: the entry was not in the log when this process started. `had_job`: another thread
+    /// has computed the results in advance. `rest` are the commands that were not executed, and `whole` is
+    /// the request if the entry has only its first commands. `is_sealed`: nothing was executed, because a
+    /// hash slot of the request is being moved.
     fn apply_update(&mut self, at: Position, bytes: &[u8], update: &Update<'_>) -> Result<(), String> {
         let index = at.index;
         let is_since_start = at > self.last_at_start;
         let clock_before = self.store.clock();
 
-        // The store collects messages and changed keys only if clients of this node need them.
+        // The store collects published messages only for subscribers of this node, and changed keys only for
+        // its caching clients and for a KEYS in progress.
         let needs_keys = self.has_caches || self.large.is_listing_keys();
         self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
         self.store.blocked_mut().keep_replies_of(self.raft.id().0);
 
-        // The execution changes these, so they are read before it.
+        // The execution changes these, so they are read before it. The `window` tracks the memory that writes
+        // add, and is only active on a leader near its memory limit.
         let had_job = !self.store.precomputed().is_empty();
         let memory_before = self.resources.window.is_active().then(|| self.store.databases().memory());
         self.executed_entries += 1;
         let (mut values, rest) = execute_entry(&mut self.store, update)?;
 
+        // Nodes compare these digests to detect a store that differs.
         self.checkpoints.record(index, clock_before, &self.store);
         let (reply_to, whole) = self.recipient(at, update);
         let is_sealed = values.is_empty() && commands::must_wait(&self.store, update.commands);
@@ -287,8 +316,8 @@ impl Replica {
             self.store.interpreter().reads.end_entry(index.0);
         }
         self.collect_outdated_keys(index);
-        // It is unknown whether an earlier process has delivered the messages of an entry from before the
-        // start.
+        // An earlier process may or may not have delivered the messages of an old entry, so subscribers may
+        // have missed some.
         self.has_message_gap |= !is_since_start && self.has_subscribers && self.store.has_published();
         let is_blocked = self.collect_blocking_events(reply_to.is_some(), &values);
 
@@ -299,7 +328,7 @@ impl Replica {
             self.large.count_replies(&values);
         }
         if own.is_some() && !self.is_serving() {
-            // The replies may be wrong.
+            // This store may be wrong, so its replies are not used. `has_gap` says that some are missing.
             self.attempts.has_gap = true;
         } else if let Some(attempt) = own.filter(|_| !is_blocked) {
             let attempt = RequestNumber(attempt.number);
@@ -332,20 +361,25 @@ impl Replica {
         }
     }
 
-    /// Collects what the last entry has done with requests that can block, such as BLPOP. Returns whether the
-    /// entry's own request is blocked. If so, a later entry ends it, and its client's node replies.
-    /// `is_replied_to`: this replica replies to the entry's request. `values`: the results of the entry.
+    /// Collects what the entry that was just executed has done with requests that can block, such as BLPOP.
+    /// The events for clients of this node go to `self.blocking`. Returns whether the entry's own request has
+    /// blocked; then a later entry ends it.
+    ///
+    /// `is_replied_to`: this replica sends the ordinary reply to the entry's request. `values`: the results
+    /// of the entry.
     fn collect_blocking_events(&mut self, is_replied_to: bool, values: &[Value]) -> bool {
         let mut is_blocked = false;
         for (id, event) in self.store.blocked_mut().take_events() {
             is_blocked |= event == BlockingEvent::Blocked;
 
             if id.node != self.raft.id().0 {
-                // That node answers its client when it executes this entry.
+                // The client is on another node, which answers it after executing this entry. So that node
+                // needs the commit index soon.
                 self.followers_need_commit = true;
                 continue;
             }
 
+            // `Executed` means that the entry's own request did not have to block.
             let event = match event {
                 BlockingEvent::Executed if is_replied_to => continue,
                 // This replica does not reply to the entry's request. Usually the leader does, but its reply

@@ -101,15 +101,18 @@ impl Replica {
         expiry <= self.store.clock() && expiry.0 <= self.expiry.follower_read_at.0.saturating_add(PATIENCE_MS)
     }
 
-    /// On a leader, proposes the entries that are due because time has passed: `_claim` if a waiting client
-    /// can claim an idle entry of a stream, and `_expire` if a key has expired. `_expire` is also proposed if
-    /// a [`LeaderState`](quorate_commands::LeaderState) needs an entry, because `propose` writes that first.
+    /// On a leader, proposes the entries that are due because time has passed: `_claim` if a blocked client
+    /// can claim an idle entry of a stream, and `_expire` if a key has expired. Only one such internal entry
+    /// is unapplied at a time.
     pub(super) fn propose_expiry(&mut self, now: Now) {
+        // An entry needs a timestamp, which a new leader may have to determine first.
         if !self.raft.is_leader() || !self.clock.allows_writes() || !self.is_serving() {
             return;
         }
 
-        // The search visits groups and their pending entries, so a long one is followed by a long pause.
+        // The search for the time of the next claim visits consumer groups and their pending entries, so a
+        // long search is followed by a long pause. `searched` records the last applied entry, and the end of
+        // the pause.
         if self.next_search().is_some_and(|at| at <= now.monotonic) {
             let (claim_at, visited) = quorate_commands::next_claim(&mut self.store);
             let pause = Span::milliseconds(INTERVAL_MS.max(visited / VISITS_PER_MS));
@@ -120,11 +123,15 @@ impl Replica {
         let time = self.clock.time(now.monotonic);
         if self.expiry.claim_at.is_some_and(|at| at <= time) && !self.is_pending(Proposal::Internal) {
             self.propose_internal(now, &Batch::one(&["_claim"]));
+
+            // The entry was appended. After a rejected proposal, the claim stays due.
             if self.is_pending(Proposal::Internal) {
                 self.expiry.claim_at = None;
             }
         }
 
+        // `leader_states` is what only the leader knows, such as the renewals of etcd's leases. Any proposal
+        // first writes what they need into the log, so `_expire` also serves to trigger that.
         let needs_entry = self.leader_states.iter().any(|state| state.needs_entry(&self.store));
         if needs_entry || self.next_deletion().is_some_and(|expiry| expiry <= time) {
             self.propose_internal(now, &Batch::one(&["_expire"]));
@@ -144,18 +151,21 @@ impl Replica {
         (may_claim && index != self.raft.status().applied).then_some(at)
     }
 
-    /// The time of the next turn that has to propose an entry, or to repeat reads. `has_committed`: this turn
-    /// has applied entries.
+    /// When the next turn is due because time passes: a leader must propose an entry for an expired key or an
+    /// idle stream entry, or reads that have found an expired key must be repeated. `has_committed`: this
+    /// turn has applied entries.
     pub(super) fn expiry_deadline(&self, now: Instant, has_committed: bool) -> Option<Instant> {
+        // Such reads wait for the entry that deletes the key, but only until this time.
         let reads = self.expiry.awaited.map(|(_, until)| until);
         if !self.raft.is_leader() || !self.is_serving() {
             return reads;
         }
 
-        // The lower bound lets keys share an entry. The upper one keeps a distant time from overflowing.
+        // The minimum delay lets keys that expire close together share an entry. The maximum keeps a distant
+        // time from overflowing.
         let after = |milliseconds: u64| now + Span::milliseconds(milliseconds.clamp(INTERVAL_MS, 1 << 32));
         if !self.clock.allows_writes() {
-            // Check again soon whether writes are allowed.
+            // A new leader must first determine cluster time. Check again after the minimum delay.
             return Some(after(0));
         }
 
@@ -166,6 +176,8 @@ impl Replica {
             return Some(now);
         }
 
+        // `claim_at` is when a blocked client can claim a stream entry, and `next_search` when that time is
+        // computed again. Expiry and claims are in cluster time, so they are converted to a delay.
         let next = expiry.into_iter().chain(self.expiry.claim_at).min();
         let entry = next.map(|next| after(next.0.saturating_sub(self.clock.time(now).0)));
         [entry, reads, self.next_search().map(|at| at.max(now))].into_iter().flatten().min()

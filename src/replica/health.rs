@@ -97,7 +97,8 @@ pub fn skipped_by(entry: &Entry) -> Option<Index> {
     if let Payload::Command(bytes) = &entry.payload { commands::skipped_entry(bytes) } else { None }
 }
 
-/// The names of commands, and their user. Keys and values are left out, because they may be secret.
+/// Describes a request for an error or a log message, such as `SET, GET of the user "default"`. Each command
+/// name appears once. Keys and values are left out, because they may be secret.
 pub fn describe(commands: Commands<'_>) -> String {
     let mut names = Vec::new();
     let mut user = None;
@@ -281,7 +282,8 @@ impl Replica {
         self.reject_entry(index);
     }
 
-    /// Replies with an error to the request in an entry that is skipped, and refuses it from now on.
+    /// Handles the request in an entry that all nodes skip, because none could execute it (R33). Replies with
+    /// an error for each command, refuses equal requests for some time, and tells the operator.
     fn reject_entry(&mut self, index: Index) {
         let term = self.raft.entry(index).map(|entry| entry.term);
         let Some((bytes, term)) = self.command_at(index).zip(term) else { return };
@@ -290,12 +292,15 @@ impl Replica {
         let request = describe(commands);
         let values = errors(commands, &format!("no node could execute log entry {} ({request})", index.0));
 
-        // The client waits at the node that has forwarded the request (R31), or at the one that proposed it.
+        // If this node has forwarded the request, it takes the replies from `own_entries` (R31).
         if let Some(own) = Attempt::of_entry(&bytes).filter(|attempt| attempt.node == self.raft.id().0) {
             let attempt = RequestNumber(own.number);
             let values = values.clone();
             self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: false, is_sealed: false });
         }
+
+        // If this node has proposed the entry, it replies. `whole` is the request if the entry has only its
+        // first commands; the others are returned to be sent again.
         if let Some(write) = self.complete(index, term) {
             let response = match write.whole {
                 Some(whole) => Response::to_first(values, &whole),
@@ -304,7 +309,8 @@ impl Replica {
             self.reply(write.reply_to, response);
         }
 
-        // A client that repeats the request would make the nodes fail again.
+        // A client that repeats the request would make the nodes fail again. So the hash of the commands is
+        // kept, with the end of the refusal.
         let refused = &mut self.health.refused;
         refused.push_back((xxh3_64(Batch::from(commands).as_bytes()), ClusterTime(stamp.0 + REFUSAL_MS)));
         refused.drain(..refused.len().saturating_sub(REFUSED_MAX));

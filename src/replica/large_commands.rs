@@ -244,9 +244,11 @@ impl Replica {
             && self.large.awaited_entry.is_some_and(is_applied)
     }
 
-    /// Advances the large write that is not in the log yet: begins its job when the earlier entries are
-    /// applied, and appends it when the job is done. Returns it to its node if this replica does not lead any
-    /// more.
+    /// Advances the *large write*: a slow command whose result a job on another thread computes before the
+    /// leader appends it. There is at most one. Its job begins when the log is applied up to `awaited_entry`,
+    /// which is then cleared. The write is appended when the job is done.
+    ///
+    /// If this replica does not lead any more, the write is returned to the client's node.
     pub(super) fn continue_large_write(&mut self, now: Now) {
         if let ProposalJob::Done(results) = &mut self.large.proposal_job {
             let results = mem::take(results);
@@ -254,7 +256,7 @@ impl Replica {
             if self.large.has_write() && self.large.awaited_entry.is_none() {
                 self.propose_large_write(now, results);
             } else {
-                // The write was rejected, and another one may have taken its place.
+                // The job's write was rejected meanwhile. A write that still awaits an entry is a later one.
                 self.large.free(results, Vec::new());
             }
         }
@@ -266,6 +268,7 @@ impl Replica {
         } else if self.can_begin_large_write() {
             self.large.awaited_entry = None;
 
+            // Only the first command of the request is the large one.
             match large::Job::of_entry(&self.store, request.batch.commands().take(1)) {
                 Some(job) => {
                     self.large.proposal_job = ProposalJob::Running;
@@ -293,14 +296,20 @@ impl Replica {
         }
     }
 
-    /// Whether a committed entry that may have large commands can be applied now. If a job has computed valid
-    /// results for it, passes them to the store. If it needs a job, begins one and returns `false`.
+    /// Whether a committed entry can be applied now, if it may have *large* commands: those that take so long
+    /// that a job on another thread computes their results. If a job has left valid results for the entry,
+    /// passes them to the store. If the entry needs a job, begins one, stops the execution of entries, and
+    /// returns `false`.
+    ///
+    /// *Steps* are the estimated work of a command.
     pub(super) fn prepare_entry(&mut self, index: Index, commands: Commands<'_>) -> bool {
         if let Some(position) = self.large.results.iter().rposition(|found| found.index == index) {
             let EntryResults { results, is_final, .. } = self.large.results.swap_remove(position);
-            // A final job has begun directly before the entry, so another one would have the same results.
+            // `is_final`: the job began when all earlier entries were applied, so another job would have the
+            // same results. Other results are from before the proposal, and may be outdated.
             if is_final || large::are_current(&self.store, &results, commands) {
-                // A replay has no results, so the time of the job counts towards the next snapshot.
+                // A restart must execute the entry again, without these results. So the job's estimated time
+                // is added to `entry_time`, which triggers snapshots.
                 for invocation in commands {
                     let steps = u32::try_from(large::steps(&self.store, &invocation)).unwrap_or(u32::MAX);
                     self.entry_time.add(Span(u64::from(steps) / STEPS_PER_MICROSECOND));
@@ -320,8 +329,8 @@ impl Replica {
             has_large = has_large || large::is_large(steps);
         }
 
-        // A node that is too far behind blocks instead. That slows down the leader, and limits the memory for
-        // entries that wait.
+        // While a job runs, committed entries pile up in memory. So a node that is too far behind executes
+        // the entry on this thread instead, which also slows down the leader.
         let may_stall = has_large && self.raft.committed_bytes_from(index) <= UNAPPLIED_BYTES_MAX;
         if may_stall && let Some(job) = large::Job::of_entry(&self.store, commands) {
             self.large.jobs.push(Job::Execute(Purpose::Entry(index), job));
@@ -351,18 +360,20 @@ impl Replica {
         }
     }
 
-    /// Handles a job that has ended with a panic. It has worked on copies, so the store is intact.
+    /// Handles a panic in a job, which executes a large command on another thread. `cause` is the message of
+    /// the panic. The job has worked on copies, so the store is intact.
     pub fn job_failed(&mut self, purpose: Purpose, cause: String) {
         match purpose {
-            // Only the first command has failed. The client sends the others again.
+            // The job was for the first command of the oldest large read. Only that command gets the error;
+            // the others are returned to be sent again.
             Purpose::Read => {
                 let first = self.large.reads.front().expect("a read is in progress").batch.first(1);
                 let mut errors = self.request_failed(first.commands(), cause);
                 self.large.end_read(errors.remove(0));
             }
 
-            // The write gets the error, unless it was rejected meanwhile. One that still awaits an entry is a
-            // later write.
+            // The job was for a write that is not in the log yet. That write gets the error, unless it was
+            // rejected meanwhile. A write with an `awaited_entry` is a later one, whose job has not begun.
             Purpose::Proposal => {
                 self.large.proposal_job = ProposalJob::Done(Vec::new());
                 if self.large.awaited_entry.is_none()
@@ -374,6 +385,7 @@ impl Replica {
 
             // A committed entry cannot be refused, so the replica halts (R33).
             Purpose::Entry(index) => {
+                // This ends the wait for the job.
                 self.job_done(purpose, Vec::new());
                 // A snapshot may have replaced the entry.
                 if self.raft.status().applied.next() == index {
@@ -383,8 +395,9 @@ impl Replica {
         }
     }
 
-    /// At the end of a turn: continues the first large read, and moves new jobs and the replies to large
-    /// reads to `output`. Lifts the limit on committed entries per turn when the store has caught up.
+    /// The end of a turn for *large* commands, which take so long that they run as jobs on other threads.
+    /// Starts or continues the oldest large read, and moves new jobs and the replies to large reads to
+    /// `output`.
     pub(super) fn end_large_turn(&mut self, output: &mut Output) {
         let applied = self.raft.status().applied;
         if self.is_serving()
@@ -393,10 +406,13 @@ impl Replica {
             self.job_failed(Purpose::Read, cause);
         }
 
-        // A snapshot or the entry of another leader has replaced the entries of these results.
+        // Results for an index that is applied are left over: a snapshot or another leader has replaced their
+        // entry. They can be large, so a job frees them.
         let unused = self.large.results.extract_if(.., |results| results.index <= applied);
         self.large.jobs.extend(unused.map(|unused| Job::Free(unused.results, Vec::new())));
 
+        // After waiting for a job, a turn gets only a limited amount of committed entries. That limit ends
+        // when the store has caught up.
         if !self.is_execution_stalled() && !self.raft.has_unapplied() {
             self.raft.limit_committed(usize::MAX);
         }

@@ -188,11 +188,13 @@ impl Replica {
     /// A replica that starts as a follower, with the recovered log and store. `seed` randomizes its election
     /// timeouts.
     pub fn new(config: Config, recovered: Recovered, store: Store, now: Instant, seed: u64) -> Replica {
+        // Without any stored data, the clock has no timestamp to continue from.
         let is_empty = recovered.snapshot.is_none() && recovered.entries.is_empty();
         let clock = ClusterClock::new(now, is_empty, config.election_timeout);
         let resources = Resources::new(config.election_timeout);
 
-        // A `_skip` in the recovered log can name any entry after the snapshot (R33).
+        // An entry `_skip` tells all nodes to leave out an earlier entry that none could execute (R33). The
+        // replica must know those in its log, and from where on this store was built by executing entries.
         let mut health = Health::default();
         health.skips.executed_after = recovered.snapshot.map_or(Index(0), |id| id.last.index);
         health.skips.note_entries(recovered.start.index.next(), &recovered.entries);
@@ -207,7 +209,8 @@ impl Replica {
             announces_commits: false,
             has_message_gap: false,
             blocking: Vec::new(),
-            // The events of the entries that the recovery has executed are lost.
+            // The recovery has executed entries without reporting what they did to blocked requests, such as
+            // BLPOP.
             has_blocking_gap: true,
             followers_need_commit: false,
             raft,
@@ -240,7 +243,8 @@ impl Replica {
         }
     }
 
-    /// Handles one event. [`Replica::turn`] returns the output.
+    /// Handles one event: a message or a changed connection of another node, or a request of a client or an
+    /// administrator. [`Replica::turn`] returns the output.
     pub fn on(&mut self, now: Now, event: Event) {
         match event {
             Event::Peer(envelope) => self.raft.receive(now.monotonic, envelope),
@@ -252,9 +256,11 @@ impl Replica {
             Event::Admin(reply_to, AdminRequest::TransferLeadership(to)) => {
                 self.request_transfer(now, reply_to, to);
             }
-            // The node of the client executes a repair itself, so nothing is done here.
+            // The administrator's node executes a repair itself. `Overwritten` says that nothing was done
+            // here.
             Event::Admin(reply_to, AdminRequest::Repair(_)) => self.reply(reply_to, Response::Overwritten),
-            // A read without commands is answered with the index of the last applied entry.
+            // A follower or an administrator asks for the read index. That is a read without commands, whose
+            // reply is the index of the last applied entry.
             Event::ReadIndex(from, number, term) => {
                 let id = self.add_read(ReplyTo::Peer(from, number), Request::default());
                 self.raft.read_for(id, from, term);
@@ -314,10 +320,12 @@ impl Replica {
         self.raft.snapshot_chunk_stored(id, offset);
     }
 
-    /// Installs a snapshot that was received from the leader, with the store in it. Requests whose entries
-    /// the snapshot replaces get no reply, because it is unknown whether these entries were committed.
+    /// Installs a snapshot that was received from the leader: `store`, its content, replaces the present
+    /// store, unless this replica has caught up meanwhile. Requests whose entries the snapshot replaces get
+    /// no reply, because it is unknown whether these entries were committed.
     pub fn install(&mut self, id: SnapshotId, mut store: Store, membership: Option<Membership>) {
-        // A halted replica accepts a snapshot even if it has all entries in it.
+        // A replica that has halted with a wrong store needs the snapshot even if its log has all entries in
+        // it. The consensus core accepts such a snapshot only while it is paused.
         self.raft.pause(self.is_paused());
         if !self.raft.install(id, membership) {
             // This node has received the entries in the meantime, so it does not need the store of the
@@ -327,10 +335,13 @@ impl Replica {
             let mut replaced = std::mem::replace(&mut self.store, store);
             // The memory of the replaced store is freed in steps, too.
             self.store.databases_mut().take_over(replaced.databases_mut());
+
+            // A KEYS in progress must learn that all keys have changed, and a halted replica serves again.
             self.large.note_change(&self.store, None);
             self.continue_with_new_store();
 
-            // This node never executes the replaced entries, so its clients have missed their effects.
+            // This node never executes the replaced entries. So its clients have missed published messages,
+            // the wake-ups of blocked commands, and the replies to forwarded writes.
             self.has_message_gap = true;
             self.has_blocking_gap = true;
             self.attempts.has_gap = true;
@@ -393,7 +404,8 @@ impl Replica {
     /// disk and the other nodes can work on them during the second half. Before that, a leader proposes the
     /// entries that no client has requested, such as the deletion of expired keys.
     pub fn flush(&mut self, now: Now, output: &mut Output) {
-        // This comes first: it notices a change of the role, which all proposals depend on.
+        // `update_clock` comes first, because it also notices a change of the role, which all proposals
+        // depend on.
         self.update_clock(now);
         self.start_waiting_changes(now);
         self.continue_large_write(now);
@@ -401,15 +413,19 @@ impl Replica {
         self.propose_eviction(now);
         self.release_waiting_writes(now);
 
+        // The consensus core returns no committed entries while the store cannot execute the next one.
         self.raft.pause(self.is_paused());
         let effects = &mut self.effects;
         self.raft.flush(now.monotonic, effects);
 
-        // Keep track of the entries that are skipped, and of those that an earlier process may have executed
-        // (R33).
+        // An entry `_skip` tells all nodes to leave out an earlier entry that none could execute (R33). The
+        // new entries may contain one.
         if let Some(append) = effects.write.as_ref().and_then(|write| write.entries.as_ref()) {
             self.health.skips.note_entries(append.first, &append.entries);
         }
+
+        // The nodes do not skip an entry whose result a client may have seen. So the journal learns up to
+        // which entry an earlier process of this node can have executed the log.
         if let Some(committed) = self.raft.committed_before_start() {
             self.health.journal.limit_doubt(committed.max(self.last_at_start.index));
         }
@@ -421,31 +437,38 @@ impl Replica {
 
         output.peers.append(&mut effects.send);
         output.storage_reads.append(&mut effects.storage_reads);
+
+        // `output` holds only one log write, so the caller must have taken the previous one.
         assert!(output.write.is_none() || effects.write.is_none(), "the last log write was taken");
         output.write = output.write.take().or(effects.write.take());
         output.members_changed |= effects.members_changed;
     }
 
     /// The second half of [`Replica::turn`]: executes the committed entries, then the reads that wait for
-    /// them, and returns all results that `flush` has not returned.
+    /// them, and returns all results that `flush` has not returned. A leader also announces its commit index
+    /// if clients of the followers wait for these entries.
     pub fn apply(&mut self, now: Now, output: &mut Output) {
         self.finish_transfer();
 
         let has_committed = !self.effects.committed.is_empty();
+
+        // The work of a turn is limited. It is counted in steps, separately for scripts and for other
+        // commands.
         let steps_before = self.store.interpreter().steps();
         self.large.turn_steps = 0;
 
         // The last entry that the consensus core has returned. It is not executed yet.
         let needed = self.raft.status().applied;
 
-        // Whether a follower waits for these entries: after a withdrawal (see `attempts`), or, as found
-        // below, for its reads of overdue keys.
+        // Whether a follower waits for these entries. It may be searching the log for writes that it has
+        // forwarded (see `attempts`). Or its reads wait for the deletion of an expired key, as found below.
         let mut is_awaited =
             self.effects.committed.first().is_some_and(|first| first.index <= self.attempts.awaited);
 
         // The confirmed reads must see all of these entries, and a long turn leaves some to the next one.
         self.reads_after_entries.extend(self.effects.reads_ready.drain(..).map(|read| (needed, read)));
 
+        // The time and the script steps that entries take decide when the next snapshot is due.
         let began = self.begin_execution();
         if has_committed {
             let expiry = self.store.next_expiry();
@@ -456,8 +479,11 @@ impl Replica {
             self.entry_steps += self.store.interpreter().steps() - steps_before;
         }
 
-        // The journal must know of these entries before any of their results leaves the node (R33).
+        // The journal tells the next process which entries were executed. It must have them before any of
+        // their results leaves the node (R33).
         self.health.journal.record_executed(self.raft.status().applied, self.store.version());
+
+        // After a panic has left the store half changed, the node must restart to skip that entry.
         self.prepare_restart(now);
         self.update_limits();
 
@@ -465,6 +491,8 @@ impl Replica {
         self.plan_next_turn(now, has_committed);
         self.collect_output(output);
 
+        // Clients of followers may also wait for the end of a blocking command, for the invalidation of their
+        // caches, or for published messages.
         let followers_need_commit = std::mem::take(&mut self.followers_need_commit);
         let caches_need_commit = self.announces_commits && has_committed;
         let has_messages = self.store.take_messages(&mut output.messages);
@@ -667,10 +695,11 @@ impl Replica {
         self.raft.propose(Payload::Command(content))
     }
 
-    /// Follows a change of this replica's role, and discards the state that only a leader needs when a
-    /// leadership ends. On a leader, compares the wall clocks from time to time, and stores their offset if
-    /// it has changed.
+    /// Notices a change of this replica's role, and discards the state that only a leader needs when a
+    /// leadership ends. A leader also compares the wall clocks from time to time. If their offset from
+    /// cluster time, by which keys expire, has changed, it proposes an entry with the new offset.
     fn update_clock(&mut self, now: Now) {
+        // `led` is the term that this replica leads, if any. `follow` returns whether a leadership has ended.
         let led = self.raft.is_leader().then(|| self.raft.status().term);
         if Leadership::follow(&mut self.leadership, led) || led.is_none() {
             self.leader_states = leader_states();
@@ -682,9 +711,12 @@ impl Replica {
 
         let is_due = self.clock.is_check_due(now.monotonic) && self.is_serving();
         let Some(leadership) = self.leadership.as_mut().filter(|_| is_due) else { return };
+
+        // The cluster is idle if no client has written since the last check. Small errors are then tolerated.
         let is_idle = leadership.record_clock_check(self.raft.status().last.index);
 
-        // Until a new leader has applied the entries of earlier terms, only a large error is corrected.
+        // `check` needs a store that has all entries of earlier terms. Until a new leader has applied them,
+        // `early_correction` takes its place, and only corrects a large error.
         let store = self.has_applied_term().then_some(&self.store);
         let offset = self.clock.check(now, &self.raft, store, is_idle);
         let stored = store.is_none().then(|| self.store.wall_offset());

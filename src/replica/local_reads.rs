@@ -78,11 +78,13 @@ impl Replica {
         self.raft.take_lease_messages(now, is_able && has_time, send);
     }
 
-    /// What the unapplied entries may change. `None` if this replica has got no lease in this term.
+    /// What the unapplied entries in the log may change. A follower with a read lease uses this to decide
+    /// which reads it can answer by itself. `None` if this replica has got no lease in this term.
     pub fn conflicts(&mut self) -> Option<&mut Conflicts> {
         let status = self.raft.status();
         let state = self.local_reads.as_mut().filter(|it| it.term == status.term)?;
 
+        // Earlier calls have added the entries up to `examined`. `contain` catches a panic.
         for index in (state.examined.max(status.applied).0 + 1..=status.last.index.0).map(Index) {
             let Payload::Command(bytes) = &self.raft.entry(index)?.payload else { continue };
             let added = contain(|| {
@@ -91,6 +93,7 @@ impl Replica {
                 Some(update.stamp)
             });
             match added {
+                // The leader's clock has reached at least the timestamp of each entry.
                 Ok(Some(stamp)) => state.stamp = state.stamp.max(stamp),
                 // Nothing is known about an entry that cannot be examined, so all reads conflict with it.
                 _ => state.conflicts.everything = index,
@@ -100,14 +103,17 @@ impl Replica {
         Some(&mut state.conflicts)
     }
 
-    /// Decides whether this follower can answer these commands by itself. They have arrived before `now`.
+    /// Decides whether this follower can answer a batch of reads without the leader, because it holds a read
+    /// lease (R20). The batch has arrived before `now`.
     ///
-    /// If so, returns the entry that must be applied first, and an upper bound of the leader's cluster time.
+    /// If so, returns the entry that must be applied first, and an upper bound of the leader's cluster time,
+    /// which decides whether a key may have expired.
     pub fn admit_local_read(&mut self, now: Instant, batch: &Batch) -> Option<LocalRead> {
         if !self.raft.has_lease(now) || !self.is_serving() {
             return None;
         }
 
+        // This updates `state.conflicts`: what the unapplied entries may change.
         self.conflicts()?;
         let state = self.local_reads.as_ref()?;
         let status = self.raft.status();
@@ -117,10 +123,14 @@ impl Replica {
         // committed, only the leader can decide.
         let last_conflict = |last: Index, read: Invocation<'_>| {
             let conflict = state.conflicts.last_for(&self.store, status.applied, &read);
-            // An unapplied entry can create a lease of etcd, whose end `needs_leader` would not see.
+            // For etcd's keys, the entry must even be applied: it can create a lease of etcd, whose end
+            // `needs_leader` would not see in the store.
             let allowed = if read.database == Database::ETCD { status.applied } else { status.commit };
             (conflict <= allowed && !self.needs_leader(&read, time_max)).then_some(last.max(conflict))
         };
+
+        // The batch waits for the latest conflict of its reads. If one read needs the leader, or the check
+        // panics, the leader gets the whole batch.
         let index = contain(|| batch.commands().try_fold(Index(0), last_conflict)).ok()??;
         Some(LocalRead { index, time_max })
     }

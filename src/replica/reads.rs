@@ -117,31 +117,40 @@ impl Replica {
     /// Executes a read whose read index was applied, on a leader or a follower. Commands whose replies do not
     /// fit are returned to be sent again; a large first command is executed later (see `large_commands`).
     /// Returns the size of the values that were read, in bytes, which limits the work of a turn.
+    ///
+    /// A key is *overdue* if its expiry time has passed, but no log entry has deleted it yet. A read that
+    /// finds one waits for that entry, and is then executed again. `read.time` is the cluster time of its
+    /// first execution. `read.is_local`: a follower answers the read under its lease, without the leader.
     pub(super) fn execute_read(&mut self, now: Instant, read: ReadId) -> usize {
         let mut read = self.take_read(read);
+
+        // The read is sent again if this replica has halted, or if a hash slot of the read is being moved.
         if !self.is_serving() || commands::must_wait(&self.store, read.request.batch.commands()) {
             self.reply(read.reply_to, Response::NotLeader(read.request));
             return 0;
         }
 
+        // A request without commands only asks for the read index.
         if read.request.batch.is_empty() {
             self.reply_with_read_index(now, read.reply_to);
             return 0;
         }
 
-        // A read that finds an overdue key waits for the entry that deletes it (see `expiry`). With full
-        // disks that entry cannot be committed, so the key counts as missing instead.
+        // With full disks, the entry that deletes an overdue key cannot be committed. The leader then
+        // advances the store's clock for this read only, so that the key counts as missing.
         let clock = self.store.clock();
         let cannot_wait = self.expiry.is_log_full && self.raft.is_leader();
         if !cannot_wait && !read.is_local && read.time.is_some_and(|time| self.has_overdue_keys(time)) {
-            // A read can take seconds, so it is only repeated when it will succeed.
+            // This read has waited before. A read can take seconds, so it is only repeated when it will
+            // succeed.
             self.wait_for_expiry(now, read);
             return 0;
         }
 
         read.time = read.time.or_else(|| self.time_for_reads(now));
 
-        // Writes that changed nothing on arrival need no second execution if the store is still the same.
+        // Writes that change nothing are handled as reads. `known` has their replies from when they arrived,
+        // which still hold if the store is the same.
         if let Some(known) = read.known.take().filter(|known| self.is_current(known, now, read.time)) {
             let bytes = known.values.len() * Value::OWN_BYTES;
             self.reply(read.reply_to, Response::Done(known.values));
@@ -177,13 +186,16 @@ impl Replica {
     }
 
     /// Executes and answers a read. Returns the size of its values in bytes. Returns `None` without a reply
-    /// if the read has found an overdue key or lease, or if a local read has used the time: a follower's
-    /// clock is behind by the delay of a message.
+    /// in two cases.
+    ///
+    /// The read has found an *overdue* key or etcd lease: one that has expired at the read's `time`, but that
+    /// no log entry has deleted yet. Or a follower executes the read under its read lease (`is_local`), and a
+    /// command such as TTL has used the clock, which is behind on a follower.
     fn try_read(&mut self, read: &PendingRead) -> Option<usize> {
         let PendingRead { reply_to, request, time, is_local, .. } = read;
 
-        // The store records the expiry times that a read sees. The first call discards those of earlier
-        // reads.
+        // The store counts the commands that use the clock, and records the earliest expiry time that reads
+        // see. The first `take_seen_expiry` discards that of earlier reads.
         let time_readings = is_local.then(|| self.store.databases().time_readings());
         self.store.databases_mut().take_seen_expiry();
         let (mut response, bytes) = self.read_batch(&request.batch, request.reply_bytes_max);
@@ -196,6 +208,8 @@ impl Replica {
         } else if expiry.is_some_and(|expiry| time.is_none_or(|time| expiry <= time))
             || time_readings.is_some_and(|before| before != self.store.databases().time_readings())
         {
+            // The read has seen an overdue key, or has used a follower's clock. If `time` is unknown, any key
+            // with an expiry time may be overdue.
             return None;
         } else if response == Some(Response::Busy) && !self.expiry.is_log_full {
             // A lease has ended since the request arrived. Like an overdue key, the next entry deletes it.
@@ -243,10 +257,16 @@ impl Replica {
 
     /// Executes the commands of a read until their replies reach `reply_bytes_max`, a command is large, or
     /// the turn has taken too long. The response returns the remaining commands, to be sent again. It is
-    /// `None` if the first command is large and needs a job. The number is the size of the values, in bytes.
+    /// `None` if the first command is large and needs a job on another thread. The number is the size of the
+    /// values, in bytes.
     ///
-    /// With the highest limit (`takes_any_size`), the client has reserved memory for any reply. With a lower
-    /// one, a reply that does not fit is left out, and the client asks again with more room.
+    /// `bytes_max` limits all replies together, and `single_max` one reply. With the highest limit
+    /// (`takes_any_size`), the client's node has reserved memory for any reply. With a lower one, a reply
+    /// that does not fit is left out, and the node asks again with more memory.
+    ///
+    /// `steps` is the estimated work of a command. Two kinds of commands need the leader's own state:
+    /// `CountReplicas` serves WAIT, and `Lease` serves etcd's leases. Writes only get here if they would have
+    /// changed nothing.
     fn read_batch(&mut self, batch: &Batch, reply_bytes_max: usize) -> (Option<Response>, usize) {
         if !batch.is_read_only() {
             // When these writes arrived, they would have changed nothing. The first one that would change
@@ -268,7 +288,7 @@ impl Replica {
         for mut invocation in batch.commands() {
             let steps = large::steps(&self.store, &invocation);
             if large::is_large(steps) {
-                // The client needs room for a reply of any size. If it has none, it waits for a permit.
+                // A job's reply can have any size, so the client's node must first reserve memory for it.
                 if values.is_empty() && takes_any_size {
                     return (None, 0);
                 }

@@ -22,8 +22,8 @@ impl Replica {
     }
 
     /// Handles a request of a client: answers it at once if it is a repetition or cannot be accepted, and
-    /// otherwise passes it to `read_or_write`. `waited` is the reason for which it has waited in the queue,
-    /// if it has.
+    /// otherwise passes it to `read_or_write`. If the request comes out of the queue of waiting writes,
+    /// `waited` says what it has waited for.
     pub(crate) fn request_after(
         &mut self,
         now: Now,
@@ -40,23 +40,28 @@ impl Replica {
         }
 
         // If an earlier attempt of the same request has taken effect, its reply is sent again.
+        // `without_entry` tells a node that has forwarded the request not to look for it in the log.
         if let Some(values) = commands::stored_replies(&self.store, request.once.as_ref(), &request.batch) {
             return self.reply(reply_to.without_entry(), Response::Done(values));
         }
+
+        // An equal request has recently made all nodes fail (R33).
         if let Some(errors) = self.refusal(now, &request.batch) {
             return self.reply(reply_to.without_entry(), Response::Done(errors));
         }
 
+        // Requests that wait for a job or for memory also count towards the limit.
         let delayed = self.large.request_count() + self.resources.queue.len();
         if self.pending_writes.count() + self.pending_reads.len() + delayed >= PENDING_REQUESTS_MAX {
             return self.reply(reply_to, Response::Busy);
         }
 
-        // The first writes of a new cluster must not follow the rules of the oldest version.
+        // The cluster version decides which commands exist, and what they do. A new cluster begins with the
+        // oldest version. If a later one is about to be activated (`is_early`), writes wait for it.
         let is_early = self.supports_later_version && self.version() == ClusterVersion::default();
         if request.batch.version() > self.version() || is_early && !request.batch.is_read_only() {
-            // A new leader may not have applied the entry that activated the version. With `NotLeader`, the
-            // request is sent again.
+            // `TooNew` is final, so it needs certainty: a new leader may not have applied the entry that
+            // activated the version. With `NotLeader`, the request is sent again.
             let response = if !is_early && self.has_applied_term() && self.can_propose_writes(now) {
                 Response::TooNew(self.version())
             } else {
@@ -68,9 +73,13 @@ impl Replica {
         self.read_or_write(now, reply_to, request, waited);
     }
 
-    /// Decides what becomes of a valid request on a leader. It is a read if it needs no log entry, which also
-    /// holds for writes that are refused or change nothing. Otherwise it waits for room, or is proposed.
-    /// `waited` is the reason for which it has waited in the queue, if it has.
+    /// Decides what becomes of a valid request on a leader. It is handled as a read if it needs no log entry,
+    /// which also holds for writes that are refused or change nothing. Otherwise it waits in a queue, or is
+    /// proposed. If it comes out of that queue, `waited` says what it has waited for.
+    ///
+    /// `admit` checks a request against the limits of memory and disks, and replaces the commands that do not
+    /// fit by errors. `once` is the client's id for a request that must be executed only once. `known`
+    /// receives the replies of writes that change nothing.
     fn read_or_write(
         &mut self,
         now: Now,
@@ -80,6 +89,8 @@ impl Replica {
     ) {
         let is_write = !request.batch.is_read_only();
         let admission = is_write.then(|| self.admit(&mut request.batch, waited));
+
+        // A full log holds back every write. Other reasons to wait only apply if the write needs an entry.
         if let Some(Admission::Wait(reason @ WaitReason::Log)) = admission {
             return self.wait(now, reason, reply_to, request);
         }
@@ -99,7 +110,8 @@ impl Replica {
         } else if once.is_some() {
             false
         } else {
-            // After a panic here, the entry shows whether the other nodes can execute the command.
+            // If the check panics, the write gets an entry, which shows whether the other nodes can execute
+            // it.
             admission == Some(Admission::Refuse)
                 || contain(|| self.changes_nothing(now, batch, &mut known)) == Ok(true)
         };
@@ -130,28 +142,32 @@ impl Replica {
         }
     }
 
-    /// Whether writes can be answered like reads, because they are scripts that only read, or change nothing.
-    /// Not if this leader confirms reads with a lease: after a pause of this process, another node may lead
-    /// already, and the reply to a write must not depend on outdated state. Sets `known` if that gives
-    /// all replies.
+    /// Whether a batch of writes can be answered like a read, without a log entry: its scripts only read, or
+    /// its commands would change nothing, such as DEL of a missing key. If the check has already produced all
+    /// replies, they are stored in `known`.
     fn changes_nothing(&mut self, now: Now, batch: &Batch, known: &mut Option<KnownReplies>) -> bool {
         // A key, such as a lock, may have expired since the latest log entry.
         self.store.set_now(self.clock.time(now.monotonic));
+
+        // For most commands that can create a key, the check would be wasted.
         if batch.usually_changes_data() {
             return false;
         }
 
-        // Reads between writes are only executed by another thread if they are in the log.
+        // A batch with a large command needs the log: only then does another thread execute that command.
         let is_small = || large::first_part(&self.store, batch) == large::FirstPart::whole(batch);
         if commands::may_only_read(&self.store, batch) && is_small() {
             return true;
         }
+
+        // A read lease depends on clocks: after a pause of this process, another node may lead already. The
+        // reply to a write must not depend on such outdated state.
         if self.raft.uses_leases() {
             return false;
         }
 
-        // The replies hold only until a key that they have seen expires. This discards what earlier reads
-        // saw.
+        // The replies hold only until the next entry, or until one of their keys expires. The store records
+        // the earliest expiry time that commands see; this call discards that of earlier reads.
         self.store.databases_mut().take_seen_expiry();
         let Some(values) = commands::known_replies(&self.store, batch) else { return false };
 
@@ -171,9 +187,11 @@ impl Replica {
         }
     }
 
-    /// Proposes the first `count` commands of a client, or fewer if they need much memory, or all if the
-    /// request has an id. The reply follows when they are committed, and returns the other commands. Returns
-    /// the index of the entry, or `None` if the proposal was rejected; that is replied at once.
+    /// Proposes a log entry with the first `count` commands of a request, or fewer if they need much memory.
+    /// A request with an id (`once`) is never divided. The reply follows when the entry is committed, and
+    /// returns the other commands to be sent again.
+    ///
+    /// Returns the index of the entry. `None`: nothing was appended, and the request has got its reply.
     pub(crate) fn write(
         &mut self,
         now: Now,
@@ -181,13 +199,16 @@ impl Replica {
         request: Request,
         count: usize,
     ) -> Option<Index> {
-        // The node that has forwarded the write no longer looks for it in the log (R31).
+        // A follower that has forwarded a write looks for it in the log (R31). If the follower has withdrawn
+        // the write, or has named another term, the write must not be appended. `Overwritten` says that
+        // nothing was done.
         if !self.may_append(&reply_to) {
             self.reply(reply_to, Response::Overwritten);
             return None;
         }
 
-        // `growth` estimates what the entry adds to the data. `first` is `None` if it gets the whole request.
+        // `growth` estimates the bytes that the entry adds to the data. `first` is the commands for the
+        // entry, or `None` if the entry gets the whole request.
         let (count, growth) = self.part_within_window(&request, count);
         let first =
             (count < request.batch.len() && request.once.is_none()).then(|| request.batch.first(count));
@@ -196,6 +217,8 @@ impl Replica {
         let once = request.once.as_ref();
         let batch = first.as_ref().unwrap_or(&request.batch);
 
+        // The entry names a forwarded (`Tracked`) write, so that the follower recognizes it. It also contains
+        // its *room*: the memory that its execution may use on every node.
         let attempt = match reply_to {
             ReplyTo::Tracked(node, number, _) => Some(Attempt { node: node.0, number: number.0 }),
             _ => None,
@@ -207,6 +230,7 @@ impl Replica {
 
         match self.propose_encoded(time, content) {
             ProposalOutcome::Appended(position) => {
+                // The follower may be allowed to commit the entry by itself, which saves a round trip (R35).
                 if let ReplyTo::Tracked(follower, ..) = reply_to {
                     self.delegate_commit(now.monotonic, follower, position.index, &request.batch);
                 }

@@ -47,10 +47,14 @@ impl Replica {
         self.upgrade(now, version);
     }
 
-    /// Proposes to activate this cluster version, if this replica leads and the data fits. All members must
-    /// support it. Returns a note for the operator if `maxmemory` is raised, or the first time that the
-    /// version has to wait.
+    /// On a leader, proposes to activate a cluster version, which decides the formats and the results of log
+    /// entries. All members must support it. A version that lowers how much data the cluster may hold waits
+    /// while the data is close to that capacity, because writes would be refused.
+    ///
+    /// Returns a note for the operator the first time that the version has to wait, or if `maxmemory` is
+    /// raised because the version counts more bytes for the same keys.
     pub fn upgrade(&mut self, now: Now, version: ClusterVersion) -> Option<UpgradeNote> {
+        // With this flag, the first writes of a new cluster wait for the activation.
         self.supports_later_version = version > ClusterVersion::default();
         let is_due = self.raft.is_leader() && version > self.version();
         if !(is_due && self.has_applied_term() && self.can_propose_writes(now)) {
@@ -63,8 +67,8 @@ impl Replica {
             return self.propose_version(now, version).map(UpgradeNote::LimitRaised);
         };
 
-        // The data is too close to the lower capacity. The versions before the one that lowers it need not
-        // wait.
+        // The data is too close to the lower capacity, which comes with `Rule::DiskCapacities`. The versions
+        // before that one need not wait.
         let possible = Rule::DiskCapacities.since().previous();
         if possible > self.version() {
             return self.propose_version(now, possible).map(UpgradeNote::LimitRaised);

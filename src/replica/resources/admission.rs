@@ -45,8 +45,12 @@ pub(crate) struct Gate<'a> {
 }
 
 impl Gate<'_> {
-    /// Decides whether these commands enter the log now, wait, or are refused. Commands that do not fit into
-    /// the memory or the disks are replaced in `batch` by `_oom`, which only returns an error.
+    /// On a leader, decides whether a batch of commands enters the log now, waits, or is refused. Commands
+    /// that do not fit into the memory or the disks are replaced in `batch` by `_oom`, which only returns an
+    /// error.
+    ///
+    /// While `is_log_closed`, all writes wait for room in the log. While `is_growth_closed`, writes that add
+    /// data wait for eviction, earlier writes or a snapshot.
     pub(crate) fn admit(&self, batch: &mut Batch) -> Admission {
         let is_write = !batch.is_read_only();
         if is_write && self.is_log_closed {
@@ -54,6 +58,9 @@ impl Gate<'_> {
         }
 
         refuse_oversized(batch, self.limits, self.version);
+
+        // `fullness` says which commands must be refused, and `is_disk` whether the disks are the cause.
+        // `is_served` exempts commands whose hash slot has moved, because their client must learn that.
         if !batch.is_read_only()
             && let Some((fullness, is_disk)) = self.shortage(batch)
         {
@@ -65,6 +72,7 @@ impl Gate<'_> {
         if self.is_growth_closed && batch.commands().any(grows) {
             Admission::Wait(WaitReason::Growth)
         } else if self.large.holds_back(self.store, batch) {
+            // Another thread computes a large write, and this batch uses its keys or is large itself.
             Admission::Wait(WaitReason::Job)
         } else if is_write && batch.is_read_only() {
             // Every write in the batch was replaced, so it needs no log entry.
@@ -122,15 +130,17 @@ fn has_larger_command(batch: &Batch, bytes: usize) -> bool {
     batch.size() > bytes && batch.commands().any(|invocation| size_of(&invocation) > bytes)
 }
 
-/// If the batch has writes, replaces the commands that are too large for the log. A follower does that before
-/// it forwards them.
+/// If the batch has writes, replaces each command that is too large for the log by `_oom`, which only returns
+/// an error. The other commands remain. A follower also does this before it forwards a batch.
 pub(super) fn refuse_oversized(batch: &mut Batch, limits: &Limits, version: ClusterVersion) {
+    // Cluster versions before `Rule::Eviction` have no `_oom`.
     let bytes_max = limits.replication.command_bytes;
     if !has_larger_command(batch, bytes_max) || batch.is_read_only() || !version.has(Rule::Eviction) {
         return;
     }
 
-    // The argument lets the error name the size as its cause, which earlier cluster versions cannot.
+    // With the argument `size`, the error names the size as its cause. Earlier cluster versions do not know
+    // that argument.
     let cause = version.has(Rule::EntryRooms).then_some(&b"size"[..]);
     let oom = find_name(b"_oom").expect("it is in the table");
     let mut altered = batch.for_same_client();
@@ -138,7 +148,8 @@ pub(super) fn refuse_oversized(batch: &mut Batch, limits: &Limits, version: Clus
     for invocation in batch.commands() {
         altered.select(invocation.database);
         let pushed = if size_of(&invocation) > bytes_max {
-            // An earlier attempt with the same token may have been executed.
+            // `_oom` keeps the command's token of `ONCE`: if an earlier attempt with that token was executed,
+            // the client must get its reply. The argument `exec` says that a whole transaction is refused.
             let token = invocation
                 .mark()
                 .and_then(Mark::without_names)

@@ -99,40 +99,47 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// The limits for keys, requests and replication that follow from the reports of the voters (`bounds`),
-    /// and from the settings and the data (`usage`). `docs/internals/memory.md` explains the fractions.
+    /// Computes the limits for keys, requests and replication from the reports of the voters (`bounds`), and
+    /// from the settings and the size of the data (`usage`). All sizes are in bytes. The fields of `Limits`
+    /// say what each limit is for, and `docs/internals/memory.md` explains the fractions.
     ///
-    /// The keys have several capacities; see [`Capacities::of`]. The lowest one decides whether the store is
-    /// full. Then writes are refused in stages, by [`fullness_at`]. `spare` is the memory that can become
-    /// free beside the keys and sessions, and limits single entries and the replication.
+    /// `keys` is the memory of the data, and `sessions` that of other state of clients, such as blocked
+    /// commands. `smallest` is the memory of the smallest voter, which must execute every entry.
     pub(crate) fn of(bounds: &Bounds, usage: Usage) -> Limits {
         let Usage { maxmemory, can_evict, keys, sessions, .. } = usage;
         let smallest = Pool::new(bounds.total.map_or(UNLIMITED, |total| total.bytes));
+
+        // How many bytes of keys fit: into the memory, into the share of it that is `planned` for keys, and
+        // on the disks. `lowest` is the lowest of these and `maxmemory`.
         let Capacities { lowest, memory: memory_capacity, planned, disk } = Capacities::of(bounds, usage);
 
         // Above a limit that evicts nothing, growth is refused. The consumers of a queue must still write to
-        // drain it, so they get a margin.
+        // drain it, so they get a margin of a tenth, from the size at which the refusals began (`full_at`).
         let full = lowest.filter(|limit| keys > limit.bytes && !limit.evicts);
         let margin_end =
             full.map(|limit| usage.full_at.unwrap_or(keys) + (limit.bytes / 10).max(MARGIN_BYTES_MIN));
 
+        // `spare` is the memory that can become free beside the keys and sessions.
         let spare = bounds.spare_level.map_or(UNLIMITED, |level| level.bytes.saturating_sub(keys + sessions));
         let is_over = |bound: Option<Bound>| bound.is_some_and(|bound| keys > bound.bytes);
 
         let is_over_plan_or_disk = is_over(planned) || is_over(disk);
 
-        // Deleting needs the rest of the working memory.
+        // The *working memory* is what the data must leave, so that requests can drain a full node. Its last
+        // quarter is needed for deleting.
         let is_memory_used = is_over(memory_capacity) && spare < smallest.working_bytes() / 4;
 
         let fullness = full.zip(margin_end).map(|(limit, margin_end)| {
             fullness_at(limit, keys > margin_end, is_over_plan_or_disk, is_memory_used)
         });
 
-        // One request may exceed a capacity by an eighth.
+        // One request may exceed a capacity by an eighth. *Padding* is what a short command such as SETRANGE
+        // adds by extending a string.
         let left = |capacity: Bound| capacity.bytes.saturating_sub(keys) + capacity.bytes / 8;
         let (entry_bytes, entry_growth) = entry_limits(bounds, &smallest, spare, usage);
         let padding_max = entry_growth.min(padding_beside_copies(&smallest, spare, usage));
 
+        // A command must still be replicated when the keys have taken their planned share.
         let on_full_node = smallest.total() - smallest.planned_keys();
         let replication = ReplicationLimits::new(spare, usage.own_spare.unwrap_or(UNLIMITED), on_full_node);
 
@@ -140,6 +147,8 @@ impl Limits {
             keys: lowest,
             is_near: lowest.is_some_and(|limit| is_near(limit, keys)),
             fullness,
+            // Short writes that blocked clients wait for still pass: those clients may have filled the
+            // memory.
             may_wake: fullness == Some(Fullness::Full)
                 && !is_over_plan_or_disk
                 && keys <= maxmemory.unwrap_or(UNLIMITED).min(usage.full_at.unwrap_or(keys) + WAKING_BYTES),
@@ -171,14 +180,20 @@ struct Capacities {
 }
 
 impl Capacities {
-    /// Finds the resource that stops the growth of the keys first, and whether writes evict keys there.
+    /// Finds the resource that stops the growth of the keys first: `maxmemory`, the memory of a voter, or the
+    /// disks. Also decides whether writes evict keys at that limit, or are refused. All sizes are in bytes;
+    /// `keys` is the size of the data.
     fn of(bounds: &Bounds, usage: Usage) -> Capacities {
         let Usage { version, maxmemory, can_evict, keys, sessions, .. } = usage;
+
+        // The memory gives three capacities: the share of its total that is planned for keys, what the voters
+        // have measured, and what other programs leave of that.
         let [planned, measured, beside_others] = memory_bounds(bounds, usage);
         let disk = bounds.disk.filter(|_| version.has(Rule::DiskCapacities));
 
-        // A capacity far below the data is a mistake, such as a small node that joins. One far below that of
-        // the whole disk comes from other programs. Neither may cost the keys.
+        // Keys are only evicted for a capacity that is at least four fifths of the `needed` size. A capacity
+        // far below the data is a mistake, such as a small node that joins. One far below `own_disk`, the
+        // capacity of this node's whole disk, comes from the files of other programs.
         let evicts = |bound: Option<Bound>, needed: usize| {
             can_evict && bound.is_some_and(|bound| needed - needed / 5 <= bound.bytes)
         };
@@ -188,6 +203,9 @@ impl Capacities {
         let limit = |bound: Option<Bound>, resource: fn(NodeId) -> Resource, evicts: bool| {
             bound.map(|Bound { bytes, node }| KeysLimit { bytes, resource: resource(node), evicts })
         };
+
+        // Errors name the sessions (tokens, blocked commands and the like) as the cause if they use more
+        // memory than the keys.
         let own_use = if sessions > keys { Resource::Sessions } else { Resource::Memory };
         let candidates = [
             maxmemory.map(|bytes| KeysLimit { bytes, resource: Resource::Maxmemory, evicts: can_evict }),
@@ -197,6 +215,8 @@ impl Capacities {
             limit(disk, Resource::Disk, evicts(disk, keys.max(usage.own_disk))),
         ];
         let lowest = candidates.into_iter().flatten().min_by_key(|limit| limit.bytes);
+
+        // Earlier cluster versions have no limit for the keys.
         let lowest = lowest.filter(|_| version.has(Rule::Eviction));
         let memory = [planned, measured, beside_others].into_iter().flatten().min();
         Capacities { lowest, memory, planned, disk }
@@ -222,30 +242,34 @@ fn fullness_at(
     }
 }
 
-/// How many bytes of keys the memory holds: by the plan for its total size, by measurement, and beside other
-/// programs. The last two leave room for the sessions and for copies of the longest string.
+/// Three limits for the bytes of keys that the voters' memory holds: the share of its total that is planned
+/// for keys, the measured capacity, and what other programs leave of that. The last two are lowered here.
+/// They leave room for requests, for sessions (other state of clients), and for copies of the longest string,
+/// which a reply, a snapshot or a write makes.
 fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
-    // A higher `maxmemory` replaces the plan, and holds as far as the measurements allow.
+    // A higher `maxmemory` replaces the plan, and holds as far as the measurements allow. Only a simulation
+    // sets `lower_limits`.
     let planned = bounds.planned.map(|Bound { bytes, node }| Bound {
         bytes: to_usize(lower_limits::for_capacity(bytes as u64)).max(usage.maxmemory.unwrap_or(0)),
         node,
     });
 
+    // `smallest` is the memory of the smallest running voter, when idle. The room for `count` copies is
+    // subtracted from that, because a measurement may already contain the copies.
     let smallest = Pool::new(bounds.present_total.map_or(UNLIMITED, |total| total.bytes));
-    // The copies are not taken from a measurement, which may contain them.
     let beside_copies = |count: usize| smallest.spare().saturating_sub(count * usage.longest_string);
-    // `earlier` is the capacity in cluster version 7. `as_before` is the part of it beside which one copy
-    // fits.
+    // An upgrade must keep the data that fitted before. `earlier` is the capacity in cluster version 7, and
+    // `as_before` the part of it beside which one copy fits.
     let earlier = earlier_capacity(&smallest, usage);
     let as_before = beside_copies(1).min(earlier);
-    // The length is rounded down, and the log and the other blocks of a snapshot need memory meanwhile.
+    // The usual limit leaves room for all copies, and also the working memory: `longest_string` is rounded
+    // down, and the log and the rest of a snapshot need memory at the same time.
     let beside_work = beside_copies(STRING_COPIES).saturating_sub(smallest.working_bytes());
 
-    // The room for copies never lowers the capacity below `as_before`, so that an upgrade keeps the data that
-    // fitted.
+    // The copies never lower the capacity below `as_before`, or below the node's small fixed reserve.
     let most = beside_work.max(as_before).max(smallest.reserve());
 
-    // A measured capacity also loses what requests are guaranteed, but not below `earlier`.
+    // A measured capacity also loses the minimum memory that requests always get, but not below `earlier`.
     let for_keys = |Bound { bytes, node }| {
         let bytes = beside_guarantees(bytes, &smallest, usage).max(bytes.min(earlier));
         Bound { bytes: bytes.min(most).saturating_sub(usage.sessions).max(1), node }

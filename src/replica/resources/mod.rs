@@ -181,14 +181,19 @@ impl Replica {
         self.update_limits();
     }
 
-    /// Adapts the log to the memory of this node. To be called after each turn.
+    /// Adapts the execution of entries and the size of the log in memory to this node's own memory (`pool`).
+    /// `pressure` says what must wait while a task frees memory. To be called after each turn.
+    ///
+    /// A snapshot or a large read in progress *shares* the values with the store. An entry that changes such
+    /// a value needs memory for a copy, and the *old value* stays in memory.
     pub fn adapt_to(&mut self, pool: &Pool, pressure: Pressure) {
         let was_paused = self.is_execution_stalled();
         let old_values_max = pool.limit(Account::OldValues);
 
         self.resources.own = Some(OwnMemory { spare: pool.spare(), old_values_max, pressure });
 
-        // An entry that has waited for memory continues in the next turn, without waiting for an event.
+        // The next turn gets a new budget for copies. An entry that has waited for that budget continues at
+        // once, without an event.
         let had_to_wait = self.lacks_memory_for_copies();
         let is_shared = self.shares_values();
         self.resources.copies.renew(pool.free(), is_shared);
@@ -199,10 +204,10 @@ impl Replica {
             self.limit_execution();
         }
 
-        // With a limit of 0, the log counts as full: a leader appends no writes, and a follower delays its
-        // acknowledgements (R37).
+        // The log is closed under pressure, and while entries wait for a snapshot to release its values. With
+        // a limit of 0, a leader appends no writes, and a follower delays its acknowledgements (R37). A
+        // halted replica keeps its log open, because its snapshot may never continue.
         let ReplicationLimits { log_bytes, inflight_bytes, .. } = self.replication_limits();
-        // A replica that does not serve may not continue its snapshot.
         let awaits_snapshot = self.keeps_too_many_old_values() || self.lacks_memory_for_copies();
         let is_closed = (pressure > Pressure::None || awaits_snapshot) && self.is_serving();
         let log_bytes_max = if is_closed { 0 } else { log_bytes };
@@ -264,7 +269,8 @@ impl Replica {
         admission::refuse_oversized(batch, &self.resources.limits, self.version());
     }
 
-    /// Adapts the limits to the present data, and the room for reads and jobs.
+    /// Recomputes the limits for memory and disks from the present size of the data and the voters' last
+    /// reports, and passes them on to the parts that enforce them. The fields of `Usage` explain the inputs.
     pub(crate) fn update_limits(&mut self) {
         let setting = self.memory_limit();
         let databases = self.store.databases();
@@ -286,6 +292,7 @@ impl Replica {
         let resources = &mut self.resources;
         let input = Some((resources.bounds, usage));
 
+        // The limits only need to be computed if an input has changed.
         if TriggeredStep::Limits.is_due(resources.limits_input != input) {
             resources.limits = Limits::of(&resources.bounds, usage);
             resources.limits_input = input;
@@ -293,11 +300,16 @@ impl Replica {
 
         let limits = &resources.limits;
 
-        // The margin for consumers counts from the size at which the refusals began.
+        // While writes are refused, the consumers of a queue may still add a small margin. It counts from
+        // `full_at`, the size of the keys when the refusals began.
         resources.full_at = limits.fullness.map(|_| usage.full_at.unwrap_or(keys));
 
-        // Watching writes costs time, so only a leader near the limit does it.
+        // The window tracks the memory that unapplied writes will need. That costs time for each write, so
+        // only a leader near the limit does it.
         resources.window.set_limit(limits.keys.filter(|_| limits.is_near && self.raft.is_leader()), keys);
+
+        // The store's *room* limits the memory of reads and jobs. If etcd's history of changes exceeds its
+        // share of that room, the next entries shorten it.
         self.store.replace_room(self.room(0, 0));
         self.resources.drops_history = usage.history > self.store.room().history_bytes_max();
     }
@@ -327,18 +339,20 @@ impl Replica {
         }
     }
 
-    /// The room for a log entry: the memory that its execution may use, which is stored in the entry so that
-    /// all nodes get the same result. `batch` is the part of `request` in the entry, and `growth` its
-    /// estimate. `None` if the entry needs no room.
+    /// The *room* for a new log entry: the memory that its execution may use. It is stored in the entry, so
+    /// that all nodes get the same result. `batch` is the part of `request` in the entry, and `growth`
+    /// estimates what it adds to the data. `None` if the entry needs no room, like a plain SET.
     pub(crate) fn room_for(&self, batch: &Batch, request: &Request, growth: Growth) -> Option<Room> {
-        // Only an entry with a room shortens the history.
+        // Only an entry with a room shortens etcd's history of changes, so every entry gets one while that
+        // history is too large.
         let needs_room = batch.needs_room() || self.resources.drops_history;
         let needs_room = needs_room && self.version().has(Rule::EntryRooms);
 
-        // Two kinds of writes may add data even if no memory is free: those that wake a blocked client, and
-        // those that evict.
+        // Two kinds of writes may add `growth_min` bytes even if no memory is free. The first kind wakes a
+        // blocked client, which can then free memory.
         let wakes = admission::passes_to_wake(batch, &self.store, &self.resources.limits);
-        // A cache that is above its capacity shrinks only by writes. They make room for keys, not for tokens.
+        // The second kind evicts keys: a cache above its capacity shrinks only by such writes. Eviction makes
+        // no room for the tokens of `ONCE`, so requests with a token are excluded.
         let evicts = self.resources.limits.evicts() && growth != Growth::default() && !request.has_token();
         let growth_min = if evicts {
             batch.size() + MARGIN_BYTES_MIN
@@ -351,9 +365,10 @@ impl Replica {
         let mut room =
             needs_room.then(|| self.room(batch.size(), growth_min)).filter(|room| room.is_limited())?;
 
-        // Without a permit for a large reply, the entry has no effect if its reply is large, and the client's
-        // node repeats it. That is not possible for a request with an id, which is never divided, or for one
-        // that changes users, for which other shards wait.
+        // `lacks_permit`: the client's node has reserved no memory for a large reply. If the reply is large,
+        // the entry then has no effect, and the node repeats the request. That is not possible for a request
+        // with an id, which is never divided, or for a change of users, functions or settings (*items*), for
+        // which other shards wait.
         room.lacks_permit = request.reply_bytes_max < READ_REPLY_BYTES
             && request.once.is_none()
             && !request.batch.may_change_items()
@@ -361,26 +376,32 @@ impl Replica {
         Some(room)
     }
 
-    /// The limits for a request of this size, in the units in which all nodes count.
+    /// The memory limits (the *room*) for executing a request of `request_bytes`. The request may add at
+    /// least `growth_min` bytes to the data, even if less is free.
+    ///
+    /// All nodes must apply these limits alike. So limits for the keys are converted from this node's real
+    /// size (`keys`) to sizes that every node computes equally (`charged_bytes`, `counted_bytes`): the equal
+    /// size is added, and the real one subtracted.
     fn room(&self, request_bytes: usize, growth_min: usize) -> Room {
         let Resources { bounds, limits, .. } = &self.resources;
         let databases = self.store.databases();
         let keys = databases.memory() as u64;
         // `allowed` is the size to which a script or a transaction may raise the keys. Unless the store is
-        // full, twice the request's size is added. The present keys count with their real size, and only the
-        // growth with its counted one.
+        // full, it includes twice the request's own size.
         let allowed = limits.script_keys.map_or(u64::MAX, |bytes| {
             let own = if limits.fullness.is_some() { 0 } else { 2 * request_bytes };
             ((bytes + own) as u64 + self.store.charged_bytes()).saturating_sub(keys)
         });
 
+        // From `Rule::MemoryPool` on, an entry may use what the voters have reported as free.
         if let Some(free) = limits.entry_bytes.filter(|_| self.version().has(Rule::MemoryPool)) {
-            // Snapshots contain the history, so it would take the space of the keys on the disks.
+            // Snapshots contain etcd's history, so it must not take the space of the keys on the disks.
             return Room::from_pool(&self.store, free.bytes, limits.entry_growth.max(growth_min), allowed)
                 .with_history_up_to(limits.disk_bytes.unwrap_or(usize::MAX));
         }
 
-        // Without the pool, the limits follow from the total memory, as in cluster version 7.
+        // Otherwise the limits are fixed shares of the smallest voter's memory, as in cluster version 7.
+        // `survivable` is the size to which one entry can raise the keys.
         let budget = Budget::new(bounds.total.map_or(0, |total| total.bytes as u64)).with_keys(keys);
         let survivable = budget.survivable_keys(self.memory_limit().bytes);
         let to_counted = |bytes: u64| (bytes + databases.counted_bytes() as u64).saturating_sub(keys);

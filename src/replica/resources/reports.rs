@@ -102,13 +102,16 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// Combines the reports of the voters. Memory is bounded by the smallest voter, because each executes
-    /// every entry. Disks and the memory that other programs take only count on a majority.
+    /// Combines the nodes' reports about their memory and disks into bounds for the cluster. Each bound is a
+    /// size in bytes, with the node that sets it. Memory is bounded by the smallest voter, because each voter
+    /// executes every entry. Disks and the memory that other programs take only count on a majority, because
+    /// a minority may fail.
     ///
-    /// Each bound names the node that sets it. In the helpers, `size` picks one number from a report:
-    /// `lowest` finds its minimum, `shared` what a majority has beside other programs, and `level` the lower
-    /// of both.
+    /// `planned` is the share of a node's memory for keys, and `measured` what really fits. A *level* is the
+    /// size of the data plus the memory that is free now (`free_level`), or can become free (`spare_level`).
     pub(crate) fn of(reports: &[NodeReport], membership: &Membership) -> Bounds {
+        // A `Size` picks one number from a report. `all` lists it for the voters, and `lowest` finds its
+        // minimum.
         type Size<'a> = &'a dyn Fn(&NodeReport) -> Option<usize>;
         let all = |size: Size<'_>| -> Vec<Bound> {
             let voters = reports.iter().filter(|report| membership.will_vote(report.node));
@@ -118,14 +121,17 @@ impl Bounds {
         };
         let lowest = |size: Size<'_>| all(size).into_iter().min();
 
-        // A silent node has no `planned`, and its last measurement is outdated.
+        // The memory report of a running node. A node that has gone silent has no `planned`, and its last
+        // measurement is outdated.
         let present = |report: &NodeReport| report.planned.and(report.memory);
 
+        // The size that a majority has, after subtracting what other programs use.
         let shared = |size: fn(MemoryReport) -> usize| {
             of_majority(&all(&|report| Some(size(present(report)?.beside_others()))), membership)
         };
 
-        // A silent node counts as idle: it may execute all entries when it returns.
+        // The lower of `shared` and the lowest voter's own size. A silent voter counts with the size of an
+        // idle node (`nominal`), because it may have to execute all entries when it returns.
         let level = |size: fn(MemoryReport) -> usize| {
             let nominal = |report: &NodeReport| Some(MemoryReport::nominal(report.memory?.total));
             let own = lowest(&|report| present(report).or_else(|| nominal(report)).map(size));

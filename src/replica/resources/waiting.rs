@@ -73,17 +73,22 @@ impl Replica {
         }
     }
 
-    /// Handles the waiting writes like new requests, as far as their reasons have passed. Their clients get
-    /// no timeout, so rejects them if there is no progress.
+    /// Takes writes out of the leader's queue when their reason to wait has passed, and handles them like new
+    /// requests. A write waits for the job of a large write (`Job`), for memory or disk space for its data
+    /// (`Growth`), or for room in the log (`Log`).
+    ///
+    /// The clients of waiting writes get no timeout. So if nothing makes progress for long, the writes are
+    /// rejected with `Busy`.
     pub(crate) fn release_waiting_writes(&mut self, now: Now) {
         if self.resources.queue.is_empty() {
             return;
         }
 
-        // This may make room in a full log.
+        // Dropping applied entries from memory may make room in a full log.
         self.raft.discard_applied();
         if self.can_release(WaitReason::Job) {
-            // The next large write may have other keys, so all writes are admitted again.
+            // A released write may start the next job, and send others back into the queue. That job may have
+            // other keys, so each write is checked once.
             for _ in 0..self.resources.queue.count(WaitReason::Job) {
                 self.release_first(now, WaitReason::Job);
             }
@@ -95,8 +100,8 @@ impl Replica {
             }
         }
 
-        // Waiting for a job or for memory counts as progress: jobs end, and pressure has its own deadline.
-        // Waiting for a snapshot does not, because it can hang.
+        // Waiting for a job or for memory counts as progress: jobs end, and a task that frees memory has its
+        // own deadline. Waiting for a snapshot does not count, because a snapshot can hang.
         let awaits_snapshot = self.store.is_taking_snapshot();
         let awaits_memory = self.resources.pressure() > Pressure::None || self.lacks_memory_for_copies();
         if self.large.is_stalled || awaits_memory && !awaits_snapshot {
@@ -110,8 +115,9 @@ impl Replica {
                 }
             }
 
-            // The log is full although all of it is committed, so the snapshot hangs. The check for a stalled
-            // disk (R8) would never notice that, because nothing is written to the log.
+            // If the log is full although all of it is committed, the snapshot hangs, and another node should
+            // lead. The check for a stalled disk (R8) would never notice that, because nothing is written to
+            // the log.
             let status = self.raft.status();
             if awaits_snapshot && self.raft.is_log_full() && status.commit == status.last.index {
                 self.transfer_leadership(now);

@@ -135,14 +135,16 @@ impl WriteWindow {
         }
     }
 
-    /// Records that a log entry was executed, with the memory of the keys before and after it, in bytes. Its
-    /// write leaves the window, and what it has really added becomes `unpaid`: a debt that freeing memory
-    /// pays off. Growth beyond its estimate corrects the estimate for unpredictable commands, such as
-    /// scripts.
+    /// Records that the log entry at `index` was executed. `before` and `after` are the memory of the keys,
+    /// in bytes.
+    ///
+    /// Near the memory limit, the leader tracks the estimated growth of each unapplied write (`appended`),
+    /// and their sum (`total`). The entry's estimate is now replaced by what it has really added. That is
+    /// `unpaid`: a debt that eviction or deletion must pay off, and that holds back further writes.
     pub(crate) fn record_applied(&mut self, index: Index, before: usize, after: usize) {
         let added = after.saturating_sub(before);
 
-        // Two freed bytes pay for one added byte.
+        // Two freed bytes pay for one added byte, so that the keys shrink while they are above the limit.
         self.unpaid = self.unpaid.saturating_sub(before.saturating_sub(after).div_ceil(2));
 
         while let Some(AppendedWrite { growth, .. }) =
@@ -151,9 +153,13 @@ impl WriteWindow {
             self.total.bytes = self.total.bytes.saturating_sub(growth.bytes);
             self.total.unpredictable -= growth.unpredictable;
             self.unpaid += added;
+
+            // `growth.unpredictable` counts the commands of unknown size, such as scripts. Growth beyond the
+            // known `growth.bytes` is attributed to them, and corrects the estimate for the next such
+            // command.
             if let Some(measured) = added.saturating_sub(growth.bytes).checked_div(growth.unpredictable) {
-                // The estimate rises at once and falls slowly, because cheap and costly scripts can
-                // alternate.
+                // The estimate rises at once but falls by at most an eighth, because cheap and costly scripts
+                // can alternate.
                 let decayed = self.unpredictable_bytes - self.unpredictable_bytes / 8;
                 self.unpredictable_bytes = measured.max(decayed).max(UNPREDICTABLE_BYTES_MIN);
             }

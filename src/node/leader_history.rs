@@ -55,8 +55,9 @@ impl LeaderHistory {
         Some(LeaderChange { at: now, term, leader, cause, is_first: former_leader.is_none() })
     }
 
-    /// The probable cause of a change from the leader `previous` to `leader`, as a sentence for the operator.
-    /// Only a transfer is known from messages. The other causes are inferred from the state of `previous`.
+    /// The probable cause of a change from the leader `previous` to `leader`, who leads `term`, as a sentence
+    /// for the operator. Only a transfer is known from messages: `transferred` is the term of its election.
+    /// The other causes are inferred from `former`, which is what this node knows about `previous`.
     fn explain(&self, previous: NodeId, leader: NodeId, term: Term, former: FormerLeader) -> String {
         let previous_id = previous.0;
         if self.transferred == Some(term) {
@@ -81,8 +82,9 @@ impl LeaderHistory {
 }
 
 impl Node {
-    /// If the leader or the term has changed, reports this to subscribers, in the statistics, and to the
-    /// operator.
+    /// Called once per turn. If the leader or the term has changed since the last turn, reports this to
+    /// subscribers, in the statistics for INFO, and in the log for the operator. A node that may not serve
+    /// clients reports nothing.
     pub(super) fn note_leader(&mut self, now: Now) {
         let status = self.group.status();
         let last = std::mem::replace(&mut self.leaders.last_status, status);
@@ -90,6 +92,8 @@ impl Node {
             return;
         }
 
+        // Subscribers only get a message if another node leads now, as from a Redis Sentinel. `previous` is
+        // the last known leader, even if there was none for a while.
         if let Some(former) = self.leaders.previous
             && status.leader.is_some_and(|leader| leader != former)
         {
@@ -97,6 +101,7 @@ impl Node {
             ports.redis.announce_leader(now, former, &cluster);
         }
 
+        // The statistics record each new leader with the probable cause of the change.
         let Node { leaders, peers, group, .. } = self;
         let change = leaders.record_change(now.wall, status, |previous| FormerLeader {
             is_this_node: previous == group.id(),
@@ -107,6 +112,7 @@ impl Node {
             self.shared.clients.statistics.borrow_mut().leader_changed(change);
         }
 
+        // `cause` is only used if no leader is known now. A higher term shows that an election has begun.
         let Status { term, .. } = status;
         let cause = if term > last.term { LeaderLoss::Election(term) } else { LeaderLoss::Timeout };
         self.shared.notices.extend(match (last.leader, status.leader) {

@@ -144,14 +144,19 @@ fn inquiry_settings(peers: &PeerSettings) -> InquirySettings {
 }
 
 impl Node {
-    /// A node that has read its disks and has no connections yet.
+    /// Builds a node from its settings and the state that was recovered from its disk. It has no connections
+    /// yet.
     pub fn new(setup: Setup, now: Now) -> Node {
         let Setup { config, recovered, store, snapshots, peers, seed, .. } = setup;
         let id = config.id;
         let election_timeout = config.election_timeout;
+
+        // The cluster version that the stored data needs.
         let active = store.version_of_data();
 
-        // These parts need `config` and `peers`, which the replica and the connections take over below.
+        // These parts need `config` and `peers`, which the replica and the connections take over below. They
+        // detect a pause of this process, silent nodes, a long time without a leader, and a store that
+        // differs from the others. The last one adds and removes members.
         let pause = PauseDetector::new(now.monotonic, config.election_timeout);
         let silence = Silence::new(&config);
         let isolation = Isolation::new(config.election_timeout);
@@ -167,6 +172,7 @@ impl Node {
         let mut ports = Ports::new(Limits { clients_max, value_bytes_max, subscriber_bytes_max }, seed);
         ports.redis.set_patience(election_timeout);
 
+        // `run_id` identifies this process. `shared` is the state that the ports and the group both use.
         let mut run_id = [0; 20];
         (setup.random)(&mut run_id);
         let process = NodeProcess { run_id, secret_tag: 0, info: setup.process, random: setup.random };
@@ -193,14 +199,16 @@ impl Node {
             shutdown: None,
         };
 
-        // The constructors of the parts have set defaults for these.
+        // The constructors of the parts have set defaults for these. `secret_tag` shows whether two nodes
+        // have the same secret.
         node.peers.identities.versions = NodeVersions { supported: setup.versions, active };
         node.group.silence = silence;
         node.group.integrity = integrity;
         node.shared.process.secret_tag = node.parts().1.key_for_shards().tag();
         node.ports.redis.first_password = setup.first_password;
 
-        // Only the first turn knows whether the log has lost entries.
+        // No member's identity is forgotten until the first turn knows that the log has lost no entries
+        // (R38).
         node.peers.identities.keeps_records = true;
 
         // Tell the connections about the recovered members.
@@ -309,13 +317,18 @@ impl Node {
         std::mem::take(&mut self.shared.notices)
     }
 
-    /// The time of the next turn if no event occurs before; `now` if there is work already. It does not cover
-    /// a write that is still in [`Node::storage`] because the log worker had no room: the owner must pass it
-    /// again.
+    /// When the next turn is due if no event occurs before: `now` if there is work already, and otherwise the
+    /// earliest timer of the node's parts.
+    ///
+    /// The result does not cover a log write that is still in [`Node::storage`] because the log thread's
+    /// queue was full. The caller must pass that write to the thread again.
     pub fn deadline(&self, now: Instant) -> Option<Instant> {
-        // A port whose requests are held would otherwise ask for turns without end.
+        // While the node takes no requests, as after a pause, the ports for clients are ignored. Their
+        // waiting requests would otherwise ask for turns without end.
         let serves = self.may(Duty::TakeRequests);
         let ports = || self.ports.for_clients().filter(|_| serves);
+
+        // With this, a port can ask whether the request with a number is still in progress.
         let is_pending = |number| self.group.is_pending(number);
         if self.peers.has_work() || ports().any(|port| port.has_work(&is_pending)) {
             return Some(now);

@@ -77,8 +77,13 @@ impl PauseDetector {
         now - self.last_turn > self.election_timeout
     }
 
-    /// Records a turn. Begins a hold if the last turn was more than an election timeout ago. If a hold ends
-    /// with this turn, returns the duration of the pause.
+    /// Records a turn, and detects a pause of the process: more than an election timeout since the last turn.
+    /// After a pause, the node *holds* the requests of clients until it has seen which connections were
+    /// closed meanwhile, so that it executes no abandoned commands. If the hold ends with this turn, returns
+    /// the duration of the pause.
+    ///
+    /// A hold lasts at least to `until`, which leaves time for the closes to arrive, and at most to
+    /// `until_max`. *Events* are new connections and input of clients.
     fn begin_turn(&mut self, now: Instant) -> Option<Span> {
         let pause = now - std::mem::replace(&mut self.last_turn, now);
         let until = now + arrival_time(self.election_timeout);
@@ -96,8 +101,10 @@ impl PauseDetector {
 
         let hold = self.hold.as_mut()?;
         hold.had_events = std::mem::take(&mut hold.has_new_events);
+
+        // Much input since the last turn means that a client is still sending. The end of its connection can
+        // only arrive after its data, so the hold is extended.
         if std::mem::take(&mut hold.new_bytes) >= CLIENT_SHARE_BYTES_MIN {
-            // A client is still sending, and the end of its connection can only arrive after its data.
             hold.until = until;
         }
 

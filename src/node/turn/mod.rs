@@ -85,35 +85,43 @@ pub trait Surroundings {
 /// other nodes, executes what was committed, and sends the replies. Messages that depend on a log write are
 /// sent in a later turn, after the write is durable.
 ///
+/// A *turn* is one iteration of the event loop. `surroundings` has the node, and its real or simulated
+/// sockets and disks.
+///
 /// # Errors
 ///
 /// The node must end: the cluster has switched to a version that the node does not support, or
 /// [`Surroundings::request_storage`] has failed.
 pub fn run<S: Surroundings>(surroundings: &mut S, now: Now) -> Result<(), S::Error> {
+    // The time is taken again after reading, because the process may have been paused before.
     let now = surroundings.read(now);
     surroundings.node().process(now);
 
-    // Writes and messages begin before the commands, so that the disk and the other nodes work at the same
-    // time.
+    // The log write and the messages start before the commands are executed, so that the disk and the other
+    // nodes work at the same time.
     surroundings.request_storage(Step::Processed)?;
     if surroundings.node().send_messages(now) {
         surroundings.send(now);
     }
 
+    // An executed entry may activate a cluster version that this node does not support.
     surroundings.apply(now);
     surroundings.node().check_version()?;
     surroundings.request_storage(Step::Applied)?;
 
+    // `deliver` only fills the output buffers. Jobs are work for other threads.
     surroundings.node().deliver(now);
     for job in std::mem::take(&mut surroundings.node().storage.jobs) {
         surroundings.start_job(job);
     }
 
-    // The output may depend on these identities.
+    // New identities of other nodes must be on disk before this turn's output is sent.
     if let Some(identities) = surroundings.node().storage.identities.take() {
         let stored = surroundings.store_identities(&identities);
         surroundings.node().identities_stored(&stored);
     }
+
+    // If another cluster has superseded this one, its address is stored for the next process.
     if let Some(address) = surroundings.node().group.successor_to_store(now.monotonic) {
         let is_stored = surroundings.store_successor(&address);
         surroundings.node().group.successor_stored(now.monotonic, is_stored);
@@ -122,6 +130,7 @@ pub fn run<S: Surroundings>(surroundings: &mut S, now: Now) -> Result<(), S::Err
     surroundings.send(now);
     surroundings.node().end_turn();
 
+    // Actions open and close connections. Notices are lines for the operator's log.
     for action in surroundings.node().take_actions() {
         surroundings.carry_out(now, action);
     }

@@ -39,12 +39,17 @@ impl Node {
         self.peers.identities.versions.supported.check("this node", active)
     }
 
-    /// The last part of a turn: produces replies, messages and all other output.
+    /// The last part of a turn, after the committed entries were executed: puts the replies for clients and
+    /// the messages for other nodes into the output buffers. Also does the checks that are due in every turn.
     pub(super) fn deliver(&mut self, now: Now) {
         self.group.begin_output(now.monotonic, &mut self.peers, &mut self.shared);
         self.check_health(now);
+
+        // Clients should leave a node that has no leader. `is_cut_off` ends subscriptions and watches.
+        // `has_given_up` comes later, and ends blocking commands such as BLPOP.
         let CutOff { is_cut_off, has_given_up } = self.check_isolation(now.monotonic);
 
+        // The group sends its messages, including those about the read leases of followers.
         self.group.deliver(now, &mut self.peers);
         self.group.maintain_leases(now.monotonic, &mut self.peers, &mut self.shared);
 
@@ -53,13 +58,17 @@ impl Node {
             self.group.pending.give_up_blocked();
         }
 
+        // A node that has just started becomes ready when it has caught up.
         self.check_start(now.monotonic);
         if self.shutdown.is_some() {
-            // Also for commands that were on their way to the log when the shutdown began.
+            // Blocking commands end in every turn of a shutdown, because some were still on their way to the
+            // log when it began. Time spent waiting for long commands extends the shutdown's deadline.
             self.group.pending.unblock_all(End::Shutdown);
             self.postpone_shutdown();
         }
 
+        // Clients get their replies, and then the published messages and the changes of watched or cached
+        // keys.
         self.deliver_outcomes(now);
         self.deliver_changes(now, is_cut_off);
 
@@ -67,6 +76,7 @@ impl Node {
         self.group.end_turn(now.monotonic, &mut self.peers, &self.shared);
         self.report_state(now);
 
+        // These calls list the connections that have output to send, so nothing may add output after them.
         self.peers.end_turn(now.monotonic, &mut self.shared.unsent);
         let (ports, mut cluster) = self.parts();
         quorate_redis::prepare_output(&mut ports.redis, &mut cluster);
@@ -156,12 +166,15 @@ impl Node {
     /// Passes the outcome of each request that has ended in this turn to its requester: a client at one of
     /// the ports, another shard, or a part of this node.
     fn deliver_outcomes(&mut self, now: Now) {
+        // CLIENT TRACKING must know the last log entry that a read has seen, before the reply is written.
         for (requester, index) in self.group.pending.read_at.drain(..) {
             if let Some(client) = requester.client() {
                 self.ports.redis.set_read_at(client, index);
             }
         }
 
+        // A change that was submitted as if there were no shards gets an error if the cluster has some. Then
+        // the requests that other shards have answered are added.
         self.group.check_unshared_changes();
         let mut outcomes = std::mem::take(&mut self.group.pending.outcomes);
         for (client, outcome) in self.ports.shards.take_outcomes() {
@@ -169,6 +182,7 @@ impl Node {
         }
 
         for (requester, mut outcome) in outcomes.drain(..) {
+            // Errors that refuse a request get their cause added.
             if let Some(replies) = outcome.values_mut() {
                 self.note_refusals(requester, replies);
             }
@@ -177,20 +191,22 @@ impl Node {
                 Requester::Client(id) if id.kind() == ConnectionKind::Peer => {
                     self.ports.shards.answer(id, outcome);
                 }
+                // A client of the HTTP port has waited for this request.
                 Requester::Client(id) if id.kind() == ConnectionKind::Http => {
                     self.ports.monitor.end_wait(id, &outcome);
                 }
                 Requester::Client(client) => {
                     let (ports, mut cluster) = self.parts();
 
-                    // After a change of users, functions or settings, the reply waits until other shards have
-                    // it.
+                    // After a change of users, functions or settings, `intercept` keeps the reply until the
+                    // other shards have the change.
                     if let Some(outcome) = ports.shards.intercept(client, outcome)
                         && let Some(port) = ports.of_client(client)
                     {
                         port.answer(now, client, outcome, &mut cluster);
                     }
                 }
+                // The remaining requests are those of the node itself; see `Requester`.
                 Requester::SubscriberReport => {
                     let (ports, mut cluster) = self.parts();
                     ports.redis.end_subscriber_report(now.monotonic, &outcome, &mut cluster);

@@ -185,7 +185,7 @@ def _wrong_value(simulation: Simulation, get: Operation) -> Explanation:
                  if put.kind == "put" and put.value == get.result][:1]
     elif sources and sources[0] not in done and not simulation.is_scenario:
         rule = "A put that takes effect gets its ok before a get returns its value."
-        hint = _overflow(simulation)
+        hint = overflow(simulation)
     else:
         rule = "Once a value was acknowledged or read, no later get returns an older one."
         missed = [put for it in witness for put in (it, *earlier)
@@ -201,7 +201,7 @@ def _wrong_value(simulation: Simulation, get: Operation) -> Explanation:
         time=max(replies, default=end_of(get)), lane=get.replier, key=get.key, focus=focus)
 
 
-def _overflow(simulation: Simulation) -> str:
+def overflow(simulation: Simulation) -> str:
     count = sum(replica.endpoint.overflows for replica in simulation.replicas.values())
     return ("The simulator's sockets were full and lost %d messages, perhaps also replies. Send "
             "fewer or smaller messages at once." % count if count else "")
@@ -300,7 +300,7 @@ def _lost_requests(simulation: Simulation, check: str, lost: Sequence[Operation]
     # What followed the request matters as much as what led to it.
     context = dict.fromkeys(_context(simulation, simulation.ended, first.invoked))
     history = [requests.story(), *sorted(context, key=lambda it: abs(it[0] - first.invoked))]
-    hint = _overflow(simulation) or (requests.hint() if simulation.is_scenario else "")
+    hint = overflow(simulation) or (requests.hint() if simulation.is_scenario else "")
     explanation = _compose(simulation, "Failed: %s." % check, history[:5], unanswered.RULE, hint,
                            requests.facts()[:3])
     return explanation._replace(lane=first.replica, key=first.key,
@@ -387,7 +387,7 @@ def _no_progress(simulation: Simulation, check: str) -> Explanation:
     elif step := _next_step(simulation, evidence):
         hint = step
     elif not stall:
-        hint = _overflow(simulation) or (hint if end - last_ok >= STALL_SECONDS else "")
+        hint = overflow(simulation) or (hint if end - last_ok >= STALL_SECONDS else "")
     elif not hint:
         hint = stall.hint or NoProgress(
             evidence, stall.replicas, stall.since, end, simulation.passed_scenarios).hint()

@@ -9,7 +9,7 @@ from .checks import NO_CREDIT, TIER_TITLES
 from .client import Operation
 from .dialect import thresholds
 from .evidence import Evidence, Focus, end_of, listed
-from .explanation import LINES, Explanation, printable, timed
+from .explanation import LINES, Explanation, overflow, printable, timed
 from .journal import ARRIVED, DOWN, Message, fields_of
 from .simulation import Simulation
 from .unanswered import Unanswered, counted
@@ -78,6 +78,8 @@ def _failures(simulation: Simulation, evidence: Evidence) -> Account:
     requests = Unanswered(evidence, waiting, simulation.started, simulation.ended)
     largest, *others = ("Seen: " + fact for fact in requests.facts())
     lines = [largest, timed(simulation, requests.story()), *others]
+    if full := overflow(simulation):
+        lines.insert(1, "Seen: " + full)
     if simulation.ended_early:
         lines.append("Seen: The run was stopped early, because of the number of messages.")
     elif list(requests.groups) != [unanswered.KILLED]:

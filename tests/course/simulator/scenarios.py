@@ -38,6 +38,8 @@ class Scenario(NamedTuple):
     script: Callable[[ScriptedRun], Steps[None]]
     description: str
     rounds: int = 1
+    # Whether each replica is started only after the previous one has connected.
+    starts_in_turn: bool = False
 
     def play(self, run: ScriptedRun) -> Steps[None]:
         """Ends at the first wrong value, after two requests that tell its causes apart."""
@@ -58,7 +60,8 @@ SCENARIOS: Dict[str, Scenario] = {
     "failover": Scenario(1, plain.failover, "two leaders fail, one after the other"),
     "rare-requests": Scenario(
         2, plain.rare_requests, "a missing key, an empty value, and a value that returns"),
-    "early-start": Scenario(2, plain.early_start, "some replicas connect later than others"),
+    "early-start": Scenario(
+        2, plain.early_start, "the replicas start one after the other", starts_in_turn=True),
     "idle-leader": Scenario(2, plain.idle_leader, "no faults and no requests for a while"),
     "lost-append": Scenario(2, plain.lost_append, "the appends of the last put are lost once"),
     "no-majority": Scenario(2, plain.no_majority, "all elections fail for a while"),

@@ -15,7 +15,7 @@ from typing import (Any, Callable, Deque, Dict, Generator, Iterator, List, Optio
 from .client import Client, Operation, digest
 from .journal import DELIVERED, HELD, LATE, LEADER, REPEATED, Stall, fields_of, type_of
 from .patience import Patience
-from .simulation import Replica, Simulation
+from .simulation import CONNECT_TIMEOUT, Replica, Simulation
 
 TICK_MS = 25
 CLIENTS = 3
@@ -96,6 +96,7 @@ class ScriptedRun(Simulation):
         self.reachable += self.identities
         self.course_clients = self._askers[CLIENTS:]
         self.passed_scenarios = passed
+        self.starts_in_turn = False
         # The longest time for which the script is not continued.
         self.tick_ms = TICK_MS
         # The first message that a replica sent in haste, to one that had not connected.
@@ -133,6 +134,16 @@ class ScriptedRun(Simulation):
     @property
     def election_wait(self) -> float:
         return min(max(ELECTION_WAIT_MIN, 2.5 * self._first_ok), ELECTION_WAIT_MAX)
+
+    def _on_start(self, replica: Replica) -> None:
+        if not self.starts_in_turn:
+            return
+
+        self.started = self.started or time.monotonic()
+        self.starts_in_turn = not self._unconnected_after(CONNECT_TIMEOUT, [replica])
+        end = time.monotonic() + HASTE
+        while time.monotonic() < end:
+            self._handle_ready(STARTING_TICK_MS)
 
     def run(self) -> None:
         self._await_connections()

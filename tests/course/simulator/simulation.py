@@ -124,6 +124,10 @@ class Simulation:
                 command.append(replica.endpoint.argument)
             replica.process.start(
                 command + [identity] + others, "silence" if self.silence else output)
+            self._on_start(replica)
+
+    def _on_start(self, replica: Replica) -> None:
+        """The course starts the next replica at once."""
 
     def run(self) -> None:
         """Runs the simulation. The replicas must have been started."""
@@ -155,7 +159,7 @@ class Simulation:
                                            [self.replicas[self.identities[0]]])
 
     def _await_connections(self) -> None:
-        self.started = time.monotonic()
+        self.started = self.started or time.monotonic()
         for replica in self._unconnected_after(CONNECT_TIMEOUT, list(self.replicas.values())):
             self._lose(replica, "had not connected after %d s" % CONNECT_TIMEOUT)
 

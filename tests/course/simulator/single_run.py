@@ -74,7 +74,9 @@ def new_simulation(parameters: Dict[str, Any]) -> Simulation:
     if parameters["scenario"] is None:
         return Simulation(*arguments)
     scenario = SCENARIOS[parameters["scenario"]]
-    return ScriptedRun(scenario.play, parameters["passed_scenarios"], *arguments)
+    run = ScriptedRun(scenario.play, parameters["passed_scenarios"], *arguments)
+    run.starts_in_turn = scenario.starts_in_turn
+    return run
 
 
 def conclude(simulation: Simulation, parameters: Dict[str, Any]) -> Dict[str, Any]:

@@ -43,6 +43,11 @@ class LostCredit(unittest.TestCase):
                          % result["killed"][0])
         self.assertNotIn("Hint:", text)
 
+    def test_replies_that_a_full_socket_may_have_lost_are_mentioned(self):
+        with mock.patch.object(virtual.Endpoint, "overflows", 2):
+            result = graded("forward,forward-once")
+        self.assertIn("sockets were full and lost 10 messages", self.text(result))
+
     def test_fails_are_counted(self):
         result = graded("fail", "simple-1")
         self.assertIn("sent %d fails" % result["failures"], self.text(result))

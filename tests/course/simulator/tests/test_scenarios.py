@@ -291,7 +291,8 @@ class WithPrograms(unittest.TestCase):
 class Processes(WithPrograms):
     def test_correct_replicas_pass(self):
         self.assert_correct_replicas_pass(
-            ["put-and-get", "failover", "deposed-leader", "minority-write", "repeated-put"])
+            ["put-and-get", "failover", "deposed-leader", "minority-write", "repeated-put",
+             "early-start"])
 
     def test_a_dialect_whose_sockets_the_system_lacks_is_not_tried(self):
         with mock.patch.object(wire.SeqpacketEndpoint, "kind", socket.SOCK_RDM):

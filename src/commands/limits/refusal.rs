@@ -76,7 +76,8 @@ const REPLY_ERRORS: [&str; 4] = [
 
 const MEMORY_ERRORS: [&str; 3] = [
     "OOM nothing was done: ",
-    "ERR nothing was done: the script was stopped, because it needs too much memory",
+    // A script that reads too much can also run out of steps first.
+    "ERR nothing was done: the script was stopped",
     "ERR Insufficient memory, transient memory for LCS",
 ];
 

@@ -461,7 +461,9 @@ impl Clients {
         client.update_reservation(self.turn_began, connection, &mut self.reservations);
         // A *parked* connection had a large unsent reply. If the client has read it now, that memory is free,
         // so the connections that wait for memory are checked again.
-        self.reservations.has_changed |= client.stall.is_parked && !client.is_stalled();
+        if client.stall.is_parked && !client.is_stalled() {
+            self.reservations.has_changed = true;
+        }
 
         client.free_unused(self.memory.is_scarce());
         self.stalls.update(connection, client);

@@ -90,7 +90,8 @@ impl RedisPort {
         // and after those of all earlier changes.
         let mut reported = 0;
         for (place, (_, keys)) in changes.outdated.iter().enumerate() {
-            if let Some((client, outcome)) = keys.iter().find_map(|key| writers.remove(&key.origin?.0)) {
+            let writer = keys.iter().find_map(|key| writers.remove(&key.origin?.0));
+            if let Some((client, outcome)) = writer {
                 tracking.borrow_mut().report_changes(&changes.outdated[reported..place]);
                 reported = place;
                 self.clients.push_invalidations();

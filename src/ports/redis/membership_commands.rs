@@ -129,21 +129,24 @@ fn invalid_id(text: &str) -> String {
 /// The error reply if they are not valid.
 pub(super) fn parse_backup(request: Request<'_>) -> Result<Option<BackupRequest>, String> {
     let number = |word: &[u8]| parse_i64(word).and_then(|number| u64::try_from(number).ok());
-    let wants_entries = request.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"entries"));
-    // `None` if an argument is not a number.
-    let numbers: Option<Vec<u64>> = request.iter().skip(1 + usize::from(wants_entries)).map(number).collect();
+    // `None` if a word from the position `first` on is not a number.
+    let numbers_from = |first: usize| request.iter().skip(first).map(number).collect::<Option<Vec<u64>>>();
+    let begins_with = |keyword: &[u8]| request.get(1).is_some_and(|word| word.eq_ignore_ascii_case(keyword));
     let syntax_error =
         || Err("ERR syntax error: RAFT.BACKUP [index [term offset] | ENTRIES index | ID]".to_owned());
 
-    match numbers.as_deref() {
-        Some([index]) if wants_entries => Ok(Some(BackupRequest::Entries(Index(*index)))),
-        _ if wants_entries => syntax_error(),
+    if begins_with(b"entries") {
+        return match numbers_from(2).as_deref() {
+            Some([index]) => Ok(Some(BackupRequest::Entries(Index(*index)))),
+            _ => syntax_error(),
+        };
+    }
+    if begins_with(b"id") && request.get(2).is_none() {
+        return Ok(Some(BackupRequest::Id));
+    }
+
+    match numbers_from(1).as_deref() {
         Some([]) => Ok(None),
-        None if request.get(2).is_none()
-            && request.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"id")) =>
-        {
-            Ok(Some(BackupRequest::Id))
-        }
         Some([index]) => Ok(Some(BackupRequest::Find(Index(*index)))),
         Some([index, term, offset]) => {
             let last = Position { index: Index(*index), term: Term(*term) };

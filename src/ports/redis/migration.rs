@@ -208,8 +208,9 @@ impl Migration {
                     // becomes 1.
                     let ttl = if *ttl < 0 { 0 } else { (*ttl).max(1) }.to_string();
                     let words = [b"RESTORE", key.as_bytes(), ttl.as_bytes(), payload, b"REPLACE"];
-                    // The fifth word is only sent if MIGRATE has the option REPLACE.
-                    write_request(&words[..4 + usize::from(self.request.replaces)], &mut restores);
+                    let word_count = if self.request.replaces { 5 } else { 4 };
+                    write_request(&words[..word_count], &mut restores);
+
                     // The key is later deleted here only if it still has this revision.
                     let revision = Revision(revision.unsigned_abs());
                     self.sent.push_back(WatchedKey { database: self.database, key, revision });
@@ -220,7 +221,9 @@ impl Migration {
                     let error = |value: &Value| {
                         if let Value::Error(it) = value { Some(it.to_string()) } else { None }
                     };
-                    self.error = self.error.take().or_else(|| values.iter().find_map(error));
+                    if self.error.is_none() {
+                        self.error = values.iter().find_map(error);
+                    }
                 }
             }
         }
@@ -284,9 +287,19 @@ impl Migration {
                     self.buffers.output().append(&mut self.held);
                     self.step = Step::Sending;
                 }
-                _ => self.restored.extend(self.sent.pop_front().filter(|_| error.is_none())),
+                // The reply to the oldest RESTORE. A key that the target has refused remains here.
+                _ => {
+                    let key = self.sent.pop_front();
+                    if error.is_none() {
+                        self.restored.extend(key);
+                    }
+                }
             }
-            self.error = self.error.take().or(error);
+
+            // The client gets the first error.
+            if self.error.is_none() {
+                self.error = error;
+            }
         }
 
         self.buffers.free_parsed();

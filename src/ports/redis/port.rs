@@ -293,10 +293,12 @@ impl Port for RedisPort {
             // of the password yet. It tells the client to try again.
             let is_early = cluster.status().leader.is_none();
             cluster.count_rejection(Rejection::ProtectedMode);
-            let reply = match (is_early, cluster.lacks_users()) {
-                (true, _) => NO_LEADER_YET.to_vec(),
-                (false, true) => format!("-{LACKS_USERS}\r\n").into_bytes(),
-                (false, false) => PROTECTED.to_vec(),
+            let reply = if is_early {
+                NO_LEADER_YET.to_vec()
+            } else if cluster.lacks_users() {
+                format!("-{LACKS_USERS}\r\n").into_bytes()
+            } else {
+                PROTECTED.to_vec()
             };
             cluster.close(id, reply);
         } else if !self.clients.accept(now, id, caller.address) {

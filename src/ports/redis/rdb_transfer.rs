@@ -236,7 +236,8 @@ impl RdbTransfer {
                 return Some(Converted::Complete);
             }
             // The first block has the members of the cluster, which are no part of an RDB file.
-            if !std::mem::replace(&mut self.has_skipped_members, true) {
+            if !self.has_skipped_members {
+                self.has_skipped_members = true;
                 continue;
             }
 

@@ -163,11 +163,15 @@ impl Reserved {
             || supply.awaits_readers
             || self.request_bytes - self.waiting_bytes > supply.spare / 8;
 
-        // If no memory will come back, the command runs anyway. Its limit is what is left, without the memory
-        // that unexecuted log entries may need, but within `least` and `most`.
-        let fits = least <= left / REPLY_COPIES || !can_get_more;
-        (fits && is_allowed && self.replies < CLIENT_PERMITS_MAX)
-            .then(|| (left / REPLY_COPIES).min(supply.unpromised).clamp(least, most))
+        let available = left / REPLY_COPIES;
+        let waits_for_memory = available < least && can_get_more;
+        if waits_for_memory || !is_allowed || self.replies >= CLIENT_PERMITS_MAX {
+            return None;
+        }
+
+        // The limit leaves out the memory that unexecuted log entries may need. If no memory will come back,
+        // the command gets `least` even if less is available.
+        Some(available.min(supply.unpromised).clamp(least, most))
     }
 }
 
@@ -258,22 +262,28 @@ impl Reservations {
                 Some(Claim::Request(_)) => stops_requests && old.request_bytes == 0,
                 _ => stops_replies,
             };
-            if !is_stopped && let Some(new) = reserved.grant(*old, supply) {
-                // A claim that would use up `unpromised` is not granted.
-                match unpromised.saturating_sub(old.claimed_bytes(supply.reply_max)) {
+            if is_stopped {
+                continue;
+            }
+            let Some(new) = reserved.grant(*old, supply) else { continue };
+
+            // A claim that would use up `unpromised` is not granted.
+            let claimed = old.claimed_bytes(supply.reply_max);
+            if claimed >= unpromised {
+                if is_waiting {
                     // Try the later claims. Memory is set aside only for the oldest claim, and it may take
                     // long until this one is the oldest.
-                    0 if is_waiting => continue,
-                    0 => break,
-                    left => unpromised = left,
+                    continue;
                 }
-
-                // The new reservation replaces the old one in the sum.
-                reserved.request_bytes -= old.request_bytes;
-                reserved.waiting_bytes -= old.request_bytes;
-                reserved = reserved.add(new);
-                granted.push((*ticket, new));
+                break;
             }
+            unpromised -= claimed;
+
+            // The new reservation replaces the old one in the sum.
+            reserved.request_bytes -= old.request_bytes;
+            reserved.waiting_bytes -= old.request_bytes;
+            reserved = reserved.add(new);
+            granted.push((*ticket, new));
         }
 
         granted.iter().for_each(|(ticket, new)| self.set(*ticket, *new));

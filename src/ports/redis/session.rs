@@ -883,24 +883,29 @@ impl Session {
     ) {
         let user = self.state.user.as_ref().map(commands::AuthenticatedUser::id);
         let access = commands::Access { users: &node.users, user };
-        // `add` marks the batch as complete, so that no command follows this one. That is undone below if it
-        // is not necessary.
-        let was_complete = batch.is_complete;
         let is_allowed = commands::allows_request(access, self.state.database, command, words);
+        let arguments = command.arguments(words);
 
         // A client without permission must get the store's denial, and not an error about the rules.
-        match commands::check_rules(&node.users, node.version, command.arguments(words)) {
-            Err(error) if is_allowed => self.reject(&error, output),
-            _ => self.add(None, command, command.arguments(words), node, batch, output),
+        if let Err(error) = commands::check_rules(&node.users, node.version, arguments)
+            && is_allowed
+        {
+            return self.reject(&error, output);
         }
+        if let Err(error) = self.add_to_batch(None, command, arguments, node, batch) {
+            return self.reject(&error, output);
+        }
+        self.await_value();
 
-        // `words[2]` is the changed user. A change of another user does not affect the next commands of this
-        // client, so one log entry can create many users. With shards, each change is a request of its own.
-        let is_other = |name: &str| name.as_bytes() != words[2];
-        if node.shard.is_none() && is_other(DEFAULT_USER) && is_other(self.state.user_name()) {
-            // The client's next batch must still find the change on this node.
-            batch.changes_users |= batch.is_complete;
-            batch.is_complete = was_complete;
+        // A change of the client's own user, or of the default user, can affect the client's next commands,
+        // so it ends the batch. With shards, each change is a request of its own.
+        let is_changed = |name: &str| name.as_bytes() == words[2];
+        if node.shard.is_some() || is_changed(DEFAULT_USER) || is_changed(self.state.user_name()) {
+            batch.is_complete = true;
+        } else {
+            // More commands may follow, so one log entry can create many users. The client's next batch must
+            // still find the change on this node.
+            batch.changes_users = true;
         }
     }
 

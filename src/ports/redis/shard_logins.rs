@@ -23,6 +23,23 @@ pub(crate) struct ShardLogins {
     led_without_password: Option<(Term, Instant)>,
 }
 
+impl ShardLogins {
+    /// Records whether this node leads without a password in this turn. `term` is set if it leads. If a
+    /// password has become necessary since the last turn, and this node has led in the same term then,
+    /// returns the time of that turn: certainly no password was needed at that time.
+    fn note_first_password(&mut self, now: Instant, term: Option<Term>, users: &Users) -> Option<Instant> {
+        let last_turn = self.led_without_password.take();
+        let term = term?;
+        if users.needs_no_password() {
+            self.led_without_password = Some((term, now));
+            return None;
+        }
+
+        let (last_term, time) = last_turn?;
+        (last_term == term).then_some(time)
+    }
+}
+
 /// Whether these users would not give a client the user that it has.
 fn has_foreign_login(client: &ClientState, users: &Users) -> bool {
     // `close_for_deleted_users` handles missing users.
@@ -51,7 +68,8 @@ impl RedisPort {
         // Until the cluster has joined, a new revision of the users means that they were replaced. All
         // connections then become `unchecked`.
         let users = store.users();
-        let had_joined = std::mem::replace(&mut logins.has_joined, !store.versions().is_joining);
+        let had_joined = logins.has_joined;
+        logins.has_joined = !store.versions().is_joining;
         if !had_joined && users.revision() != clients.checked_users {
             logins.replaced_at = Some(now);
             logins.unchecked = clients.iter().map(|(id, _)| id).collect();
@@ -59,14 +77,9 @@ impl RedisPort {
         }
 
         // Tools send the first password to all masters, over connections that they have opened before, so it
-        // can arrive from another shard first. `present` is set while this node leads and no password is
-        // needed. If that has ended within one term, no password was needed in the last turn.
+        // can arrive from another shard first.
         let term = cluster.term_as_current_leader().filter(|_| logins.has_joined);
-        let present = term.filter(|_| users.needs_no_password()).map(|term| (term, now));
-        if let Some((former, time)) = std::mem::replace(&mut logins.led_without_password, present)
-            && present.is_none()
-            && term == Some(former)
-        {
+        if let Some(time) = logins.note_first_password(now, term, users) {
             clients.no_password_at = clients.no_password_at.max(Some(time));
         }
 
@@ -87,6 +100,8 @@ impl RedisPort {
             !client.is_blocked() && client.request().is_some() && client.timing.began() <= logins.replaced_at
         });
 
-        foreign.into_iter().for_each(|id| self.close(id, &[], cluster));
+        for id in foreign {
+            self.close(id, &[], cluster);
+        }
     }
 }

@@ -49,19 +49,24 @@ impl KnownShard {
     /// shard has lost to `moved`, so that the subscribers of their shard channels are told. Returns whether
     /// published messages of another shard may be missing.
     fn update(&mut self, now: Instant, store: &Store) -> bool {
-        // `relay_gaps` counts the gaps in the messages from other shards. The digest changes whenever the
-        // shards do, so with an equal digest, nothing else is to be done.
-        let has_gap = std::mem::replace(&mut self.relay_gaps, store.relay_gaps()) != store.relay_gaps();
-        if std::mem::replace(&mut self.digest, store.shard_digest()) == store.shard_digest() {
+        // `relay_gaps` counts the gaps in the messages from other shards.
+        let has_gap = self.relay_gaps != store.relay_gaps();
+        self.relay_gaps = store.relay_gaps();
+
+        // The digest changes whenever the shards do.
+        if self.digest == store.shard_digest() {
             return has_gap;
         }
+        self.digest = store.shard_digest();
 
         let before = std::mem::replace(&mut self.shard, store.shard().cloned());
         let Some(shard) = store.shard() else { return has_gap };
 
-        // A cluster that has just become a shard had all slots before.
-        let slots =
-            before.as_ref().map_or_else(|| SlotSet::all().without(&shard.slots()), |it| lost(it, shard));
+        let slots = match &before {
+            Some(before) => lost(before, shard),
+            // A cluster that has just become a shard had all slots before.
+            None => SlotSet::all().without(&shard.slots()),
+        };
         if !slots.is_empty() {
             // The subscribers are told when all shards know of the move (`moves` is its number), or at the
             // deadline. A cluster that has just become a shard has no move that the others must learn.
@@ -71,12 +76,12 @@ impl KnownShard {
 
         // A shard that was removed or replaced since the last turn may have confirmed messages that it has
         // not passed on.
-        let is_lost = |it: Arc<Shard>| {
+        let has_lost_shard = |before: Arc<Shard>| {
             let is_gone =
-                |id| shard.directory.is_forgotten(id) || shard.directory.has_replaced(id, &it.directory);
-            it.directory.shards().any(|(id, _)| is_gone(id))
+                |id| shard.directory.is_forgotten(id) || shard.directory.has_replaced(id, &before.directory);
+            before.directory.shards().any(|(id, _)| is_gone(id))
         };
-        has_gap || before.is_some_and(is_lost)
+        has_gap || before.is_some_and(has_lost_shard)
     }
 }
 

@@ -84,8 +84,9 @@ impl RedisPort {
     pub(crate) fn report_subscribers(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let added = self.clients.subscriptions.borrow_mut().take_new_subscribers();
         // There is nothing to report until this node has had a subscriber, now or before a restart.
-        self.reports.is_in_use |=
-            !added.is_empty() || cluster.store().subscribers().of_node(cluster.id().0).is_some();
+        if !added.is_empty() || cluster.store().subscribers().of_node(cluster.id().0).is_some() {
+            self.reports.is_in_use = true;
+        }
         if !TriggeredStep::SubscriberReports.is_due(self.reports.is_in_use) {
             return;
         }
@@ -100,16 +101,9 @@ impl RedisPort {
         self.reports.is_possible = cluster.store().version().has(Rule::SubscriberCounts)
             && cluster.may(Duty::Serve)
             && cluster.cut_off_since().is_none()
-            && (is_awaited || cluster.reaches_leader() && !cluster.is_shutting_down());
+            && (is_awaited || (cluster.reaches_leader() && !cluster.is_shutting_down()));
         if self.reports.is_possible {
-            match std::mem::take(&mut self.reports.state) {
-                ReportState::Idle => self.send_next_report(now, cluster),
-                ReportState::Failed { report, retry_at } if retry_at <= now.monotonic => {
-                    cluster.submit(now, Requester::SubscriberReport, ClientBatch::new(report.clone()));
-                    self.reports.state = ReportState::Repeated(report);
-                }
-                state => self.reports.state = state,
-            }
+            self.send_due_report(now, cluster);
         }
 
         // Clients do not wait for a log that takes no reports.
@@ -125,6 +119,19 @@ impl RedisPort {
             self.clients.subscriptions.borrow_mut().begin_report();
         }
         cluster.set_uncounted_subscribers(!current.uncounted.is_empty() || !later.uncounted.is_empty());
+    }
+
+    /// Submits the next report if none is in progress, or repeats a failed one when its pause has ended.
+    fn send_due_report(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
+        match std::mem::take(&mut self.reports.state) {
+            ReportState::Idle => self.send_next_report(now, cluster),
+            ReportState::Failed { report, retry_at } if retry_at <= now.monotonic => {
+                cluster.submit(now, Requester::SubscriberReport, ClientBatch::new(report.clone()));
+                self.reports.state = ReportState::Repeated(report);
+            }
+            // A report is in progress, or its repetition is not due yet.
+            state => self.reports.state = state,
+        }
     }
 
     /// Handles the outcome of a report.

@@ -68,11 +68,11 @@ impl Client {
         }
 
         // Claims are granted in the order of `reserved_at`. A new request goes to the end of that queue. A
-        // command that is repeated with more room for its reply keeps its place. `has_ended`: some of the
-        // reserved memory is given back now.
+        // command that is repeated with more room for its reply keeps its place.
         let is_repeated = matches!(new.claim, Some(Claim::Reply(ReplySize::Long | ReplySize::Longest)));
-        let has_ended = old.reply_bytes.is_some() || new.request_bytes < old.request_bytes;
-        if old == Reservation::default() || has_ended && !is_repeated {
+        let gives_back = old.reply_bytes.is_some() || new.request_bytes < old.request_bytes;
+        let is_new_request = old == Reservation::default() || (gives_back && !is_repeated);
+        if is_new_request {
             all.set((self.room.reserved_at, id), Reservation::default());
             self.room.reserved_at = now;
             self.room.waited = Span(0);
@@ -80,7 +80,10 @@ impl Client {
 
         // The reply may still be unsent when its reservation ends. The connection is then *parked*: its
         // memory counts toward the limit for clients that do not read; see `clients::stalls`.
-        self.stall.is_parked |= has_ended;
+        if gives_back {
+            self.stall.is_parked = true;
+        }
+
         self.room.request_bytes = new.request_bytes;
         self.room.reply_bytes = None;
         if new.claim.is_some() {

@@ -63,15 +63,16 @@ impl Client {
         }
         let Some(backlog) = self.input.backlog() else { return budget };
 
-        // `fence.is_receiving()`: an error is held back until the requests that were sent before it have been
-        // received; see `write_fence`.
         let awaits_element = self.blocking_request().is_some();
-        let has_room = if awaits_element || self.session.fence.is_receiving() {
+        // The fence holds back an error until the requests that were sent before it have been received.
+        let holds_back_error = self.session.fence.is_receiving();
+        let may_grow = if awaits_element || holds_back_error {
             *room > reserve && backlog.len() < BLOCKED_BACKLOG_BYTES_MAX
         } else {
+            // `handle_stalls` starts the growth. It lasts until the stall or the room ends.
             backlog.is_growing && *room > 0 && self.is_stalled()
         };
-        let is_growing = has_room && !self.input.is_discarded();
+        let is_growing = may_grow && !self.input.is_discarded();
         self.input.let_backlog_grow(is_growing);
 
         if is_growing {
@@ -157,45 +158,69 @@ impl Client {
         }
         // `protected-mode` forbids the connection if the cluster has turned out to have no password.
         if !self.session.admit(node) {
-            self.output.buffer.writer().extend_from_slice(PROTECTED);
-            node.statistics.borrow_mut().reject(Rejection::ProtectedMode);
-            self.session.close();
+            self.close_as_protected(node);
             return Collected::Commands(None);
         }
 
         let bounds = &Bounds { authenticated: self.session.is_authenticated(node), ..*bounds };
-        // A *deferred* request was parsed in an earlier turn, but had to wait, so it comes first. The slow
-        // log cannot find its words in the input any more.
-        self.timing.first_command = FirstCommand::Unknown;
-        if let Some(request) = self.pipeline.take_deferred()
-            && self.session.receive(request.view(), node, batch, self.output.buffer.writer())
-                == Handled::Deferred
-        {
-            // CLIENT PAUSE continues, or this node has to catch up first.
-            self.pipeline.defer(request);
+        if self.retry_deferred(node, batch) == Handled::Deferred {
             return Collected::Commands(None);
         }
 
-        match self.handle_requests(node, bounds, batch) {
-            Parsed::Http => return Collected::Http,
-            last => self.input.needs_more = last == Parsed::Nothing,
+        let last = self.handle_requests(node, bounds, batch);
+        if last == Parsed::Http {
+            return Collected::Http;
         }
+        self.input.needs_more = last == Parsed::Nothing;
 
+        self.finish_collecting(bounds, batch);
+        Collected::Commands(None)
+    }
+
+    /// Closes the connection with the error of `protected-mode`.
+    #[cold]
+    fn close_as_protected(&mut self, node: &NodeInfo) {
+        self.output.buffer.writer().extend_from_slice(PROTECTED);
+        node.statistics.borrow_mut().reject(Rejection::ProtectedMode);
+        self.session.close();
+    }
+
+    /// Passes the *deferred* request to the session again, if there is one. That request was parsed in an
+    /// earlier turn, but had to wait. Returns `Handled::Deferred` if it still has to, for example for the end
+    /// of CLIENT PAUSE, or until this node has caught up.
+    #[inline]
+    fn retry_deferred(&mut self, node: &NodeInfo, batch: &mut ClientBatch) -> Handled {
+        // The slow log cannot find the words of a deferred request in the input any more.
+        self.timing.first_command = FirstCommand::Unknown;
+        let Some(request) = self.pipeline.take_deferred() else { return Handled::Done };
+
+        let handled = self.session.receive(request.view(), node, batch, self.output.buffer.writer());
+        if handled == Handled::Deferred {
+            self.pipeline.defer(request);
+        }
+        handled
+    }
+
+    /// Follows the last request of this turn: frees a large input, writes the queued replies if `batch` is
+    /// empty, and begins to close the connection if no further request can arrive.
+    #[inline]
+    fn finish_collecting(&mut self, bounds: &Bounds, batch: &ClientBatch) {
         if batch.bytes() >= lower_limits::for_large(LARGE_INPUT_BYTES) {
             // Free a large input now: the log entry can then reuse this memory, which is much faster than
             // getting new pages. The slow log keeps a copy of the first words.
             self.timing.first_command = FirstCommand::Copied(self.first_words(bounds));
             self.input.buffer.free_parsed();
         }
+
         if batch.is_empty() {
             // No command needs the store, so no queued reply has to wait for a value from it.
             self.session.write_all(Vec::new(), self.output.buffer.writer());
         }
+
         if self.input.has_ended() && self.input.needs_more {
             // The client has closed its side. It still gets the replies.
             self.session.close();
         }
-        Collected::Commands(None)
     }
 
     /// Handles the requests in the input that belong to this turn. Returns what was parsed last.

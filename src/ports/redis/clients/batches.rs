@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Flags, NodeInfo, Rejection};
 use quorate_group::{ClientBatch, ConnectionId, DISCARD_TIMEOUT, Notice, Outcome, RequestNumber};
+use quorate_raft::Index;
 use quorate_store::Users;
 
 use super::{Clients, enqueue};
@@ -20,6 +21,20 @@ const HTTP_NOTICE_INTERVAL: Span = Span::milliseconds(60_000);
 /// After its close, a connection gets one batch like any other. For further ones, it takes turns, of which
 /// each serves this many. Closed sockets can hold work for minutes, behind which others must not wait.
 const DRAINING_PER_TURN: usize = 16;
+
+/// Whether to close a connection instead of submitting its batch: its blocking command could take an element
+/// for a client that has left, or this node has long had no leader (`cut_off_since`), and the client should
+/// try another node. `log_end` is the last index of this node's log.
+#[inline]
+fn must_close_instead(
+    client: &Client,
+    batch: &ClientBatch,
+    log_end: Index,
+    cut_off_since: Option<Instant>,
+) -> bool {
+    let must_leave = |since| batch.catch_up.is_none() && client.must_leave(since);
+    client.is_too_late(batch, log_end) || cut_off_since.is_some_and(must_leave)
+}
 
 /// Requests.
 impl Clients {
@@ -61,11 +76,7 @@ impl Clients {
     /// needs other connections or other nodes, such as CLIENT LIST. `node_for_tls` is `node` with the
     /// addresses for TLS, created on first use.
     ///
-    /// A large batch is postponed until memory is reserved for its reply (`room`). The connection is closed
-    /// (`killed`) instead if its blocking command could take an element for a client that has left, or if
-    /// this node has long had no leader (`cut_off_since`) and the client should try another node.
-    ///
-    /// A batch with `catch_up` has no commands: it waits until this node has executed the confirmed writes.
+    /// A large batch is postponed until memory is reserved for its reply (`room`).
     #[inline]
     fn serve(
         &mut self,
@@ -91,28 +102,33 @@ impl Clients {
             self.draining_served += 1;
         }
 
-        let had_protocol_error = client.input.is_discarded();
+        let was_discarding = client.input.is_discarded();
         let mut batch = ClientBatch::default();
         let Collected::Commands(room) = client.collect(node, &self.bounds, &mut batch) else {
             self.refuse_http(now.monotonic, connection);
             return false;
         };
-        if client.input.is_discarded() && !had_protocol_error {
+        if client.input.is_discarded() && !was_discarding {
             // After a protocol error, the input is discarded for a limited time; see `resume`.
             self.paused.insert((now.monotonic + DISCARD_TIMEOUT, connection));
         }
 
-        let log_end = node.status.last.index;
-        let must_leave = |since| batch.catch_up.is_none() && client.must_leave(since);
         if batch.is_empty() {
             client.record_local_commands(now, &self.bounds, &self.statistics);
-        } else if client.must_postpone(&batch) {
-            client.postpone(batch, room);
-            return false;
-        } else if client.is_too_late(&batch, log_end) || self.cut_off_since.is_some_and(must_leave) {
-            self.killed.push(connection);
-            return false;
         } else {
+            if client.must_postpone(&batch) {
+                client.postpone(batch, room);
+                return false;
+            }
+
+            let log_end = node.status.last.index;
+            if must_close_instead(client, &batch, log_end, self.cut_off_since) {
+                self.killed.push(connection);
+                return false;
+            }
+
+            // A catch-up has no commands of the client; it waits until this node has executed the confirmed
+            // writes. So all commands of this turn were local.
             if batch.catch_up.is_some() {
                 client.record_local_commands(now, &self.bounds, &self.statistics);
             } else {

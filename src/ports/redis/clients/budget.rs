@@ -141,7 +141,9 @@ impl Clients {
             // The elements of a reply can use the memory that the pool keeps free for the execution.
             let free = (self.memory.room + supply.spare / 4).saturating_sub(self.unreserved_bytes());
             supply.bytes = supply.bytes.min(free);
-            supply.unpromised = if self.memory.is_exhausted { 0 } else { supply.unpromised };
+            if self.memory.is_exhausted {
+                supply.unpromised = 0;
+            }
         }
 
         for ((_, connection), reservation) in self.reservations.grant(&supply) {

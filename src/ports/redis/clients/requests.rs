@@ -46,26 +46,30 @@ impl Clients {
                 ClientsRequest::List(_) if covers_cluster => ClientsAnswer::default(),
                 _ => self.execute_request(now, &request, Some(caller), ids_of),
             };
-            // Whether the reply needs the other nodes. CLIENT INFO is only about the caller.
-            let mut is_asked = covers_cluster && *request != ClientsRequest::Info;
 
-            // CLIENT TRACKING concerns another node only if its REDIRECT names a connection there.
-            // `result.count` says whether the target exists.
-            if let ClientsRequest::Track(words) = &*request {
-                let words: Vec<&[u8]> = words.view().iter().collect();
-                match redirect_of(&words).and_then(|id| locate(id, ids_of)) {
-                    Some((Some(other), target)) if is_asked => {
-                        questions.push(ClientsQuestion::Redirect(other, target));
-                    }
-                    target => {
-                        let is_open = target.is_some_and(|(at, it)| at.is_none() && self.find(it).is_some());
-                        result.count = is_open.into();
-                        is_asked = false;
+            let awaits_other_nodes = match &*request {
+                // CLIENT INFO is only about the caller.
+                ClientsRequest::Info => false,
+                // CLIENT TRACKING concerns another node only if its REDIRECT names a connection there.
+                // `result.count` is 0 so far, and becomes 1 if that connection exists.
+                ClientsRequest::Track(words) => {
+                    let words: Vec<&[u8]> = words.view().iter().collect();
+                    match redirect_of(&words).and_then(|id| locate(id, ids_of)) {
+                        Some((Some(other), target)) if covers_cluster => {
+                            questions.push(ClientsQuestion::Redirect(other, target));
+                            true
+                        }
+                        Some((None, target)) => {
+                            result.count = self.find(target).is_some().into();
+                            false
+                        }
+                        Some((Some(_), _)) | None => false,
                     }
                 }
-            }
+                _ => covers_cluster,
+            };
 
-            if is_asked {
+            if awaits_other_nodes {
                 purpose = Purpose::Reply(*request, result);
             } else {
                 self.write_result(caller, &request, &result);

@@ -52,14 +52,15 @@ impl Stalls {
 
         let is_listed = needs_checks && client.is_stalled();
         // A connection stays parked until its stall ends.
-        client.stall.is_parked |= client.output.large_replies.is_some();
-        client.stall.is_parked &= is_listed;
+        let has_large_reply = client.output.large_replies.is_some();
+        client.stall.is_parked = is_listed && (client.stall.is_parked || has_large_reply);
         if let Some(queue) = &mut client.output.large_replies {
             queue.set_parked(client.stall.is_parked);
         }
 
         // The timers start again whenever the connection enters or leaves the list.
-        if is_listed != std::mem::replace(&mut client.stall.is_listed, is_listed) {
+        if is_listed != client.stall.is_listed {
+            client.stall.is_listed = is_listed;
             client.stall.since = None;
             client.stall.listed_at = None;
             if is_listed {
@@ -70,7 +71,8 @@ impl Stalls {
         }
 
         let bytes = client.unread_bytes();
-        self.bytes = self.bytes + bytes - std::mem::replace(&mut client.stall.accounted, bytes);
+        self.bytes = self.bytes + bytes - client.stall.accounted;
+        client.stall.accounted = bytes;
     }
 
     /// A connection was closed.
@@ -147,10 +149,11 @@ impl Clients {
 
             // This client may send its whole pipeline before it reads, so its requests must be received.
             if stalled_for >= CHECK_INTERVAL && client.input.has_more_requests() {
-                is_room_needed |= !has_room;
                 if has_room {
                     client.input.begin_backlog();
                     enqueue(&mut self.busy, *connection, client);
+                } else {
+                    is_room_needed = true;
                 }
             }
 
@@ -164,7 +167,7 @@ impl Clients {
             }
         }
 
-        if let Some((.., connection)) = largest.filter(|_| is_room_needed) {
+        if is_room_needed && let Some((.., connection)) = largest {
             self.end_stalled(now, connection);
         }
     }

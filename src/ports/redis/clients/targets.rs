@@ -42,29 +42,13 @@ impl Clients {
     }
 
     /// Serves the *targets*: the connections that MIGRATE opens to other servers. Opens new ones, passes the
-    /// received bytes to their migrations, and closes a connection when its MIGRATE has ended. `exchanging`
-    /// has the clients whose MIGRATE has begun to wait for the other server in this turn.
+    /// received bytes to their migrations, and closes a connection when its MIGRATE has ended.
     pub(crate) fn serve_targets(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         if self.exchanging.is_empty() && self.targets.is_empty() {
             return;
         }
 
-        for client in std::mem::take(&mut self.exchanging) {
-            // MIGRATE sends its keys in rounds, which all use the same connection.
-            let has_target = self.targets.values().any(|target| target.client == client);
-            let Some(migration) = self.migration_of(client).filter(|_| !has_target) else { continue };
-            let id = cluster.new_call_id(ConnectionKind::Client);
-            cluster.sockets().0.push(Action::Connect(id, migration.address.clone()));
-            let target = Target {
-                client,
-                is_open: false,
-                is_readable: false,
-                has_progressed: false,
-                input: Vec::new(),
-                failure: None,
-            };
-            self.targets.insert(id, target);
-        }
+        self.open_targets(cluster);
 
         // The map is taken, because the loop needs all of `self`. Targets that are still needed are put back.
         for (id, mut target) in std::mem::take(&mut self.targets) {
@@ -77,8 +61,12 @@ impl Clients {
                 }
             };
             match migration.map(advance) {
-                // The migration still waits for the server. `sockets().1` lists the connections with output.
-                Some(Next::Exchange) if target.is_open => cluster.sockets().1.push(id),
+                // The migration still waits for the server, and may have output for it.
+                Some(Next::Exchange) if target.is_open => {
+                    let (_, unsent) = cluster.sockets();
+                    unsent.push(id);
+                }
+                // The connection is not open yet, or the migration does not wait for the server.
                 Some(Next::Exchange) | None => {}
                 Some(next) => self.continue_migration(now, target.client, next),
             }
@@ -88,6 +76,30 @@ impl Clients {
             } else {
                 cluster.close(id, Vec::new());
             }
+        }
+    }
+
+    /// Opens a connection to the other server for each client in `exchanging` that has none yet. These are
+    /// the clients whose MIGRATE has begun to wait for that server in this turn.
+    fn open_targets(&mut self, cluster: &mut ClusterView<'_>) {
+        for client in std::mem::take(&mut self.exchanging) {
+            // MIGRATE sends its keys in rounds, which all use the same connection.
+            let has_target = self.targets.values().any(|target| target.client == client);
+            let Some(migration) = self.migration_of(client).filter(|_| !has_target) else { continue };
+
+            let id = cluster.new_call_id(ConnectionKind::Client);
+            let (actions, _) = cluster.sockets();
+            actions.push(Action::Connect(id, migration.address.clone()));
+
+            let target = Target {
+                client,
+                is_open: false,
+                is_readable: false,
+                has_progressed: false,
+                input: Vec::new(),
+                failure: None,
+            };
+            self.targets.insert(id, target);
         }
     }
 

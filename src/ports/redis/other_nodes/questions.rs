@@ -78,6 +78,7 @@ impl RedisPort {
         let mut awaited = Vec::new();
         let is_list = need.is_list();
         let count = need.questions.len();
+        let has_several = count > 1;
 
         // A node answers in order, so only the answers to the last question are awaited. If there are several
         // questions, the last one therefore goes to all responding nodes.
@@ -87,24 +88,29 @@ impl RedisPort {
             for node in cluster.nodes_with_clients() {
                 let responds = others.sources.contains_key(&node);
                 let is_asked = match question {
-                    ClientsQuestion::Confirm => responds && (count > 1 || others.readers.contains_key(&node)),
-                    ClientsQuestion::Redirect(only, _) => responds && (count > 1 || only == node),
+                    ClientsQuestion::Confirm => {
+                        responds && (has_several || others.readers.contains_key(&node))
+                    }
+                    ClientsQuestion::Redirect(only, _) => responds && (has_several || only == node),
                     // A frozen node executes the command when it continues, which matters if it has got
                     // CLIENT PAUSE before. CLIENT LIST has no effect, so such a node is spared that.
                     ClientsQuestion::Execute(_) => {
                         let is_last_list = is_list && place + 1 == count;
-                        responds || !(is_last_list || cluster.is_congested(node))
+                        responds || (!is_last_list && !cluster.is_congested(node))
                     }
                 };
 
-                let message = || ClientsMessage::Question(others.last_round, question.clone());
-                let is_sent = is_asked && cluster.send_about_clients(node, message());
-                if is_sent && responds {
-                    awaited.push(node);
+                if !is_asked {
+                    continue;
                 }
-                if let Purpose::Reply(_, result) = &mut need.purpose {
-                    // The client gets an error if the question could not be sent to a responding node.
-                    result.is_incomplete |= is_asked && responds && !is_sent;
+
+                let message = ClientsMessage::Question(others.last_round, question.clone());
+                let is_sent = cluster.send_about_clients(node, message);
+                if responds && is_sent {
+                    awaited.push(node);
+                } else if responds && let Purpose::Reply(_, result) = &mut need.purpose {
+                    // The reply would lack the part of `node`, so the client gets an error.
+                    result.is_incomplete = true;
                 }
             }
         }

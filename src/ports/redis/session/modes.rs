@@ -33,13 +33,7 @@ impl Session {
         let words = Words::new(request.iter());
         let command = commands::find(&words).ok();
 
-        // A Sentinel listener is never paused, because libraries must still find the leader there.
-        let pause = node.modes.pause.get().filter(|_| self.state.role != ListenerRole::Sentinel);
-        if command.zip(pause).is_some_and(|(command, pause)| {
-            // A pause for writes also delays an EXEC whose transaction writes.
-            let ends_writes = command.is(Special::Exec) && self.has_queued_writes();
-            delays(pause, node.now, command, &words, ends_writes)
-        }) {
+        if command.is_some_and(|command| self.is_paused(command, &words, node)) {
             return Handled::Deferred;
         }
 
@@ -74,6 +68,19 @@ impl Session {
             }
         }
         handled
+    }
+
+    /// Whether CLIENT PAUSE delays this command now.
+    fn is_paused(&self, command: &'static Command, words: &[&[u8]], node: &NodeInfo) -> bool {
+        let Some(pause) = node.modes.pause.get() else { return false };
+        // A Sentinel listener is never paused, because libraries must still find the leader there.
+        if self.state.role == ListenerRole::Sentinel {
+            return false;
+        }
+
+        // A pause for writes also delays an EXEC whose transaction writes.
+        let ends_writes = command.is(Special::Exec) && self.has_queued_writes();
+        delays(pause, node.now, command, words, ends_writes)
     }
 
     /// Whether the transaction of the client may change something.

@@ -37,10 +37,16 @@ impl Session {
         if self.transaction.is_some() {
             return self.add_to_transaction(mark, command, arguments, output);
         }
-        match self.add_to_batch(mark, command, arguments, node, batch) {
-            Ok(()) => self.await_value(),
-            Err(error) => self.reject(&error, output),
+        if let Err(error) = self.add_to_batch(mark, command, arguments, node, batch) {
+            return self.reject(&error, output);
         }
+
+        // A command that visits all keys can take long, so it is the last one of its batch. After ACL SETUSER
+        // has set the first password, the client keeps its permissions only from the next batch on.
+        if command.visits_all_keys() || command.flags.has(Flags::SETS_USER) {
+            batch.is_complete = true;
+        }
+        self.await_value();
     }
 
     /// The mark for a script whose result the client may cache.
@@ -80,10 +86,6 @@ impl Session {
         if command.is_write() {
             self.fence.sources.note_write(position, batch.bytes() - size_before);
         }
-
-        // A command that visits all keys can take long, so it is the last one of its batch. After ACL SETUSER
-        // has set the first password, the client keeps its permissions only from the next batch on.
-        batch.is_complete |= command.visits_all_keys() || command.flags.has(Flags::SETS_USER);
 
         if self.state.is_tracking {
             node.tracking.borrow_mut().record_reads(self.state.id, command, arguments);

@@ -194,7 +194,7 @@ impl Session {
     }
 
     /// EXEC: adds the transaction to the batch as a single command. The replies to commands that this node
-    /// answers by itself (`Local`), such as PING, are created now, and wait for those of the store.
+    /// answers by itself, such as PING, are created now, and wait for those of the store.
     ///
     /// The transaction is discarded if a command was rejected, if it is too large, or if the `fence` stops
     /// it: the client has sent it before it could know that an earlier command has failed. It is also
@@ -234,9 +234,38 @@ impl Session {
             return self.reply(output, |writer| writer.error(TRANSACTION_TOO_LARGE));
         };
 
-        // Plan the reply to each command. `None` means that the local replies are too long.
+        let Some((replies, local_bytes)) = self.plan_replies(transaction.commands, &transaction.batch, node)
+        else {
+            return self.reply(output, |writer| writer.error(LOCAL_REPLIES_TOO_LONG));
+        };
+
+        // Nothing can refuse the transaction here any more.
+        if self.state.is_tracking {
+            node.tracking.borrow_mut().record_all_reads(self.state.id, transaction.batch.commands());
+        }
+        self.note_sources(batch.request.batch.len(), &transaction.batch);
+        batch.request.batch.append(&command);
+
+        // After a SELECT in the transaction, the database of later commands depends on the result of EXEC.
+        let changes_database = transaction.database != self.state.database;
+        if changes_database {
+            batch.is_complete = true;
+        }
+        self.queued_bytes += local_bytes;
+        self.queue.push(QueuedReply::Exec(replies, changes_database.then_some(transaction.database)));
+    }
+
+    /// Plans the reply to each of the `queued` commands of a transaction. A `Local` command is executed now.
+    /// A `Store` command, which is the next one in `batch`, gets a place for the store's reply. Also returns
+    /// the size of the local replies, in bytes. `None` if these are too long.
+    fn plan_replies(
+        &mut self,
+        queued: Vec<TransactionCommand>,
+        batch: &commands::Batch,
+        node: &NodeInfo,
+    ) -> Option<(Vec<ExecReply>, usize)> {
         let mut local_bytes = 0;
-        let mut stored = transaction.batch.commands();
+        let mut stored = batch.commands();
         let reply = |command| match command {
             TransactionCommand::Store => Some(match stored.next().map(|it| (it.command.run, it)) {
                 Some((Run::Publish { is_sharded }, publish)) => {
@@ -251,22 +280,9 @@ impl Session {
                 Some(ExecReply::Encoded(encoded))
             }
         };
-        let Some(replies) = transaction.commands.into_iter().map(reply).collect() else {
-            return self.reply(output, |writer| writer.error(LOCAL_REPLIES_TOO_LONG));
-        };
 
-        // Nothing can refuse the transaction here any more.
-        if self.state.is_tracking {
-            node.tracking.borrow_mut().record_all_reads(self.state.id, transaction.batch.commands());
-        }
-        self.note_sources(batch.request.batch.len(), &transaction.batch);
-        batch.request.batch.append(&command);
-
-        // After a SELECT in the transaction, the database of later commands depends on the result of EXEC.
-        let changes_database = transaction.database != self.state.database;
-        batch.is_complete |= changes_database;
-        self.queued_bytes += local_bytes;
-        self.queue.push(QueuedReply::Exec(replies, changes_database.then_some(transaction.database)));
+        let replies = queued.into_iter().map(reply).collect::<Option<_>>()?;
+        Some((replies, local_bytes))
     }
 
     /// Records the sources of the transaction at this position of the batch. It is undone as a whole, so all

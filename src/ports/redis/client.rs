@@ -243,8 +243,8 @@ impl Client {
         self.input.has_closed() && (has_input || self.pipeline.has_deferred() || self.has_batch())
     }
 
-    /// Whether this node will send nothing more: the protocol error has been sent, and only the rest of the
-    /// input is still read and discarded.
+    /// Whether this node will send nothing more: the error that ends the connection has been sent, and only
+    /// the rest of the input is still read and discarded.
     pub(super) fn has_ended_output(&self) -> bool {
         self.input.is_discarded() && self.output.unsent_bytes() == 0 && !self.has_batch()
     }

@@ -74,8 +74,8 @@ pub(super) struct Clients {
     pub(super) killed: Vec<ConnectionId>,
     /// Since when this node has been without a leader for so long that clients should use another node.
     pub(crate) cut_off_since: Option<Instant>,
-    /// The clients that pause between two requests for WAIT, and those whose input is discarded after a
-    /// protocol error. The time is that of the next request, or of the end of the connection.
+    /// The clients that pause between two steps of WAIT, SYNC or SAVE, and those whose input is discarded
+    /// after an error. The time is that of the next step, or of the end of the connection.
     pub(super) paused: BTreeSet<(Instant, ConnectionId)>,
     /// Events for the operator.
     pub(super) notices: Vec<Notice>,
@@ -289,9 +289,11 @@ impl Clients {
         // Each busy connection gets an equal share of the turn and of the free memory.
         let share = self.memory.share(self.busy.len());
         let mut room = self.unread_room();
-        // `room` is for backlogs: input that is received from blocked clients, and from *stalled* ones, which
-        // do not read their replies. `reserve` is the part for stalled clients only. `lacking` is the part
-        // that the node does not have at present; it is taken from the reserve first.
+
+        // `room` is for backlogs: input that is received although it cannot be handled yet. `reserve` is the
+        // part for *stalled* connections only, which wait for their client to read or for the target of
+        // MIGRATE. `lacking` is the part that the node does not have at present; it is taken from the reserve
+        // first.
         let lacking = (self.used_bytes() + room).saturating_sub(self.memory.room).min(room);
         room -= lacking;
         let reserve = self.stall_reserve().saturating_sub(lacking);
@@ -341,7 +343,7 @@ impl Clients {
 
     /// Wakes the connections that wait for a time. At the end of CLIENT PAUSE, these are all in `delayed`.
     /// `paused` has the others: a WAIT, SYNC or SAVE before its next step, and a connection whose input is
-    /// discarded after a protocol error, until it is closed.
+    /// discarded after an error, until it is closed.
     pub(super) fn resume(&mut self, now: Instant) {
         if self.modes.pause.get().is_some_and(|pause| pause.until <= now) {
             self.modes.pause.set(None);
@@ -363,8 +365,7 @@ impl Clients {
             self.paused.pop_first();
             if let Some(client) = self.connections.get_mut(&connection) {
                 if client.has_ended_output() {
-                    // The protocol error was sent, and the client has had time to read it. So the connection
-                    // can be closed.
+                    // The error was sent, and the client has had time to read it.
                     client.input.stop_discarding();
                 } else if client.input.is_discarded() {
                     // The client is still reading earlier replies.
@@ -473,8 +474,8 @@ impl Clients {
         if client.has_work() {
             enqueue(&mut self.busy, connection, client);
         }
-        // After a protocol error, only the sending side is closed at first, so that the client gets the
-        // error.
+        // After an error that ends the connection, only the sending side is closed at first, so that the
+        // client gets the error.
         if client.has_ended_output() {
             actions.push(Action::EndOutput(connection));
         }

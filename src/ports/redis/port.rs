@@ -281,7 +281,7 @@ fn redirect_to_tls(shard: &Shard, reply: &mut Value) {
 
 impl Port for RedisPort {
     /// Admits a new client, or closes its connection with an error: because of `protected-mode`, or because
-    /// there are too many clients.
+    /// there are too many clients or too little memory.
     fn accept(&mut self, now: Instant, id: ConnectionId, caller: Caller<'_>, cluster: &mut ClusterView<'_>) {
         // `awaits_password`: the settings have a first password, but it is not replicated yet.
         // `needs_protection`: `protected-mode` admits this remote client only if there is a password.

@@ -365,6 +365,8 @@ impl Session {
     /// itself, a `Special` one needs the session's own code, and the others are added to `batch` for the
     /// store. Inside MULTI, most kinds are only queued, and `LOCAL_REPLY_BYTES` is the assumed size of a
     /// local reply. After [`Handled::Deferred`], the caller passes the same request again later.
+    ///
+    /// The first arm that matches applies, so the exceptions for a kind precede its usual case.
     #[inline]
     fn dispatch(
         &mut self,
@@ -393,6 +395,7 @@ impl Session {
             }
             Run::Subscription(run) => return self.subscribe((command, run), words, node, output),
             Run::Special(special) => return self.handle_special(special, request, batch, node, output),
+            // `CONFIG SET requirepass password` changes the default user, which is in the store.
             Run::Local(_) if sets_password(command, words) => {
                 self.set_password(words[3], node, batch, output);
             }
@@ -421,6 +424,7 @@ impl Session {
             _ if self.transaction.is_none() && commands::may_wait(command, command.arguments(words)) => {
                 return self.block(command, command.arguments(words), node, batch, output);
             }
+            // All other commands for the store. Inside MULTI, these include ACL SETUSER, PUBLISH and BLPOP.
             _ => {
                 // For a script, the mark says that this client may cache the result.
                 let mark = self.caching_mark(command, node);
@@ -946,9 +950,8 @@ impl Session {
             return Handled::Deferred;
         }
 
-        // `certain` other nodes have every confirmed write, because a majority has stored it. Before cluster
-        // version 4, the leader cannot say how many more have it. `true` tells WAITAOF that the writes are
-        // confirmed.
+        // `certain` other nodes have every confirmed write, because a majority has stored it. `true` tells
+        // WAITAOF that the writes are confirmed.
         let certain = certain_replicas(node);
         // Before cluster version 4, the leader cannot say how many more nodes have the writes.
         if wait.replicas <= certain || !node.version.has(Rule::ReplicaCounts) {

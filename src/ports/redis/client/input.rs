@@ -5,8 +5,8 @@ use quorate_wire::resp::RequestParser;
 
 use crate::backlog::Backlog;
 
-/// How much input is discarded after a protocol error, in bytes. Many clients read the error only after they
-/// have sent the whole request, so this is the length of a long value.
+/// How much input is discarded after an error that ends the connection, in bytes. Many clients read the error
+/// only after they have sent the whole request, so this is the length of a long value.
 const DISCARDED_BYTES_MAX: usize = 16 << 20;
 
 /// The input side of a connection. Bytes go from the socket to the buffer, through the backlog if one exists.
@@ -24,8 +24,9 @@ pub(crate) struct Input {
     /// Whether a batch was submitted after the close.
     is_draining: bool,
     backlog: Option<Box<Backlog>>,
-    /// Set after a protocol error: how many more bytes are read and discarded. If the connection were closed
-    /// while the client is still sending, it would be reset, and the client would not get the error.
+    /// Set after a protocol error or `refuse_rest`: how many more bytes are read and discarded. If the
+    /// connection were closed while the client is still sending, it would be reset, and the client would not
+    /// get the error.
     bytes_to_discard: Option<usize>,
 }
 
@@ -178,7 +179,7 @@ impl Input {
     }
 }
 
-/// After a protocol error.
+/// After an error that ends the connection.
 impl Input {
     /// Discards all further input.
     pub(super) fn begin_discarding(&mut self) {

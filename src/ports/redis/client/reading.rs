@@ -50,9 +50,10 @@ impl Client {
 
     /// Returns how many bytes to read from this client's socket in this turn.
     ///
-    /// The *backlog* holds input that cannot be parsed yet: the client waits in a command such as BLPOP, or
-    /// is *stalled*, which means that it does not read its replies. A backlog either grows from the socket,
-    /// or passes its oldest bytes to the input buffer; in that case, the result is 0.
+    /// The *backlog* holds input that cannot be parsed yet: the client waits in a command such as BLPOP, an
+    /// error is held back, or the connection is *stalled* (it waits for its client to read, or for the target
+    /// of MIGRATE). A backlog either grows from the socket, or passes its oldest bytes to the input buffer;
+    /// in that case, the result is 0.
     ///
     /// `room` is the number of bytes by which all backlogs may still grow, and is lowered by this backlog's
     /// part. Its last `reserve` bytes are for stalled connections, which cannot continue without them.
@@ -69,7 +70,7 @@ impl Client {
         let may_grow = if awaits_element || holds_back_error {
             *room > reserve && backlog.len() < BLOCKED_BACKLOG_BYTES_MAX
         } else {
-            // `handle_stalls` starts the growth. It lasts until the stall or the room ends.
+            // The backlog of a stalled connection grows until the stall or the room ends.
             backlog.is_growing && *room > 0 && self.is_stalled()
         };
         let is_growing = may_grow && !self.input.is_discarded();
@@ -105,7 +106,7 @@ impl Client {
             return 0;
         }
         if self.input.is_discarded() {
-            // After a protocol error, the input is dropped at once, so it needs no memory.
+            // The connection ends with an error. Its input is dropped at once, so it needs no memory.
             return READ_BYTES_PER_TURN;
         }
         if self.is_blocked() && self.blocking_request().is_none() {
@@ -147,7 +148,7 @@ impl Client {
     /// `bounds` has the size limits for requests. `Collected::Commands` contains the room that the reply
     /// needs, if it is known to be large. `Collected::Http` means that the client has sent an HTTP request.
     pub(crate) fn collect(&mut self, node: &NodeInfo, bounds: &Bounds, batch: &mut ClientBatch) -> Collected {
-        // This drops the input only after a protocol error.
+        // This drops the input only after a protocol error or `refuse_rest`.
         self.input.discard();
         if !self.takes_requests() {
             return Collected::Commands(None);

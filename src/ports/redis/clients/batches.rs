@@ -127,8 +127,7 @@ impl Clients {
                 return false;
             }
 
-            // A catch-up has no commands of the client; it waits until this node has executed the confirmed
-            // writes. So all commands of this turn were local.
+            // A catch-up has no commands: it only waits until this node has executed the confirmed writes.
             if batch.catch_up.is_some() {
                 client.record_local_commands(now, &self.bounds, &self.statistics);
             } else {

@@ -85,9 +85,9 @@ impl Clients {
         let spare = self.memory.spare;
         let unread_max = self.memory.unread_max();
 
-        // `parked` is the memory of connections with a large unsent reply. `stalled` is that of all
-        // connections that do not read. Both include the `shared` replies, which are in memory once for all
-        // their readers. `largest` is the size of the largest shared reply.
+        // `parked` is the memory of connections with a large unsent reply. `stalled` adds the input that
+        // stalled connections keep in backlogs. Both include the `shared` replies, which are in memory once
+        // for all their readers. `largest` is the size of the largest shared reply.
         let (shared, largest) = self.shared_replies.parked_bytes();
         let mut parked = shared;
         let mut stalled = shared;

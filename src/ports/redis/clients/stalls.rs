@@ -1,9 +1,10 @@
 //! Clients that do not read their replies at present.
 //!
-//! A connection is *stalled* while too many of its replies are unsent: its requests are not executed. Many
-//! libraries send a whole pipeline before they read. So if a stall lasts, the node continues to receive
-//! requests, and keeps them in a [`Backlog`](crate::backlog::Backlog). A connection with a large unsent reply
-//! is *parked*: its memory does not lower the shares of the others.
+//! A connection is *stalled* while too many of its replies are unsent, or while its MIGRATE waits for the
+//! other server: its requests are not executed. Many libraries send a whole pipeline before they read. So if
+//! a stall lasts, the node continues to receive requests, and keeps them in a
+//! [`Backlog`](crate::backlog::Backlog). A connection with a large unsent reply is *parked*: its memory does
+//! not lower the shares of the others.
 //!
 //! Backlogs and parked connections have a common limit: the lowest of the settings
 //! `client-query-buffer-limit` and `maxmemory-clients`, and of what the memory of the node allows. If that
@@ -40,9 +41,10 @@ pub(super) struct Stalls {
 impl Stalls {
     /// Updates the list of stalled connections and their memory total, after a change of one connection.
     ///
-    /// A connection is *stalled* while its client does not read its replies. It is *listed* for regular
-    /// checks if it also has more input or a large unsent reply. With such a reply, it is *parked*: its
-    /// memory counts in this total, and does not lower the shares of the other connections.
+    /// A connection is *stalled* while its requests wait for its client to read replies, or for the target of
+    /// its MIGRATE. It is *listed* for regular checks if it also has more input or a large unsent reply. With
+    /// such a reply, it is *parked*: its memory counts in this total, and does not lower the shares of the
+    /// other connections.
     pub(super) fn update(&mut self, connection: ConnectionId, client: &mut Client) {
         let needs_checks = client.needs_stall_checks();
         // The usual case: the connection is not listed, and has no bytes in the total (`accounted`).
@@ -124,9 +126,9 @@ impl Clients {
         self.stalls.next_check(now)
     }
 
-    /// Checks the *stalled* connections, whose clients do not read their replies, once in [`CHECK_INTERVAL`].
-    /// If such a client still sends, its requests are received into a *backlog*. If memory is lacking for
-    /// that, or for other clients, ends one connection.
+    /// Checks the *stalled* connections, which wait for their client to read or for the target of MIGRATE,
+    /// once in [`CHECK_INTERVAL`]. If such a client still sends, its requests are received into a *backlog*.
+    /// If memory is lacking for that, or for other clients, ends one connection.
     pub(super) fn handle_stalls(&mut self, now: Instant) {
         if self.stalls.next_check(now).is_none_or(|at| now < at) {
             return;

@@ -271,27 +271,32 @@ impl Group {
         }
 
         // A candidate may not know that it was removed from the cluster. `deliver` tells it.
-        if matches!(envelope.message, Message::PreVote { .. }) {
-            self.removed_candidates.extend(self.replica.removed_at(from).map(|index| (from, index)));
+        if matches!(envelope.message, Message::PreVote { .. })
+            && let Some(index) = self.replica.removed_at(from)
+        {
+            self.removed_candidates.push((from, index));
         }
 
-        // A node is halted while its store is unusable. It executes nothing, so entries collect in its
-        // memory. At the limit, it drops further ones if the leader's store works, because that leader will
-        // send a snapshot. Any other leader may need this node to commit `_skip`, the entry that gives up a
-        // failed one.
-        let is_full =
-            self.integrity.is_full || self.replica.condition().is_halted() && self.replica.is_log_full();
-        if is_full && matches!(envelope.message, Message::Append { .. }) && self.is_serving(from) {
-            return;
-        }
-        // The entries would take the disk space that the next snapshot needs.
-        if matches!(envelope.message, Message::Append { commit, .. } if self.has_no_room_for_entries(commit))
+        if let Message::Append { commit, .. } = envelope.message
+            && (self.has_no_memory_for_entries(from) || self.has_no_room_for_entries(commit))
         {
             return;
         }
 
         self.replica.on(now, Event::Peer(envelope));
         self.replica.receive_clocks(now, from, clocks);
+    }
+
+    /// Whether this follower drops the entries of `leader`, because too many wait in its memory. They collect
+    /// there while it is halted: it executes nothing, because its store has diverged or an entry has failed.
+    #[inline]
+    fn has_no_memory_for_entries(&self, leader: NodeId) -> bool {
+        // There are two limits: one for the unapplied entries, and one for the whole log in memory.
+        let is_full =
+            self.integrity.is_full || self.replica.condition().is_halted() && self.replica.is_log_full();
+        // A leader whose store works will send a snapshot. Any other leader may need this node to commit
+        // `_skip`, the entry that gives up a failed one.
+        is_full && self.is_serving(leader)
     }
 
     /// Handles a message of another node that does not come from its consensus core. Replies to requests are

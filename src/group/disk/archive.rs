@@ -136,11 +136,11 @@ impl Archives {
     ///
     /// The report of a new snapshot contains `keep_after`, the position up to which the log will be deleted.
     /// This function replaces that position by an earlier one, or by `None` to delete nothing. With
-    /// `is_disk_full`, the deletion cannot wait, so nothing is postponed.
+    /// `must_delete`, the deletion cannot wait, so nothing is postponed.
     pub(crate) fn keep_needed_entries(
         &mut self,
         now: Instant,
-        is_disk_full: bool,
+        must_delete: bool,
         report: &mut SnapshotReport,
     ) {
         match report {
@@ -151,11 +151,7 @@ impl Archives {
                 self.postponed.clear();
             }
             SnapshotReport::Taken(_, keep_after @ Some(_)) => {
-                // `needed` is the first entry that an active client or a follower still needs. `self.needed`
-                // is the entry that a client has requested last, and the time of that request.
-                let by_client = self.needed.filter(|(_, at)| now < *at + IDLE_MAX).map(|(index, _)| index);
-                let needed =
-                    by_client.into_iter().chain(self.needed_by_follower).min().filter(|_| !is_disk_full);
+                let needed = if must_delete { None } else { self.first_needed(now) };
 
                 // This deletion joins the queue of postponed ones. The oldest deletions are done now if
                 // nobody needs their entries, or if the queue is too long. The last of these includes the
@@ -169,6 +165,12 @@ impl Archives {
             }
             _ => {}
         }
+    }
+
+    /// The first entry that a follower still needs, or an archiving client that has asked recently.
+    fn first_needed(&self, now: Instant) -> Option<Index> {
+        let by_client = self.needed.filter(|(_, at)| now < *at + IDLE_MAX).map(|(index, _)| index);
+        by_client.into_iter().chain(self.needed_by_follower).min()
     }
 }
 

@@ -269,23 +269,29 @@ impl DiskPlan {
             // The last snapshot has failed. The log of a full disk cannot grow, so more spare space than at
             // that failure is a reason of its own.
             Some(spare_before) => spare > spare_before + least,
-            // `self.last` has the sizes of the data at the last snapshot, in memory and on the disk. Near the
-            // capacity, a new snapshot shows how much space the changed data needs. After deletions, it
-            // replaces a large file by a smaller one.
-            None => {
-                let has_changed = memory.abs_diff(self.last.memory) > memory.max(self.last.memory) / 4;
-                let is_half_full = || memory > self.capacity() / 2;
-                let is_overfull = || memory > self.capacity();
-                let is_last_large = self.last.snapshot > room / GROWTH_DIVISOR;
-                has_changed && is_half_full() || is_old && is_overfull() || has_changed && is_last_large
-            }
+            None => self.is_last_snapshot_outdated(memory, room, is_old),
         };
 
         // The log must not take the space that the snapshot itself needs.
         let is_urgent = growth > least.max(spare / 2) && self.is_short(memory);
-        growth > room / GROWTH_DIVISOR
-            || is_old && self.is_log_stopped
-            || (is_useful || is_urgent) && spare > 0
+        let has_used_share = growth > room / GROWTH_DIVISOR;
+        let is_retry_due = is_old && self.is_log_stopped;
+        let fits = spare > 0;
+        has_used_share || is_retry_due || fits && (is_useful || is_urgent)
+    }
+
+    /// Whether the data differs so much from the last snapshot that a new one is worth writing. `is_old`:
+    /// whether the pause after the last attempt is over.
+    fn is_last_snapshot_outdated(&self, memory: u64, room: u64, is_old: bool) -> bool {
+        let has_changed = memory.abs_diff(self.last.memory) > memory.max(self.last.memory) / 4;
+
+        // The capacity is estimated from the last snapshot. Near it, a new snapshot shows how much space the
+        // present data needs.
+        let corrects_capacity =
+            has_changed && memory > self.capacity() / 2 || is_old && memory > self.capacity();
+        // After deletions, a new snapshot replaces a large file by a smaller one.
+        let may_free_space = has_changed && self.last.snapshot > room / GROWTH_DIVISOR;
+        corrects_capacity || may_free_space
     }
 
     /// What must wait for a snapshot, of which `written` bytes are written, and since whose start the log has

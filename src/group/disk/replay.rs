@@ -86,29 +86,31 @@ impl Gaps {
     /// `awaited` is the number of bytes that the next entry may use, if that exceeds the `headroom`: the
     /// memory that entries can use before the next measurement.
     fn close(&mut self, store: &mut Store, awaited: Option<usize>) {
-        let Gaps { source: Some(source), gauge, pool, headroom, now } = self else { return };
+        let Some(source) = self.source else { return };
 
-        // Deleted keys that are not freed yet would count as gaps. `hold_store` then enters the present size
-        // of the store in the pool.
+        // Deleted keys that are not freed yet would count as gaps.
         while store.databases_mut().free_garbage() {}
-        hold_store(pool, store);
-        gauge.set_awaited(awaited);
+        hold_store(&self.pool, store);
+        self.gauge.set_awaited(awaited);
 
         // The loop ends, because after a defragmentation the gauge accepts the gaps that remain.
-        loop {
-            gauge.measure(*now, pool, *source);
-            gauge.judge(*now, pool, || None);
-            if gauge.task() != Some(Task::Defragmentation) {
-                break;
-            }
+        while self.needs_defragmentation(source) {
             let mut progress = Defragmentation::default();
             while progress.step(store.databases_mut()) {}
-            gauge.end_defragmentation();
+            self.gauge.end_defragmentation();
         }
 
         // Nothing more can be freed, so the next entry gets its bytes even if they exceed the headroom.
-        *headroom = gauge.headroom(pool);
-        headroom.grant(awaited.unwrap_or(0));
+        self.headroom = self.gauge.headroom(&self.pool);
+        self.headroom.grant(awaited.unwrap_or(0));
+    }
+
+    /// Measures the process if that is due, and returns whether the gaps are large enough to be closed.
+    fn needs_defragmentation(&mut self, source: MeasureMemory) -> bool {
+        self.gauge.measure(self.now, &mut self.pool, source);
+        // During a replay, no other task is running that would free memory.
+        self.gauge.judge(self.now, &mut self.pool, || None);
+        self.gauge.task() == Some(Task::Defragmentation)
     }
 
     /// Frees the memory that the next entry may use.

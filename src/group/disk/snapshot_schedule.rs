@@ -284,8 +284,11 @@ impl SnapshotSchedule {
 
         // A store that may be wrong gets into no snapshot. If it has diverged from the majority, a copy is
         // written for the operator: `needs_copy` requests that, and `is_copy` marks it while in progress.
-        self.needs_copy &= replica.condition() == Condition::Diverged;
-        if replica.condition() != Condition::Serving && !(self.is_copy && self.is_in_progress()) {
+        if replica.condition() != Condition::Diverged {
+            self.needs_copy = false;
+        }
+        let is_copying = self.is_copy && self.is_in_progress();
+        if replica.condition() != Condition::Serving && !is_copying {
             return self.next_in_doubt(replica);
         }
 
@@ -295,13 +298,8 @@ impl SnapshotSchedule {
         let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
         let is_expensive = has_long_scripts || self.has_slow_entries(replica);
 
-        // The size of the store at the last snapshot is unknown after a start, so the present one is used.
         let memory = memory_of(replica);
-        if self.memory_at_start.is_none() {
-            self.memory_at_start = Some(memory);
-            self.disk.set_first_snapshot(memory, self.last_bytes);
-        }
-        self.disk.keep_current(memory);
+        self.record_store_size(memory);
         // `awaited` is the last entry in the snapshot. The snapshot waits until the log has that entry on the
         // disk, so log writes must not wait for the snapshot before then.
         if self.is_in_progress() && durable >= self.awaited {
@@ -313,27 +311,46 @@ impl SnapshotSchedule {
             // The worker is ready, but the log must reach the snapshot first. Otherwise a restart would
             // discard the log, and could not use the previous snapshot if this one is damaged.
             SnapshotState::Ready if durable < self.awaited => None,
+            SnapshotState::Ready => Some(self.next_block(replica)),
             SnapshotState::Idle if self.may_have_older && self.disk.is_short(memory) => {
                 // No snapshot is pinned: a follower that receives an older one would need the newest anyway.
                 self.may_have_older = false;
                 Some(SnapshotRequest::DeleteOlder { pinned: Vec::new() })
             }
-            SnapshotState::Idle if !is_expensive && !self.is_due(applied, memory) => None,
-            // Another snapshot would be equal to the last one: nothing was applied since. After a restart,
-            // this is so until the replica knows which entries are committed. But if the last snapshot is
-            // damaged, another one is `requested`.
-            SnapshotState::Idle if applied <= snapshot && self.requested != Some(snapshot) => None,
             SnapshotState::Idle => {
-                self.log_bytes_at_start = self.log_bytes;
-                self.reset_work(replica);
-                self.begun_for_scripts += u64::from(has_long_scripts);
-                self.requested = None;
-                self.cancelled = None;
-                self.memory_at_start = Some(memory);
-                Some(self.begin(replica, false))
+                let is_due = is_expensive || self.is_due(applied, memory);
+                // Without newly applied entries, as just after a restart, another snapshot would be equal to
+                // the last one. That is only useful if the last one is damaged, and so was `requested` again.
+                let is_useful = applied > snapshot || self.requested == Some(snapshot);
+                (is_due && is_useful).then(|| self.begin_regular(replica, memory, has_long_scripts))
             }
-            SnapshotState::Ready => Some(self.next_block(replica)),
         }
+    }
+
+    /// Tells the plan of the disk the present size of the store, `memory`.
+    fn record_store_size(&mut self, memory: u64) {
+        // The size at the last snapshot is unknown after a start, so the present one stands in for it.
+        if self.memory_at_start.is_none() {
+            self.memory_at_start = Some(memory);
+            self.disk.set_first_snapshot(memory, self.last_bytes);
+        }
+        self.disk.keep_current(memory);
+    }
+
+    /// Begins a snapshot that is no copy for the operator. What makes the next one due is counted from here.
+    fn begin_regular(
+        &mut self,
+        replica: &mut Replica,
+        memory: u64,
+        has_long_scripts: bool,
+    ) -> SnapshotRequest {
+        self.log_bytes_at_start = self.log_bytes;
+        self.reset_work(replica);
+        self.begun_for_scripts += u64::from(has_long_scripts);
+        self.requested = None;
+        self.cancelled = None;
+        self.memory_at_start = Some(memory);
+        self.begin(replica, false)
     }
 
     /// Lets writes wait if the log would take the space of the snapshot in progress.
@@ -407,7 +424,7 @@ impl SnapshotSchedule {
             // A copy of a diverged store always ends with this report. Otherwise the disk was full, and the
             // next attempt waits for more space than there is now.
             SnapshotReport::NotTaken(position) => {
-                self.cancelled = Some(position.index).filter(|_| !self.is_copy);
+                self.cancelled = if self.is_copy { None } else { Some(position.index) };
                 self.disk.measure(memory_of(replica));
                 self.disk.failure =
                     self.cancelled.map(|_| self.disk.spare(self.memory_at_start.unwrap_or(0)));

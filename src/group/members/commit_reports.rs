@@ -136,7 +136,8 @@ impl Group {
 
         for member in Vec::from_iter(self.of_other_history(peers)) {
             let open = self.open_reports.get_mut(&member).expect("the node has sent a report");
-            if !std::mem::replace(&mut open.has_warned, true) {
+            if !open.has_warned {
+                open.has_warned = true;
                 peers.notices.push(Notice::ContinuedOlderCopy { member });
             }
         }

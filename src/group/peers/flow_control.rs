@@ -32,13 +32,17 @@ impl Group {
         let was_full = self.has_forwarded_enough();
         let mut has_finished = false;
         self.forwarded_writes.retain(|number| {
-            let pending = requests.get(&number);
-            has_finished |= pending.is_none();
-            pending.is_some_and(|pending| pending.attempt().is_some())
+            let Some(pending) = requests.get(&number) else {
+                has_finished = true;
+                return false;
+            };
+            pending.attempt().is_some()
         });
 
         // If there is room again, ask for another turn, which forwards the next queued writes.
-        self.has_new_requests |= was_full && !self.has_forwarded_enough();
+        if was_full && !self.has_forwarded_enough() {
+            self.has_new_requests = true;
+        }
         if was_full && has_finished {
             // The queue advances, so its requests must not time out.
             for number in self.pending.queued().clone() {

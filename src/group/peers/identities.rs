@@ -215,11 +215,35 @@ impl PeerIdentities {
         let own_record = self.recorded.get(&self.node).copied();
         self.ignore_lone_predecessor(membership);
 
-        // First: which entry has added this node?
-        let added_by = |id: NodeId| membership.get(id).map(|member| member.since);
+        self.find_own_entry(membership);
+
+        let voters = membership.members().iter().filter(|member| !member.role.is_learner());
+        self.voters = voters.map(|member| member.id).collect();
+        self.peers = peers.iter().map(|id| (*id, membership.get(*id).map(|member| member.since))).collect();
+
+        let mut changed = self.forget_unneeded_records();
+        if self.recorded.get(&self.node) != own_record.as_ref() {
+            changed.push(self.node);
+        }
+
+        // Record the directories that the roster in the log names.
+        for id in peers.iter().filter(|id| **id != self.node) {
+            if let Some(known) = self.known(*id) {
+                let earlier = self.recorded.insert(*id, known);
+                if earlier != Some(known) {
+                    changed.push(*id);
+                }
+            }
+        }
+        changed
+    }
+
+    /// Adopts the roster of a membership, and finds out which log entry has added this node (`added_by`).
+    fn find_own_entry(&mut self, membership: &Membership) {
+        let own = membership.get(self.node).map(|member| member.since);
         // A node that was removed and added again first receives old log entries. In them, its id belongs to
         // the founder that it replaces, which was added at index 0.
-        let own = added_by(self.node).filter(|added_by| self.is_founder || *added_by > Index(0));
+        let own = own.filter(|added_by| self.is_founder || *added_by > Index(0));
         // Entries before `first_entry` are about earlier members with this id, too.
         let own = own.filter(|added_by| *added_by >= self.first_entry);
         // Keep the value when the node is removed: the removal may be uncommitted, and can be truncated.
@@ -230,36 +254,26 @@ impl PeerIdentities {
         self.roster = Roster::of(membership);
         let other = self.other_directory();
         self.added_by.take_if(|own| other.is_some_and(|other| other.added_by >= *own));
+
         // A founder that has lost its disk counts again when a later entry adds it.
-        self.has_lost_disk &= self.added_by <= Some(Index(0));
+        if self.added_by > Some(Index(0)) {
+            self.has_lost_disk = false;
+        }
+    }
 
-        // Second: who are the peers?
-        let voters = membership.members().iter().filter(|member| !member.role.is_learner());
-        self.voters = voters.map(|member| member.id).collect();
-        self.peers = peers.iter().map(|id| (*id, added_by(*id))).collect();
-
-        // Third: which records are no longer needed? The record of this node stays while it says something:
-        // the disk was lost, early entries do not count, or the node has joined and not yet found its id in
-        // the log (`began_empty`). The record of another node stays while it is in `peers`, that is, until
-        // its removal is committed. While the log is damaged (`keeps_records`), all others stay.
+    /// Removes the records of data directories that are no longer needed, and returns their nodes.
+    fn forget_unneeded_records(&mut self) -> Vec<NodeId> {
+        // The record of this node stays while it says something: the disk was lost, early entries do not
+        // count, or the node has joined and not yet found its id in the log (`began_empty`).
         let keeps_own = self.has_lost_disk || self.first_entry > Index(0) || self.began_empty();
+        // The record of another node stays while it is in `peers`, that is, until its removal is committed.
+        // While the log is damaged (`keeps_records`), all of them stay.
         let keeps_other = |id: &NodeId| self.keeps_records || self.peers.contains_key(id);
         let is_kept = |id: &NodeId| if *id == self.node { keeps_own } else { keeps_other(id) };
-        let mut changed: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
-        self.recorded.retain(|id, _| !changed.contains(id));
-        if self.recorded.get(&self.node) != own_record.as_ref() {
-            changed.push(self.node);
-        }
 
-        // Last: record the directories that the roster names.
-        for id in peers.iter().filter(|id| **id != self.node) {
-            if let Some(known) = self.known(*id)
-                && self.recorded.insert(*id, known) != Some(known)
-            {
-                changed.push(*id);
-            }
-        }
-        changed
+        let unneeded: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
+        self.recorded.retain(|id, _| !unneeded.contains(id));
+        unneeded
     }
 
     /// The record under its own id of a node that has joined, and has not found that id in the log yet.

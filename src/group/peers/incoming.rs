@@ -486,47 +486,82 @@ impl Caller {
             self.buffers.consume(used);
             self.fit_input(used);
 
-            match (step, self.stream.hello()) {
-                // An accepted caller repeats its hello when it learns which log entry added it to the
-                // cluster. Its data directory can then be recorded.
-                (Step::Hello, Some(hello)) if self.stream.is_accepted() => {
-                    accept(turn.identities, turn.storing, hello)?;
+            match step {
+                Step::Hello => self.receive_hello(turn)?,
+                Step::Proof(mac) => self.receive_proof(mac, turn)?,
+                // The proof has come in an earlier turn, in which the caller could not be accepted yet.
+                Step::Wait if self.stream.is_pending() => {}
+                Step::Wait => return Ok(()),
+            }
+
+            // A pending caller has sent its proof. Its further input is not parsed until it is accepted.
+            if self.stream.is_pending() {
+                self.try_to_accept(connection, turn)?;
+                if !self.stream.is_accepted() {
+                    return Ok(());
                 }
-                // Anyone can replay a hello, so the unsent challenges must not fill the memory.
-                (Step::Hello, _) if self.buffers.unsent().len() > CHALLENGES_BYTES_MAX => {
-                    return Err("it repeats its hello without reading the answers".to_owned());
-                }
-                // A new caller. Its hello may also show that this node has lost its disk.
-                (Step::Hello, Some(hello)) => {
-                    turn.identities.learn_from_hello(hello);
-                    turn.check(hello)?;
-                    self.send_challenge(turn.key, turn.latest());
-                }
-                (Step::Proof(mac), _) if !self.is_answer(turn.key, mac) => {
-                    return Err("it cannot prove that it belongs to the cluster".to_owned());
-                }
-                // The caller has answered the challenge. It waits while an older process of the same node
-                // still has time to answer (`waits_until`), and while its identity is being stored.
-                (_, Some(hello)) if self.stream.is_pending() => {
-                    if !turn.may_replace(hello, &mut self.waits_until) || turn.storing.contains(&hello.from) {
-                        return Ok(());
-                    }
-                    accept(turn.identities, turn.storing, hello)?;
-                    // A new identity must be on the disk before the first message is processed (R18). A later
-                    // turn continues here.
-                    if turn.storing.contains(&hello.from) {
-                        return Ok(());
-                    }
-                    turn.changes.accepted.insert(hello.from, hello.clone());
-                    turn.connected.insert(hello.from, (connection, hello.clone()));
-                    self.stream.accept(turn.latest());
-                }
-                // The caller was accepted before, and was challenged again because a second process claims to
-                // be the same node. The answer shows that this first process is still running.
-                (Step::Proof(_), Some(hello)) => drop(turn.alive.insert(hello.from)),
-                _ => return Ok(()),
             }
         }
+    }
+
+    /// Handles the hello that was just parsed. A caller that is not accepted yet gets a challenge.
+    fn receive_hello(&mut self, turn: &mut Turn<'_>) -> Result<(), String> {
+        let Some(hello) = self.stream.hello() else { return Ok(()) };
+
+        // An accepted caller repeats its hello when it learns which log entry added it to the cluster. Its
+        // data directory can then be recorded.
+        if self.stream.is_accepted() {
+            return accept(turn.identities, turn.storing, hello);
+        }
+
+        // Anyone can replay a hello, so the unsent challenges must not fill the memory.
+        if self.buffers.unsent().len() > CHALLENGES_BYTES_MAX {
+            return Err("it repeats its hello without reading the answers".to_owned());
+        }
+
+        // The hello may also show that this node has lost its disk.
+        turn.identities.learn_from_hello(hello);
+        turn.check(hello)?;
+        self.send_challenge(turn.key, turn.latest());
+        Ok(())
+    }
+
+    /// Verifies the caller's answer to a challenge.
+    fn receive_proof(&self, mac: Mac, turn: &mut Turn<'_>) -> Result<(), String> {
+        if !self.is_answer(turn.key, mac) {
+            return Err("it cannot prove that it belongs to the cluster".to_owned());
+        }
+
+        // An accepted caller is challenged again if a second process claims to be the same node. The answer
+        // shows that this first process is still running.
+        if let Some(hello) = self.stream.hello()
+            && self.stream.is_accepted()
+        {
+            turn.alive.insert(hello.from);
+        }
+        Ok(())
+    }
+
+    /// Accepts a caller that has answered the challenge, unless it has to wait for a later turn. It waits
+    /// while an older process of the same node still has time to answer (`waits_until`), and while its
+    /// identity is being stored.
+    fn try_to_accept(&mut self, connection: ConnectionId, turn: &mut Turn<'_>) -> Result<(), String> {
+        let Some(hello) = self.stream.hello() else { return Ok(()) };
+        if !turn.may_replace(hello, &mut self.waits_until) || turn.storing.contains(&hello.from) {
+            return Ok(());
+        }
+
+        // `accept` adds a new identity to `storing`. It must be on the disk before the first message is
+        // processed (R18).
+        accept(turn.identities, turn.storing, hello)?;
+        if turn.storing.contains(&hello.from) {
+            return Ok(());
+        }
+
+        turn.changes.accepted.insert(hello.from, hello.clone());
+        turn.connected.insert(hello.from, (connection, hello.clone()));
+        self.stream.accept(turn.latest());
+        Ok(())
     }
 
     /// Lets a large message use its own size in the input, and only until it is parsed. `used`: the number of

@@ -109,15 +109,18 @@ impl Group {
         // Received entries must not collect in memory. So wait until the earlier ones are on the disk, and,
         // if the log in memory is full, until the committed ones are executed.
         let status = self.replica.status();
-        if status.durable < status.last.index || status.applied < status.commit && self.replica.is_log_full()
-        {
+        let is_writing = status.durable < status.last.index;
+        let has_backlog = status.applied < status.commit;
+        if is_writing || has_backlog && self.replica.is_log_full() {
             return;
         }
 
         // This node asks itself, too, because its old log files may still have some of the entries.
-        let nodes = match self.log_repair.source.take() {
-            _ if is_due => self.log_repair.peers.iter().copied().chain([self.id()]).collect(),
-            source => Vec::from_iter(source),
+        let source = self.log_repair.source.take();
+        let nodes = if is_due {
+            self.log_repair.peers.iter().copied().chain([self.id()]).collect()
+        } else {
+            Vec::from_iter(source)
         };
         for node in nodes {
             // The request says what this log has, and where it ended before the damage.
@@ -192,7 +195,7 @@ impl Group {
         notices: &mut Vec<Notice>,
     ) -> FileHealth {
         // The entry that the damaged log has to reach again; `None` if the log is complete.
-        let lost_end = self.needed_end();
+        let needed_end = self.needed_end();
         let repair = &mut self.log_repair;
         for (to, message) in repair.outbox.drain(..) {
             peers.send_if_supported(to, Rule::LogRepair, &PeerMessage::Repair(message));
@@ -201,14 +204,15 @@ impl Group {
         // While the log was damaged, this node has kept the records of all former members, and has connected
         // to all nodes in its settings. `members_changed` makes it apply the membership again, which ends
         // that.
-        let was_incomplete = std::mem::replace(&mut repair.was_incomplete, lost_end.is_some());
-        if was_incomplete && lost_end.is_none() {
+        let is_repaired = repair.was_incomplete && needed_end.is_none();
+        repair.was_incomplete = needed_end.is_some();
+        if is_repaired {
             notices.push(Notice::LogRepaired);
             self.output.members_changed = true;
         }
 
         // A leader sends the missing entries by itself, so the warning is only due after a time without one.
-        if let Some(end) = lost_end {
+        if let Some(end) = needed_end {
             let status = self.replica.status();
             let election_timeout = self.integrity.election_timeout;
             if status.leader.is_some() {
@@ -219,6 +223,6 @@ impl Group {
             }
         }
 
-        FileHealth { lacks_entries: lost_end.is_some(), ..self.file_checks.report(notices) }
+        FileHealth { lacks_entries: needed_end.is_some(), ..self.file_checks.report(notices) }
     }
 }

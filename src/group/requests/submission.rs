@@ -42,13 +42,14 @@ impl Group {
 
         // Some commands change what this node reads from its own store, such as settings and users. Unless
         // `changes_users` marks them, they end their batch (`is_complete`).
-        let changes_node =
-            batch.admin.is_some() || batch.changes_users || batch.is_complete && batch.blocks_until.is_none();
+        let ends_batch = batch.is_complete && batch.blocks_until.is_none();
+        let may_change_node = batch.admin.is_some() || batch.changes_users || ends_batch;
+
         self.pending.add(now.monotonic, number, Requester::Client(client), &batch);
         // If shards turn up that such a change has not reached, its reply must become an error.
         self.note_unshared_change(number, &batch.request.batch);
         // The client's next command must find the change, so the reply waits until this node has executed it.
-        if reads_own_node || changes_node && batch.is_write() {
+        if reads_own_node || may_change_node && batch.is_write() {
             self.pending.update(number, |pending| pending.reads_own_node = true);
         }
 

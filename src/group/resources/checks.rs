@@ -107,8 +107,18 @@ impl Group {
         replica.set_headroom(gauge.headroom(pool), pressure);
 
         // What has waited for memory needs a turn when the pressure falls.
-        let earlier_pressure = std::mem::replace(&mut resources.pressure, pressure);
-        self.has_new_requests |= earlier_pressure > pressure;
+        if pressure < resources.pressure {
+            self.has_new_requests = true;
+        }
+        resources.pressure = pressure;
+
+        self.update_memory_report(report);
+    }
+
+    /// Makes `report` the one that the other nodes get, if it differs enough from the last one.
+    fn update_memory_report(&mut self, report: MemoryReport) {
+        let resources = &mut self.resources;
+        let pool = &resources.pool;
 
         // Each report is a message to all nodes, so small changes are left out: up to a sixteenth of the free
         // memory. A node without a memory limit sends no first report.
@@ -192,7 +202,9 @@ impl Group {
         // A capacity of 0 is unknown. The replica computes the limits from the reports of all nodes. Reports
         // expire with time, so they are passed on after each measurement, even without a change.
         let capacity = Some(disk.capacity()).filter(|bytes| *bytes > 0);
-        if std::mem::replace(&mut resources.own.disk, capacity) != capacity || is_due {
+        let has_changed = resources.own.disk != capacity;
+        resources.own.disk = capacity;
+        if has_changed || is_due {
             resources.has_news = true;
             self.pass_reports(now);
             self.warn_of_limits(notices);

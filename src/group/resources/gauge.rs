@@ -164,26 +164,20 @@ impl Gauge {
         // Whether an entry waits because it may use more memory (`awaited`) than is left for it.
         let lacks_room = self.awaited.is_some_and(|bytes| !self.headroom(pool).covers(bytes));
 
-        // A task starts when it could free half as much as is free, or an eighth if an entry waits. The
-        // memory that is granted to an entry leaves an eighth of the free memory unused, so a smaller amount
-        // cannot be why the entry waits.
-        let tolerated = pool.free() / if lacks_room { 8 } else { 2 };
-        let old_values = pool.held(Account::OldValues);
-        let task = if old_values > pool.limit(Account::OldValues) || lacks_room && old_values > tolerated {
-            Task::Snapshot
-        } else if self.is_excess_above(pool, tolerated) {
-            running().unwrap_or(Task::Defragmentation)
-        } else {
+        let Some(task) = self.choose_task(pool, lacks_room, running) else {
             self.freeing = None;
             return Pressure::None;
         };
 
         // The next entry may store a value of `SINGLE_BYTES_MIN`, however little is free, so that much does
         // not count as free. `working_bytes` is the memory that should remain for requests.
-        let pressure = match pool.free().saturating_sub(SINGLE_BYTES_MIN) {
-            free if free == 0 || lacks_room => Pressure::PausesExecution,
-            free if free < pool.working_bytes() / 2 => Pressure::DelaysWrites,
-            _ => Pressure::None,
+        let free = pool.free().saturating_sub(SINGLE_BYTES_MIN);
+        let pressure = if free == 0 || lacks_room {
+            Pressure::PausesExecution
+        } else if free < pool.working_bytes() / 2 {
+            Pressure::DelaysWrites
+        } else {
+            Pressure::None
         };
 
         // Nothing waits forever. After a defragmentation or the deadline, `settle` accepts the remaining
@@ -198,6 +192,29 @@ impl Gauge {
             return Pressure::None;
         }
         pressure
+    }
+
+    /// The task that would free enough memory to be worth it, if any. `lacks_room`: whether an entry waits
+    /// for memory.
+    fn choose_task(
+        &self,
+        pool: &Pool,
+        lacks_room: bool,
+        running: impl FnOnce() -> Option<Task>,
+    ) -> Option<Task> {
+        // A task starts when it could free half as much as is free, or an eighth if an entry waits. The
+        // memory that is granted to an entry leaves an eighth of the free memory unused, so a smaller amount
+        // cannot be why the entry waits.
+        let tolerated = pool.free() / if lacks_room { 8 } else { 2 };
+
+        let old_values = pool.held(Account::OldValues);
+        if old_values > pool.limit(Account::OldValues) || lacks_room && old_values > tolerated {
+            Some(Task::Snapshot)
+        } else if self.is_excess_above(pool, tolerated) {
+            Some(running().unwrap_or(Task::Defragmentation))
+        } else {
+            None
+        }
     }
 
     /// Accepts that the excess cannot be freed.

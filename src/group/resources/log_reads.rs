@@ -82,7 +82,8 @@ impl LogReads {
     ) -> Option<usize> {
         // The deadline ends the wait of the worker, or else the reservation. Without one, nothing is
         // reserved.
-        let is_due = now >= self.deadline?;
+        let deadline = self.deadline?;
+        let is_due = now >= deadline;
 
         // No large record was read for a while. The reservation ends, unless a read is still in progress.
         if is_due && !self.is_waiting {
@@ -105,7 +106,8 @@ impl LogReads {
             pool.free() >= pool.execution_bytes_min()
                 && promised().is_none_or(|bytes| bytes <= for_entry(pool.free()))
         };
-        if !(self.is_waiting && (is_due || is_free())) {
+        let ends_wait = self.is_waiting && (is_due || is_free());
+        if !ends_wait {
             return None;
         }
 

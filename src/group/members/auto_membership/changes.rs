@@ -105,19 +105,7 @@ impl Changes<'_> {
         // The third step. The node now ignores all entries up to `removed_at`, which may have added an
         // earlier data directory with the same id.
         if inquiry.directory.is_some_and(|directory| directory.first_entry > removed_at) {
-            let change = Change::AddVoter { id: node, note: (&*inquiry.address).into(), replaces: None };
-            self.replaced.take_if(|replaced| *replaced == node);
-            // The node calls no member before it has the log, and the settings may have an earlier address.
-            self.peers.record_announced_address(node, &inquiry.address);
-            // The new entry names the directory (`incarnation`). Another directory with this id may have
-            // asked earlier, and could otherwise take the entry for its own.
-            let added_by = self.replica.status().last.index.next();
-            roster.name_new_member(
-                node,
-                MemberIdentity { added_by, incarnation: inquiry.incarnation },
-                self.wall(),
-            );
-            return self.begin(&change, &roster, Some(Notice::Adding { node }));
+            return self.propose_addition(inquiry, roster);
         }
 
         let join = Answer::Join(self.peers.cluster(), removed_at.next());
@@ -136,6 +124,22 @@ impl Changes<'_> {
                 self.begin(&removing(None), &roster, None)
             }
         }
+    }
+
+    /// The last step of [`Changes::add`]: proposes the log entry that adds the asking node.
+    fn propose_addition(&mut self, inquiry: &Inquiry, mut roster: Roster) -> Answer {
+        let node = inquiry.from;
+        let change = Change::AddVoter { id: node, note: (&*inquiry.address).into(), replaces: None };
+        self.replaced.take_if(|replaced| *replaced == node);
+        // The node calls no member before it has the log, and the settings may have an earlier address.
+        self.peers.record_announced_address(node, &inquiry.address);
+
+        // The new entry names the directory (`incarnation`). Another directory with this id may have asked
+        // earlier, and could otherwise take the entry for its own.
+        let added_by = self.replica.status().last.index.next();
+        let identity = MemberIdentity { added_by, incarnation: inquiry.incarnation };
+        roster.name_new_member(node, identity, self.wall());
+        self.begin(&change, &roster, Some(Notice::Adding { node }))
     }
 
     /// On the leader: answers a node that asks to become a member, although `member` already has its id. If

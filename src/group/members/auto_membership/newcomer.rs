@@ -168,9 +168,9 @@ impl Newcomer {
         // Only the node with the lowest id creates a cluster. If it asks with a new data directory
         // (`incarnation`), it may have lost its disk. Its delayed answer from before that could name a
         // cluster that no other node knows, so this node discards its own open inquiries.
-        if inquiry.from == own.peers[0].0
-            && self.creator.replace(inquiry.incarnation) != Some(inquiry.incarnation)
-        {
+        let (lowest_id, _) = own.peers[0];
+        if inquiry.from == lowest_id && self.creator != Some(inquiry.incarnation) {
+            self.creator = Some(inquiry.incarnation);
             self.inquirer.cancel();
         }
         bytes

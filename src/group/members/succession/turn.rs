@@ -143,7 +143,9 @@ impl Group {
 
         succession.interval = self.integrity.election_timeout.divided(2).min(INTERVAL_MAX);
         peers.inquiries.questions.extend(succession.ask(now.monotonic, targets, &own, &key));
-        callers.into_iter().for_each(|id| peers.connect_back(now.monotonic, id, false));
+        for id in callers {
+            peers.connect_back(now.monotonic, id, false);
+        }
     }
 
     fn own_probe(&self, peers: &Peers) -> Probe {
@@ -195,7 +197,8 @@ impl Group {
 
         // A recovered or restored cluster has a predecessor, and begins with one member. The nodes in its
         // setting `peers` that its log does not know may still have the old data.
-        if roster.has_predecessor() || membership.members().len() == 1 && !self.leads() {
+        let is_alone = membership.members().len() == 1 && !self.leads();
+        if roster.has_predecessor() || is_alone {
             let unknown = peers
                 .listed()
                 .filter(|id| roster.demand(*id) == Demand::Unknown && membership.get(*id).is_none());
@@ -208,9 +211,11 @@ impl Group {
         {
             // Skip an address that a voter of this cluster has taken (its `note`): no old node runs there.
             let voters = || membership.members().iter().filter(|member| !member.role.is_learner());
-            let declared = roster.replaces().iter().enumerate();
-            for (place, text) in declared.filter(|(_, text)| voters().all(|voter| *voter.note != ***text)) {
-                targets.extend(Address::parse_only(text, Url::Peer).map(|it| (Target::Replaced(place), it)));
+            for (place, text) in roster.replaces().iter().enumerate() {
+                let is_taken = voters().any(|voter| *voter.note == **text);
+                if !is_taken && let Ok(address) = Address::parse_only(text, Url::Peer) {
+                    targets.push((Target::Replaced(place), address));
+                }
             }
         }
         targets

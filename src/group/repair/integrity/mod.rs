@@ -105,8 +105,9 @@ impl Group {
 
         // `is_due`: this node has to send its report. `has_news`: a report of another node has arrived, which
         // causes a check, but a report only if the condition of this node changes.
-        let Integrity { next_check, has_news, must_report, ref sent, .. } = self.integrity;
-        let before = sent.0.condition;
+        let Integrity { next_check, has_news, must_report, .. } = self.integrity;
+        let (last_report, _) = &self.integrity.sent;
+        let before = last_report.condition;
         let is_due = next_check <= now.monotonic || must_report || before != self.replica.condition();
         if !is_due && !has_news {
             return;

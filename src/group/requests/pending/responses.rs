@@ -204,7 +204,12 @@ impl PendingRequests {
         // request was forwarded, this node must therefore catch up first. The outcome is certain, so the
         // request cannot time out any more: after `HOLD_MAX`, the outcome is delivered anyway.
         let is_held = pending.reads_own_node && pending.attempt().is_some();
-        self.read_at.extend(executed.filter(|_| !pending.is_write).map(|index| (pending.client, index)));
+        if let Some(index) = executed
+            && !pending.is_write
+        {
+            self.read_at.push((pending.client, index));
+        }
+
         match executed {
             Some(index) if is_held => {
                 self.update(number, |pending| {

@@ -135,8 +135,8 @@ impl Archives {
     /// snapshot (B7).
     ///
     /// The report of a new snapshot contains `keep_after`, the position up to which the log will be deleted.
-    /// This function replaces that position by an earlier one, or by `None` to delete nothing. With
-    /// `must_delete`, the deletion cannot wait, so nothing is postponed.
+    /// If those entries are needed, that position is replaced by an earlier one, or by `None` to delete
+    /// nothing. `must_delete` forbids that: the disk is short of space, or damaged entries have to go.
     pub(crate) fn keep_needed_entries(
         &mut self,
         now: Instant,
@@ -177,7 +177,7 @@ impl Archives {
 impl PendingRead {
     /// Builds the reply to a client that archives the log: the cluster id, the last applied index, the term,
     /// the wall-clock offset, and the encoded entries. `entries` were read from the log, and begin at
-    /// `self.first`. The reply includes them up to `self.last`, the last applied one.
+    /// `self.first`. The reply includes them up to `self.last`, the last that is applied and durable.
     ///
     /// Each entry is encoded as its length in four bytes, and its commands. An entry that a restore must not
     /// execute keeps its place, with a length of 0.

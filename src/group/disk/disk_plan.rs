@@ -248,9 +248,9 @@ impl DiskPlan {
     /// Whether the disk needs a snapshot, which lets the log shrink. `growth` is the number of bytes that the
     /// log has grown since the last attempt, and `memory` is the size of the store.
     ///
-    /// A snapshot is needed if the log has used its share of the disk, if the log takes no more writes after
-    /// a failed snapshot, or if a snapshot fits and would free space or correct the estimate of how much data
-    /// the disk can hold (the capacity). The thresholds are heuristics.
+    /// A snapshot is needed if the log has used its share of the disk, or to try again while a failed
+    /// snapshot has stopped the log. If one fits, it is also needed when it is useful or urgent, as defined
+    /// below. The thresholds are heuristics.
     pub(crate) fn needs_snapshot(&self, growth: u64, memory: u64) -> bool {
         if !self.is_known() {
             return false;
@@ -266,8 +266,8 @@ impl DiskPlan {
         let is_old = self.age_seconds > REPEAT_SECONDS + (self.last.snapshot >> 20);
 
         let is_useful = match self.failure {
-            // The last snapshot has failed. The log of a full disk cannot grow, so more spare space than at
-            // that failure is a reason of its own.
+            // The last snapshot has failed, but there is more space now. A full disk cannot wait for the log
+            // to grow.
             Some(spare_before) => spare > spare_before + least,
             None => self.is_last_snapshot_outdated(memory, room, is_old),
         };

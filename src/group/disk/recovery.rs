@@ -474,8 +474,8 @@ fn replay_committed<D: Disk>(
     mut reload: impl FnMut() -> Result<ReplicatedState, StorageError>,
 ) -> Result<(Replay, Option<FailedEntry>), StorageError> {
     plan.applied = plan.left_out.iter().map(|index| index.previous()).fold(plan.applied, Index::min);
-    // The journal is told where the log ends, and takes 0 to mean that nothing was ever executed. But entries
-    // that a damaged log has lost may have been executed, so the end is at least 1 then.
+    // The journal concludes from an empty log that no entry was ever executed. That is wrong if damage has
+    // emptied the log, so the journal is then told that it ends at entry 1 or later.
     let has_lost_entries = writer.lost_end().is_some();
     journal.begin_replay(plan.last.max(if has_lost_entries { Index(1) } else { Index(0) }));
 

@@ -71,20 +71,23 @@ pub(crate) struct Replay {
 /// Defragments the store when a running node would.
 #[derive(Default)]
 struct Gaps {
+    /// Measures the memory of the process.
     source: Option<MeasureMemory>,
+    /// Compares the measurement with `pool`. Gaps show as the difference.
     gauge: Gauge,
+    /// The known uses of memory, such as the store.
     pool: Pool,
+    /// The memory that entries can use before the next measurement.
     headroom: Headroom,
     now: Instant,
 }
 
 impl Gaps {
-    /// Closes the gaps that replayed entries have left in the memory: frees deleted keys, and defragments the
-    /// store if a running node would. Does nothing without a `source`, the function that measures the
-    /// process. The `gauge` compares that measurement with what the `pool` has accounted for.
+    /// Defragments the store if replayed entries have left too many gaps in the memory, as a running node
+    /// would. Does nothing if the process cannot be measured.
     ///
-    /// `awaited` is the number of bytes that the next entry may use, if that exceeds the `headroom`: the
-    /// memory that entries can use before the next measurement.
+    /// `awaited` is the number of bytes that the next entry may use, if that is more than is known to be
+    /// free.
     fn close(&mut self, store: &mut Store, awaited: Option<usize>) {
         let Some(source) = self.source else { return };
 

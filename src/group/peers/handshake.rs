@@ -190,6 +190,8 @@ impl PeerStream {
         // because it decides how the next frames are read.
         while let Some(body) = frames.next() {
             let message = decode(body.map_err(|error| error.to_string())?)?;
+            // The first three arms take the valid Raft messages, hellos and proofs. The fourth rejects what
+            // no caller may send, so that the fifth sees only ordinary messages.
             match (self.hello(), message) {
                 // A node may only send the Raft messages that name it as their sender.
                 (Some(hello), PeerMessage::Raft(envelope, clocks))

@@ -95,7 +95,7 @@ impl Group {
     /// asks all nodes once in a heartbeat interval, and in between the node whose last reply has extended the
     /// log (`source`).
     pub(crate) fn request_entries(&mut self, now: Instant) {
-        // How far a damaged node needs this log to reach counts only while that node repeats its requests.
+        // The need of a damaged node expires unless that node repeats its requests.
         self.log_repair.needed_by_others.take_if(|(_, until)| *until <= now);
         if !self.wants_entries() {
             return;
@@ -194,16 +194,16 @@ impl Group {
         peers: &mut Peers,
         notices: &mut Vec<Notice>,
     ) -> FileHealth {
-        // The entry that the damaged log has to reach again; `None` if the log is complete.
+        // The entry that a damaged log, or an older copy, has to reach again; `None` if the log is complete.
         let needed_end = self.needed_end();
         let repair = &mut self.log_repair;
         for (to, message) in repair.outbox.drain(..) {
             peers.send_if_supported(to, Rule::LogRepair, &PeerMessage::Repair(message));
         }
 
-        // While the log was damaged, this node has kept the records of all former members, and has connected
-        // to all nodes in its settings. `members_changed` makes it apply the membership again, which ends
-        // that.
+        // If damage had cut off the log (`lost_end`), this node has kept the records of former members, and
+        // has connected to all nodes in its settings. `members_changed` makes it apply the membership again,
+        // which ends that. A log that was only an older copy (R41) has caused neither.
         let is_repaired = repair.was_incomplete && needed_end.is_none();
         repair.was_incomplete = needed_end.is_some();
         if is_repaired {

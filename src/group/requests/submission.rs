@@ -40,8 +40,9 @@ impl Group {
             batch.request.batch = quorate_commands::blocking(id, &batch.request.batch);
         }
 
-        // Some commands change what this node reads from its own store, such as settings and users. Unless
-        // `changes_users` marks them, they end their batch (`is_complete`).
+        // Some commands change what this node reads from its own store, such as settings and users. Those
+        // that `changes_users` does not mark end their batch (`is_complete`). Other commands do that, too, so
+        // this is a cautious guess; only blocking commands are ruled out.
         let ends_batch = batch.is_complete && batch.blocks_until.is_none();
         let may_change_node = batch.admin.is_some() || batch.changes_users || ends_batch;
 

@@ -92,12 +92,13 @@ impl Group {
         }
         gauge.measure(now, pool, |trims| source.map_or_else(|| measurement_of(read()), |it| it(trims)));
 
-        // `running` names the work in progress that will free memory. A node that loads a snapshot or does
-        // not serve is not steady. It must not lower the limits of the others, so it reports only its total.
+        // `running` names the work in progress that will free memory.
         let running = || {
             (replica.free_garbage().then_some(Task::Deletion))
                 .or(replica.large.has_job().then_some(Task::LargeCommand))
         };
+        // A node that loads a snapshot or does not serve is not steady. It must not lower the limits of the
+        // others, so it reports only its total.
         let (pressure, report) = if is_steady {
             (gauge.judge(now, pool, running), MemoryReport::of(pool))
         } else {

@@ -83,11 +83,14 @@ impl Changes<'_> {
         }
     }
 
-    /// On the leader: answers a node that is no member and asks to become one, and begins the next step for
-    /// it. The node repeats its inquiry, and is added in up to three steps. The first inquiry reserves a
-    /// seat: a note in the roster, which is kept in the log, that the node is wanted. The second one gets
-    /// [`Answer::Join`], which names the first log entry that may add the node. The third one shows that the
-    /// node has stored that index, and the leader proposes to add it.
+    /// On the leader: answers a node that is no member and asks to become one. The node repeats its inquiry,
+    /// and each one takes it a step further:
+    ///
+    /// 1. The leader reserves a seat: it notes in the log (in the roster) that the node is wanted.
+    /// 2. The node gets [`Answer::Join`], which names the first log entry that may add it.
+    /// 3. The inquiry shows that the node has stored that index, and the leader proposes to add it.
+    ///
+    /// The code looks for the latest step first.
     fn add(&mut self, inquiry: &Inquiry) -> Answer {
         let node = inquiry.from;
         let mut roster = Roster::of(self.replica.membership());
@@ -164,8 +167,8 @@ impl Changes<'_> {
         } else if member.role == MemberRole::Learner {
             refused("a learner has its id; remove the learner, or start this node with the setting join")
         } else if has_data(inquiry) && !member.note.is_empty() && *member.note != *inquiry.address {
-            // The `note` of a member is its address. Without its data, the asking node would take the id back
-            // as soon as its replacement is down.
+            // The `note` of a member is its address. The text does not advise emptying the asking node: it
+            // would then pass this check, and take the id back as soon as its replacement is down.
             refused("it was replaced by a node at another address. Stop it, and keep it off")
         } else if !self.replica.has_stopped_replying(self.now.monotonic, node) {
             refused("a member with its id is running, and has another data directory")

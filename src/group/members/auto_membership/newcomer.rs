@@ -165,9 +165,9 @@ impl Newcomer {
         };
         let bytes = answer.encode(inquiry.nonce, &own.key);
 
-        // Only the node with the lowest id creates a cluster. If it asks with a new data directory
-        // (`incarnation`), it may have lost its disk. Its delayed answer from before that could name a
-        // cluster that no other node knows, so this node discards its own open inquiries.
+        // Only the node with the lowest id creates a cluster, and `creator` is its last known data directory.
+        // If it asks with another one, it may have lost its disk. A delayed answer from before that could
+        // name a cluster that no other node knows, so this node discards its own open inquiries.
         let (lowest_id, _) = own.peers[0];
         if inquiry.from == lowest_id && self.creator != Some(inquiry.incarnation) {
             self.creator = Some(inquiry.incarnation);

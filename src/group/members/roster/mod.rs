@@ -294,8 +294,8 @@ impl Roster {
             let lists = |voter| list_of_other(voter).is_some_and(|list| list.contains(id));
             let omits = |voter| list_of_other(voter).is_some_and(|list| !list.contains(id));
 
-            // In a cluster of two voters, the other voter alone is no majority. So there, the node's own vote
-            // counts, too: if no majority exists without the node, and the node is no majority by itself.
+            // Of two voters, the other one alone is no majority, so the node could never become `Listed`. Its
+            // own vote therefore counts if every majority needs it, unless it is the only voter.
             let is_listed_by_both = || {
                 !membership.has_quorum(|voter| voter != *id)
                     && membership.has_quorum(|voter| voter == *id || lists(voter))
@@ -304,6 +304,7 @@ impl Roster {
             // New voters with outdated lists can form a majority, although no list has changed. That must not
             // bring a removed node back.
             let is_listed_anew = seat.unlisted_by.iter().any(|member| lists(*member));
+
             seat.wish = match seat.wish {
                 Wish::Unlisted if !is_listed_anew && membership.get(*id).is_none() => Wish::Unlisted,
                 Wish::Added | Wish::Unlisted if membership.has_quorum(lists) || is_listed_by_both() => {

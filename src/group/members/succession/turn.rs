@@ -195,8 +195,9 @@ impl Group {
         targets
             .extend(roster.missing().filter_map(|id| Some((Target::Missing(id), peers.first_address(id)?))));
 
-        // A recovered or restored cluster has a predecessor, and begins with one member. The nodes in its
-        // setting `peers` that its log does not know may still have the old data.
+        // Ask the nodes in the setting `peers` that the log does not know. After a recovery or a restore,
+        // they may still have the data of the predecessor. And an only member that does not lead yet may run
+        // on an older copy, from before they were added (R41).
         let is_alone = membership.members().len() == 1 && !self.leads();
         if roster.has_predecessor() || is_alone {
             let unknown = peers

@@ -95,11 +95,11 @@ impl Group {
         self.receive_state(now, from, StateReport { may_have_executed: true, ..report });
     }
 
-    /// Called after the commands of a turn. If that is due, compares the checkpoints (digests of the store at
-    /// certain log entries) of this node with those that the other nodes have reported. A node whose store
-    /// differs from that of the majority has diverged. It halts: it executes no entries until the leader's
-    /// snapshot has replaced its store. Also lets a leader repair other nodes, and sends the report of this
-    /// node.
+    /// Checks the store of this node against those of the others, if that is due, and sends them its report.
+    /// A leader also starts the repair of other nodes. Called after the commands of a turn.
+    ///
+    /// Nodes compare checkpoints: digests of the store at certain log entries. A node that differs from the
+    /// majority has diverged. It halts, and executes nothing until the leader's snapshot replaces its store.
     pub fn check_integrity(&mut self, now: Now, peers: &mut Peers, notices: &mut Vec<Notice>) {
         self.take_incidents(now.monotonic, notices);
 

@@ -62,9 +62,9 @@ impl PendingRequests {
             }
         });
 
-        // `take_batch` succeeds only if no replica has the command, which can then simply be dropped. After
-        // `Shutdown`, the outcome `Blocked` lets the port close a client that has left. The client of an idle
-        // wait (see `idle`) already counts as blocked, and gets its reply now.
+        // Two cases need no removal, if no replica has the command yet: only then does `take_batch` succeed.
+        // * `Shutdown` drops the command. The outcome `Blocked` lets the port close a client that has left.
+        // * The client of an idle wait (see `idle`) already counts as blocked, and gets its reply now.
         if end == End::Shutdown && self.take_batch(number).is_some() {
             self.end(number, Outcome::Blocked);
         } else if self.is_idle_wait(number) && self.take_batch(number).is_some() {

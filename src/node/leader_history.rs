@@ -87,7 +87,8 @@ impl Node {
     /// clients reports nothing.
     pub(super) fn note_leader(&mut self, now: Now) {
         let status = self.group.status();
-        let last = std::mem::replace(&mut self.leaders.last_status, status);
+        let last = self.leaders.last_status;
+        self.leaders.last_status = status;
         if (last.leader, last.term) == (status.leader, status.term) || !self.may(Duty::Serve) {
             return;
         }
@@ -112,15 +113,22 @@ impl Node {
             self.shared.clients.statistics.borrow_mut().leader_changed(change);
         }
 
-        // `cause` is only used if no leader is known now. A higher term shows that an election has begun.
-        let Status { term, .. } = status;
+        if let Some(notice) = self.leader_notice(last, status) {
+            self.shared.notices.push(notice);
+        }
+    }
+
+    /// The line for the operator's log after the leader or the term has changed from `last` to `status`.
+    fn leader_notice(&self, last: Status, status: Status) -> Option<Notice> {
+        let term = status.term;
+        // Why the leader is lost, if none is known now. A higher term shows that an election has begun.
         let cause = if term > last.term { LeaderLoss::Election(term) } else { LeaderLoss::Timeout };
-        self.shared.notices.extend(match (last.leader, status.leader) {
+        match (last.leader, status.leader) {
             (_, Some(leader)) if leader == self.id => Some(Notice::BecameLeader { term }),
             (_, Some(leader)) => Some(Notice::NewLeader { leader, term }),
             (Some(leader), None) if leader == self.id => Some(Notice::SteppedDown { cause }),
             (Some(leader), None) => Some(Notice::LostLeader { leader, cause }),
             (None, None) => None,
-        });
+        }
     }
 }

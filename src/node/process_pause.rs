@@ -85,7 +85,9 @@ impl PauseDetector {
     /// A hold lasts at least to `until`, which leaves time for the closes to arrive, and at most to
     /// `until_max`. *Events* are new connections and input of clients.
     fn begin_turn(&mut self, now: Instant) -> Option<Span> {
-        let pause = now - std::mem::replace(&mut self.last_turn, now);
+        let pause = now - self.last_turn;
+        self.last_turn = now;
+
         let until = now + arrival_time(self.election_timeout);
         if pause > self.election_timeout {
             self.hold = Some(Hold {
@@ -100,17 +102,22 @@ impl PauseDetector {
         }
 
         let hold = self.hold.as_mut()?;
-        hold.had_events = std::mem::take(&mut hold.has_new_events);
+        hold.had_events = hold.has_new_events;
+        hold.has_new_events = false;
 
         // Much input since the last turn means that a client is still sending. The end of its connection can
         // only arrive after its data, so the hold is extended.
-        if std::mem::take(&mut hold.new_bytes) >= CLIENT_SHARE_BYTES_MIN {
+        if hold.new_bytes >= CLIENT_SHARE_BYTES_MIN {
             hold.until = until;
         }
+        hold.new_bytes = 0;
 
         // After a turn with events, more may be waiting, so only `until_max` ends the hold then.
-        let is_over = |hold: &mut Hold| hold.until_max <= now || hold.until <= now && !hold.had_events;
-        self.hold.take_if(is_over).map(|hold| hold.pause)
+        let is_over = hold.until_max <= now || (hold.until <= now && !hold.had_events);
+        if !is_over {
+            return None;
+        }
+        self.hold.take().map(|hold| hold.pause)
     }
 
     /// The time of the next turn. Even an idle node has turns, so that a long time without one is a pause.

@@ -167,24 +167,28 @@ impl ClusterClock {
             return;
         }
 
-        match (reading.time, self.knowledge) {
-            // A further message of the leader from which the time is known.
-            (Some((term, time)), Knowledge::Known(known)) if term == known && is_from_leader => {
+        let Some((term, time)) = reading.time else {
+            // The leader does not know the time, as after a restart of all nodes. So even if this node has
+            // started with an empty log, the cluster may not be new, and the timestamps in the log count.
+            if is_from_leader && self.knowledge == Knowledge::Nothing {
+                self.knowledge = Knowledge::LastTimestamp;
+            }
+            return;
+        };
+
+        if let Knowledge::Known(known) = self.knowledge
+            && term <= known
+        {
+            // Only the leader from which the time is known may adjust it. An earlier leader's time is
+            // ignored, and so is a time that a follower has passed on.
+            if term == known && is_from_leader {
                 self.follow(now, time);
             }
-            // Ignore an earlier leader's time, and the same leader's time if a follower has passed it on.
-            (Some((term, _)), Knowledge::Known(known)) if term <= known => {}
-
+        } else if term == self.log_term {
             // The first time from the leader of the last entry, directly or through another node. This clock
             // counts microseconds, and the message has milliseconds.
-            (Some((term, time)), _) if term == self.log_term => {
-                self.set(now, time.0.saturating_mul(1_000));
-                self.knowledge = Knowledge::Known(term);
-            }
-            // This node started with an empty log, but its leader does not know the time, as after a restart
-            // of all nodes. So the cluster may not be new, and the timestamps in the log count.
-            (None, Knowledge::Nothing) if is_from_leader => self.knowledge = Knowledge::LastTimestamp,
-            _ => {}
+            self.set(now, time.0.saturating_mul(1_000));
+            self.knowledge = Knowledge::Known(term);
         }
     }
 

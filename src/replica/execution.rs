@@ -68,21 +68,24 @@ fn response_to_entry(
     whole: Option<Box<Batch>>,
     is_sealed: bool,
 ) -> Response {
-    match (whole, Batch::from(rest)) {
+    let rest = Batch::from(rest);
+    if is_sealed {
         // `NotLeader` returns the request to the client's node, which sends it again when the move is
         // decided. `once` is the client's id for the request.
-        (whole, rest) if is_sealed => {
-            let batch = whole.map_or(rest, |whole| *whole);
-            Response::NotLeader(Request { once: update.once.clone(), ..Request::new(batch) })
-        }
+        let batch = whole.map_or(rest, |whole| *whole);
+        return Response::NotLeader(Request { once: update.once.clone(), ..Request::new(batch) });
+    }
+
+    if values.is_empty() && !rest.is_empty() {
         // Not even the first reply has fit, so the client's node reserves more memory and tries again.
-        (whole, rest) if values.is_empty() && !rest.is_empty() => {
-            Response::LargeReply(Request::new(whole.map_or(rest, |whole| *whole)))
-        }
-        // The commands that have no reply yet go back to the client's node, which submits them next.
-        (Some(whole), _) => Response::to_first(values, &whole),
-        (None, rest) if rest.is_empty() => Response::Done(values),
-        (None, rest) => Response::Partial(values, Request::new(rest)),
+        return Response::LargeReply(Request::new(whole.map_or(rest, |whole| *whole)));
+    }
+
+    // The commands that have no reply yet go back to the client's node, which submits them next.
+    match whole {
+        Some(whole) => Response::to_first(values, &whole),
+        None if rest.is_empty() => Response::Done(values),
+        None => Response::Partial(values, Request::new(rest)),
     }
 }
 
@@ -227,39 +230,54 @@ impl Replica {
             return false;
         }
 
-        // `Ok(false)` lets the entry wait. An error is the message of a panic, which `contain` catches.
-        let is_ready = match decision {
+        let is_executed = match decision {
             Decision::Skip => {
                 self.skip_entry(at.index);
                 return true;
             }
             // A `_skip` for this entry is in the log, but not committed yet.
             Decision::Wait => Ok(false),
-            // This node may have less memory free than the entry is allowed to use.
-            Decision::Execute if !self.take_room(at.index, update.commands.room()) => Ok(false),
-            // Values that a snapshot or a large read shares must be copied before a change. An entry waits
-            // for the memory for those copies, and for the job of a large command.
-            Decision::Execute if !may_be_large && !self.shares_values() => Ok(true),
-            Decision::Execute => contain(|| {
-                self.take_copies(update.commands)
-                    && (!may_be_large || self.prepare_entry(at.index, update.commands))
-            }),
+            Decision::Execute => self.execute_if_ready(at, bytes, update, may_be_large),
         };
-
-        let failure = match is_ready {
-            Ok(true) => match self.apply_update(at, bytes, update) {
-                Ok(()) => return true,
-                Err(cause) => Some(cause),
-            },
-            Ok(false) => None,
-            Err(cause) => Some(cause),
-        };
+        if matches!(is_executed, Ok(true)) {
+            return true;
+        }
 
         self.raft.return_unapplied(at.index.previous());
-        if let Some(cause) = failure {
+        if let Err(cause) = is_executed {
             self.fail_with_broken_store(cause);
         }
         false
+    }
+
+    /// Executes a committed entry, unless it must wait for memory or for the job of a large command on
+    /// another thread. Returns whether it was executed. An error is the message of a panic.
+    #[inline]
+    fn execute_if_ready(
+        &mut self,
+        at: Position,
+        bytes: &[u8],
+        update: &Update<'_>,
+        may_be_large: bool,
+    ) -> Result<bool, String> {
+        // The entry's *room* is the memory that it is allowed to use. This node may have less free.
+        if !self.take_room(at.index, update.commands.room()) {
+            return Ok(false);
+        }
+
+        // Values that a snapshot or a large read shares must be copied before a change, which needs memory.
+        if may_be_large || self.shares_values() {
+            let is_ready = contain(|| {
+                self.take_copies(update.commands)
+                    && (!may_be_large || self.prepare_entry(at.index, update.commands))
+            })?;
+            if !is_ready {
+                return Ok(false);
+            }
+        }
+
+        self.apply_update(at, bytes, update)?;
+        Ok(true)
     }
 
     /// Who gets the reply to an entry that was executed, and all commands of its request if it has more.
@@ -316,9 +334,10 @@ impl Replica {
             self.store.interpreter().reads.end_entry(index.0);
         }
         self.collect_outdated_keys(index);
-        // An earlier process may or may not have delivered the messages of an old entry, so subscribers may
-        // have missed some.
-        self.has_message_gap |= !is_since_start && self.has_subscribers && self.store.has_published();
+        if !is_since_start && self.has_subscribers && self.store.has_published() {
+            // An earlier process may or may not have delivered the messages of this old entry.
+            self.has_message_gap = true;
+        }
         let is_blocked = self.collect_blocking_events(reply_to.is_some(), &values);
 
         // If this node has forwarded the request, it takes the replies from its own execution, so that they
@@ -327,13 +346,15 @@ impl Replica {
         if own.is_some() || reply_to.is_some() {
             self.large.count_replies(&values);
         }
-        if own.is_some() && !self.is_serving() {
-            // This store may be wrong, so its replies are not used. `has_gap` says that some are missing.
-            self.attempts.has_gap = true;
-        } else if let Some(attempt) = own.filter(|_| !is_blocked) {
-            let attempt = RequestNumber(attempt.number);
-            let values = std::mem::take(&mut values);
-            self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: had_job, is_sealed });
+        if let Some(own) = own {
+            if !self.is_serving() {
+                // This store may be wrong, so its replies are not used. `has_gap` says that some are missing.
+                self.attempts.has_gap = true;
+            } else if !is_blocked {
+                let attempt = RequestNumber(own.number);
+                let values = std::mem::take(&mut values);
+                self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: had_job, is_sealed });
+            }
         }
 
         // The results of a job can be large, so another thread frees them.
@@ -343,8 +364,9 @@ impl Replica {
         }
 
         // A blocked request gets its reply when a later entry ends it.
-        let Some(reply_to) = reply_to.filter(|_| !is_blocked) else { return Ok(()) };
-        self.reply(reply_to, response_to_entry(update, values, rest, whole, is_sealed));
+        if !is_blocked && let Some(reply_to) = reply_to {
+            self.reply(reply_to, response_to_entry(update, values, rest, whole, is_sealed));
+        }
         Ok(())
     }
 
@@ -370,7 +392,9 @@ impl Replica {
     fn collect_blocking_events(&mut self, is_replied_to: bool, values: &[Value]) -> bool {
         let mut is_blocked = false;
         for (id, event) in self.store.blocked_mut().take_events() {
-            is_blocked |= event == BlockingEvent::Blocked;
+            if event == BlockingEvent::Blocked {
+                is_blocked = true;
+            }
 
             if id.node != self.raft.id().0 {
                 // The client is on another node, which answers it after executing this entry. So that node

@@ -303,23 +303,8 @@ impl Replica {
     ///
     /// *Steps* are the estimated work of a command.
     pub(super) fn prepare_entry(&mut self, index: Index, commands: Commands<'_>) -> bool {
-        if let Some(position) = self.large.results.iter().rposition(|found| found.index == index) {
-            let EntryResults { results, is_final, .. } = self.large.results.swap_remove(position);
-            // `is_final`: the job began when all earlier entries were applied, so another job would have the
-            // same results. Other results are from before the proposal, and may be outdated.
-            if is_final || large::are_current(&self.store, &results, commands) {
-                // A restart must execute the entry again, without these results. So the job's estimated time
-                // is added to `entry_time`, which triggers snapshots.
-                for invocation in commands {
-                    let steps = u32::try_from(large::steps(&self.store, &invocation)).unwrap_or(u32::MAX);
-                    self.entry_time.add(Span(u64::from(steps) / STEPS_PER_MICROSECOND));
-                }
-                *self.store.precomputed_mut() = results;
-                return true;
-            }
-
-            // An earlier entry has changed the keys since the job began.
-            self.large.free(results, Vec::new());
+        if self.use_job_results(index, commands) {
+            return true;
         }
 
         let mut total: usize = 0;
@@ -341,6 +326,31 @@ impl Replica {
 
         // This thread executes the entry.
         self.large.turn_steps = self.large.turn_steps.saturating_add(total);
+        true
+    }
+
+    /// Passes to the store the results that a job on another thread has computed for the entry at `index`.
+    /// Returns `false` if there are none, or if they are outdated.
+    fn use_job_results(&mut self, index: Index, commands: Commands<'_>) -> bool {
+        let Some(position) = self.large.results.iter().rposition(|found| found.index == index) else {
+            return false;
+        };
+        let EntryResults { results, is_final, .. } = self.large.results.swap_remove(position);
+
+        // `is_final`: the job began when all earlier entries were applied, so another job would have the same
+        // results. Other results are from before the proposal, and an entry may have changed the keys since.
+        if !is_final && !large::are_current(&self.store, &results, commands) {
+            self.large.free(results, Vec::new());
+            return false;
+        }
+
+        // A restart must execute the entry again, without these results. So the job's estimated time is added
+        // to `entry_time`, which triggers snapshots.
+        for invocation in commands {
+            let steps = u32::try_from(large::steps(&self.store, &invocation)).unwrap_or(u32::MAX);
+            self.entry_time.add(Span(u64::from(steps) / STEPS_PER_MICROSECOND));
+        }
+        *self.store.precomputed_mut() = results;
         true
     }
 

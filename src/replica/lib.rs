@@ -460,9 +460,8 @@ impl Replica {
         // The last entry that the consensus core has returned. It is not executed yet.
         let needed = self.raft.status().applied;
 
-        // Whether a follower waits for these entries. It may be searching the log for writes that it has
-        // forwarded (see `attempts`). Or its reads wait for the deletion of an expired key, as found below.
-        let mut is_awaited =
+        // A follower may be searching these entries for writes that it has forwarded (see `attempts`).
+        let follower_seeks_writes =
             self.effects.committed.first().is_some_and(|first| first.index <= self.attempts.awaited);
 
         // The confirmed reads must see all of these entries, and a long turn leaves some to the next one.
@@ -470,12 +469,14 @@ impl Replica {
 
         // The time and the script steps that entries take decide when the next snapshot is due.
         let began = self.begin_execution();
+        let mut follower_awaits_expiry = false;
         if has_committed {
             let expiry = self.store.next_expiry();
             self.apply_all(steps_before);
             self.resources.queue.record_progress();
             self.entry_time.add(self.entry_time.now() - began);
-            is_awaited |= expiry.is_some_and(|expiry| self.may_follower_await(expiry));
+            // A follower's reads may wait for the deletion of an expired key.
+            follower_awaits_expiry = expiry.is_some_and(|expiry| self.may_follower_await(expiry));
             self.entry_steps += self.store.interpreter().steps() - steps_before;
         }
 
@@ -496,6 +497,7 @@ impl Replica {
         let followers_need_commit = std::mem::take(&mut self.followers_need_commit);
         let caches_need_commit = self.announces_commits && has_committed;
         let has_messages = self.store.take_messages(&mut output.messages);
+        let is_awaited = follower_seeks_writes || follower_awaits_expiry;
         if has_messages || caches_need_commit || is_awaited || followers_need_commit {
             // The clients of the followers should not wait for the next heartbeat.
             self.raft.announce_commit(now.monotonic);
@@ -709,8 +711,15 @@ impl Replica {
             self.clock.lead(term);
         }
 
-        let is_due = self.clock.is_check_due(now.monotonic) && self.is_serving();
-        let Some(leadership) = self.leadership.as_mut().filter(|_| is_due) else { return };
+        if self.clock.is_check_due(now.monotonic) && self.is_serving() {
+            self.correct_wall_offset(now);
+        }
+    }
+
+    /// On a leader, compares the wall clocks with cluster time, by which keys expire. Proposes an entry with
+    /// the offset between them if the stored one is wrong.
+    fn correct_wall_offset(&mut self, now: Now) {
+        let Some(leadership) = self.leadership.as_mut() else { return };
 
         // The cluster is idle if no client has written since the last check. Small errors are then tolerated.
         let is_idle = leadership.record_clock_check(self.raft.status().last.index);
@@ -718,9 +727,12 @@ impl Replica {
         // `check` needs a store that has all entries of earlier terms. Until a new leader has applied them,
         // `early_correction` takes its place, and only corrects a large error.
         let store = self.has_applied_term().then_some(&self.store);
-        let offset = self.clock.check(now, &self.raft, store, is_idle);
-        let stored = store.is_none().then(|| self.store.wall_offset());
-        if let Some(offset) = offset.or_else(|| self.clock.early_correction(now, &self.raft, stored?)) {
+        let mut offset = self.clock.check(now, &self.raft, store, is_idle);
+        if offset.is_none() && store.is_none() {
+            offset = self.clock.early_correction(now, &self.raft, self.store.wall_offset());
+        }
+
+        if let Some(offset) = offset {
             self.propose_internal(now, &commands::new_wall_offset(offset));
         }
     }

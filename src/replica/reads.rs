@@ -136,9 +136,7 @@ impl Replica {
             return 0;
         }
 
-        // With full disks, the entry that deletes an overdue key cannot be committed. The leader then
-        // advances the store's clock for this read only, so that the key counts as missing.
-        let clock = self.store.clock();
+        // With full disks, the entry that deletes an overdue key cannot be committed.
         let cannot_wait = self.expiry.is_log_full && self.raft.is_leader();
         if !cannot_wait && !read.is_local && read.time.is_some_and(|time| self.has_overdue_keys(time)) {
             // This read has waited before. A read can take seconds, so it is only repeated when it will
@@ -157,16 +155,12 @@ impl Replica {
             return bytes;
         }
 
-        if cannot_wait {
-            // If cluster time is still unknown after a restart, this is its lower bound.
-            let time = *read.time.get_or_insert(self.clock.time(now));
-            self.store.databases_mut().set_clock_for_reads(time.max(clock));
-        }
         // Reads do not change the store, so it can be used after a panic.
-        let outcome = contain(|| self.try_read(&read));
-        if cannot_wait {
-            self.store.databases_mut().set_clock_for_reads(clock);
-        }
+        let outcome = if cannot_wait {
+            self.try_read_hiding_overdue_keys(now, &mut read)
+        } else {
+            contain(|| self.try_read(&read))
+        };
 
         match outcome {
             Ok(Some(bytes)) => return bytes,
@@ -177,6 +171,23 @@ impl Replica {
             Err(cause) => self.reply_with_failure(read.reply_to, &read.request.batch, cause),
         }
         0
+    }
+
+    /// Like `try_read`, but keys that have expired count as missing even if no entry has deleted them. For
+    /// that, the store's clock is advanced during this read only. An error is the message of a panic.
+    fn try_read_hiding_overdue_keys(
+        &mut self,
+        now: Instant,
+        read: &mut PendingRead,
+    ) -> Result<Option<usize>, String> {
+        let clock = self.store.clock();
+        // If cluster time is still unknown after a restart, this is its lower bound.
+        let time = *read.time.get_or_insert(self.clock.time(now));
+
+        self.store.databases_mut().set_clock_for_reads(time.max(clock));
+        let outcome = contain(|| self.try_read(read));
+        self.store.databases_mut().set_clock_for_reads(clock);
+        outcome
     }
 
     /// Whether a second look would give the same replies, to a read with this time.
@@ -205,15 +216,16 @@ impl Replica {
             // A script needs a log entry after all, so the request is sent again as a write.
             let logged = Request::new(commands::with_logged_scripts(&request.batch));
             response = Some(Response::Partial(Vec::new(), logged));
-        } else if expiry.is_some_and(|expiry| time.is_none_or(|time| expiry <= time))
-            || time_readings.is_some_and(|before| before != self.store.databases().time_readings())
-        {
-            // The read has seen an overdue key, or has used a follower's clock. If `time` is unknown, any key
-            // with an expiry time may be overdue.
-            return None;
-        } else if response == Some(Response::Busy) && !self.expiry.is_log_full {
-            // A lease has ended since the request arrived. Like an overdue key, the next entry deletes it.
-            return None;
+        } else {
+            // If `time` is unknown, any key with an expiry time may be overdue.
+            let saw_overdue_key = expiry.is_some_and(|expiry| time.is_none_or(|time| expiry <= time));
+            let used_follower_clock =
+                time_readings.is_some_and(|before| before != self.store.databases().time_readings());
+            // `Busy` says that a lease of etcd has ended. The next entry deletes it, unless the log is full.
+            let saw_overdue_lease = response == Some(Response::Busy) && !self.expiry.is_log_full;
+            if saw_overdue_key || used_follower_clock || saw_overdue_lease {
+                return None;
+            }
         }
 
         match response {

@@ -122,24 +122,28 @@ impl Replica {
         let is_stale =
             is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
 
-        // An empty batch asks for the read index. A read that needs an entry is admitted only now.
+        // An empty batch asks for the read index.
         if batch.is_empty() || is_read && !is_stale {
             let id = self.add_read(reply_to.without_entry(), request);
             self.pending_reads.back_mut().expect("it was just added").known = known;
             self.raft.read(id);
-        } else if let Admission::Wait(reason) =
-            admission.unwrap_or_else(|| self.admit(&mut request.batch, waited))
-        {
-            self.wait(now, reason, reply_to, request);
-        } else if self.can_propose_writes(now) {
-            // Replies are stored under the request id only for writes. A read can be executed again.
-            if !is_write {
-                request.once = None;
-            }
-            self.write_or_prepare(now, reply_to, request);
-        } else {
-            self.reply(reply_to, Response::NotLeader(request));
+            return;
         }
+
+        // The request needs a log entry. A write was admitted above, and a read is admitted only now.
+        let admission = admission.unwrap_or_else(|| self.admit(&mut request.batch, waited));
+        if let Admission::Wait(reason) = admission {
+            return self.wait(now, reason, reply_to, request);
+        }
+        if !self.can_propose_writes(now) {
+            return self.reply(reply_to, Response::NotLeader(request));
+        }
+
+        // Replies are stored under the request id only for writes. A read can be executed again.
+        if !is_write {
+            request.once = None;
+        }
+        self.write_or_prepare(now, reply_to, request);
     }
 
     /// Whether a batch of writes can be answered like a read, without a log entry: its scripts only read, or

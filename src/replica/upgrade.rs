@@ -62,8 +62,9 @@ impl Replica {
         }
 
         let data = self.store.databases().memory_in(version) as u64;
-        let Some(capacity) = self.lower_capacity(version).filter(|it| data > it / 100 * CAPACITY_PERCENT_MAX)
-        else {
+        let is_nearly_used = |capacity: &u64| data > capacity / 100 * CAPACITY_PERCENT_MAX;
+        let Some(capacity) = self.lower_capacity(version).filter(is_nearly_used) else {
+            // The version lowers no capacity, or the data is well below it.
             return self.propose_version(now, version).map(UpgradeNote::LimitRaised);
         };
 
@@ -74,8 +75,11 @@ impl Replica {
             return self.propose_version(now, possible).map(UpgradeNote::LimitRaised);
         }
 
-        let is_new = !std::mem::replace(&mut self.has_reported_waiting_version, true);
-        is_new.then_some(UpgradeNote::Waits { data, capacity })
+        if self.has_reported_waiting_version {
+            return None;
+        }
+        self.has_reported_waiting_version = true;
+        Some(UpgradeNote::Waits { data, capacity })
     }
 
     /// How many bytes of keys and values the cluster can hold with this version, if that is less than now.

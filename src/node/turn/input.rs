@@ -142,10 +142,14 @@ impl Node {
             // The next three messages say where clients reach the sender. The list of members for clients
             // contains these addresses, so `members_changed` has it built again.
             PeerMessage::ClientAddress(address) => {
-                self.group.output.members_changed |= self.peers.set_client_address(from, address);
+                if self.peers.set_client_address(from, address) {
+                    self.group.output.members_changed = true;
+                }
             }
             PeerMessage::ClientAddresses(addresses) => {
-                self.group.output.members_changed |= self.peers.set_client_addresses(from, addresses);
+                if self.peers.set_client_addresses(from, addresses) {
+                    self.group.output.members_changed = true;
+                }
             }
             PeerMessage::SentinelAddresses(server, sentinel) => {
                 self.peers.set_sentinel_addresses(from, [server, sentinel]);

@@ -133,6 +133,12 @@ impl Limits {
             fullness_at(limit, keys > margin_end, is_over_plan_or_disk, is_memory_used)
         });
 
+        // When the memory is full, short writes that wake a blocked client still pass, up to `WAKING_BYTES`
+        // in total. The blocked clients may themselves have filled the memory, and only they can free it.
+        let may_wake = fullness == Some(Fullness::Full)
+            && !is_over_plan_or_disk
+            && keys <= maxmemory.unwrap_or(UNLIMITED).min(usage.full_at.unwrap_or(keys) + WAKING_BYTES);
+
         // One request may exceed a capacity by an eighth. *Padding* is what a short command such as SETRANGE
         // adds by extending a string.
         let left = |capacity: Bound| capacity.bytes.saturating_sub(keys) + capacity.bytes / 8;
@@ -147,11 +153,7 @@ impl Limits {
             keys: lowest,
             is_near: lowest.is_some_and(|limit| is_near(limit, keys)),
             fullness,
-            // Short writes that blocked clients wait for still pass: those clients may have filled the
-            // memory.
-            may_wake: fullness == Some(Fullness::Full)
-                && !is_over_plan_or_disk
-                && keys <= maxmemory.unwrap_or(UNLIMITED).min(usage.full_at.unwrap_or(keys) + WAKING_BYTES),
+            may_wake,
             eviction: maxmemory.filter(|_| can_evict && lowest.is_some()),
             memory_capacity,
             padding: memory_capacity.filter(|_| lowest.is_some()).map(|bound| left(bound).min(padding_max)),

@@ -204,9 +204,15 @@ impl Replica {
             self.limit_execution();
         }
 
-        // The log is closed under pressure, and while entries wait for a snapshot to release its values. With
-        // a limit of 0, a leader appends no writes, and a follower delays its acknowledgements (R37). A
-        // halted replica keeps its log open, because its snapshot may never continue.
+        self.limit_log(pressure);
+    }
+
+    /// Sets how much memory the log may use. The log is *closed* while a task frees memory (`pressure`), and
+    /// while entries wait for memory because a snapshot shares their values. A leader then appends no writes,
+    /// and a follower delays its acknowledgements (R37).
+    ///
+    /// A halted replica keeps its log open, because its snapshot may never continue.
+    fn limit_log(&mut self, pressure: Pressure) {
         let ReplicationLimits { log_bytes, inflight_bytes, .. } = self.replication_limits();
         let awaits_snapshot = self.keeps_too_many_old_values() || self.lacks_memory_for_copies();
         let is_closed = (pressure > Pressure::None || awaits_snapshot) && self.is_serving();

@@ -93,8 +93,8 @@ impl Node {
             return;
         }
 
-        // Subscribers only get a message if another node leads now, as from a Redis Sentinel. `previous` is
-        // the last known leader, even if there was none for a while.
+        // As with a Redis Sentinel, subscribers only get a message if the leader differs from the `previous`
+        // one. That is the last known leader, even if there was none for a while.
         if let Some(former) = self.leaders.previous
             && status.leader.is_some_and(|leader| leader != former)
         {

@@ -154,9 +154,7 @@ impl Node {
         // The cluster version that the stored data needs.
         let active = store.version_of_data();
 
-        // These parts need `config` and `peers`, which the replica and the connections take over below. They
-        // detect a pause of this process, silent nodes, a long time without a leader, and a store that
-        // differs from the others. The last one adds and removes members.
+        // These parts come first, because the replica and the connections take over `config` and `peers`.
         let pause = PauseDetector::new(now.monotonic, config.election_timeout);
         let silence = Silence::new(&config);
         let isolation = Isolation::new(config.election_timeout);

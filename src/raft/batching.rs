@@ -44,9 +44,9 @@ enum SendPolicy {
 }
 
 impl Raft {
-    /// When the leader may send new entries to a follower: at every flush if commits wait for the follower,
-    /// and otherwise later, in a batch. `priority` is the follower's place in the leader's list. The first
-    /// followers in that list form a majority with the leader.
+    /// When the leader may send new entries to a follower. The default is every flush. Only a follower that
+    /// no commit waits for may get them later. `priority` is the follower's place in the leader's list; the
+    /// first followers form a majority with the leader.
     fn send_policy(&self, priority: usize) -> SendPolicy {
         let Role::Leader(leader) = &self.role else { return SendPolicy::WithHeartbeats };
         let voters = self.memberships.voters();
@@ -57,7 +57,7 @@ impl Raft {
         }
 
         match self.config.replication {
-            // Each commit waits for the followers that hold a read lease (R20).
+            // In every mode, commits wait for the followers that hold a read lease (R20).
             _ if leader.grants.holders().any(|id| id == leader.followers[priority].id) => {
                 SendPolicy::EveryFlush
             }
@@ -136,7 +136,8 @@ impl Raft {
     /// majority with the leader.
     ///
     /// Reads are confirmed in numbered *rounds*: a majority must reply to a message that was sent after the
-    /// round started (R9). Followers of the majority are asked at once, and the others only as substitutes.
+    /// round started (R9). A follower that gets entries at every flush is asked at once. The others are
+    /// usually asked later, in case one of the majority fails; the `match` has the two exceptions.
     pub(super) fn confirmation_at(&self, priority: usize) -> Option<Instant> {
         let leader = self.as_leader()?;
         let follower = &leader.followers[priority];

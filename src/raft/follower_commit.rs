@@ -75,12 +75,12 @@ impl Raft {
         }
     }
 
-    /// On a leader, after a flush: calls `send` for each follower whose clients wait for one of two indexes.
+    /// On a leader, after a flush: tells followers what they may commit, if their clients wait for that.
     /// `send` returns whether it has sent the message.
     ///
-    /// `commit` is the leader's commit index. `delegated` is the last entry that the follower may commit by
-    /// itself as soon as its own disk has the entry. That saves a round trip for a write that the follower
-    /// has forwarded (R35).
+    /// A message is due if the follower needs the leader's `commit` index, or if `delegated` has advanced.
+    /// That is the last entry that the follower may commit by itself as soon as its own disk has the entry,
+    /// which saves a round trip for a write that the follower has forwarded (R35).
     pub fn take_progress(&mut self, now: Instant, mut send: impl FnMut(NodeId, LeaderProgress) -> bool) {
         let (term, commit, is_stable) = (self.hard_state.term, self.commit, !self.is_changing_members());
         let Role::Leader(leader) = &mut self.role else { return };

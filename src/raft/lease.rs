@@ -113,7 +113,7 @@ impl Raft {
     }
 
     /// Handles a message about a read lease, with which a follower answers reads without asking the leader
-    /// (R20). Returns whether the message has given this node a lease.
+    /// (R20). Returns whether the message has granted or renewed a lease of this node.
     ///
     /// A leader gets requests, receipts and releases. A follower gets grants and revocations, and keeps its
     /// state in `holder`. They count only if they come from its leader and are meant for this `process`:
@@ -121,6 +121,7 @@ impl Raft {
     pub fn receive_lease_message(&mut self, from: NodeId, message: LeaseMessage) -> bool {
         let LeaseMessage { term, process, step } = message;
         match (&mut self.role, &mut self.holder) {
+            // Every role ignores the messages of other terms.
             _ if term != self.hard_state.term => {}
             (Role::Leader(leader), _) => {
                 leader.grants.receive(from, self.memberships.active().get(from).is_some(), message);
@@ -136,7 +137,8 @@ impl Raft {
                 if let LeaseStep::Grant { requested_at, duration, commit } = step
                     && holder.released < Some(requested_at)
                 {
-                    // A lease has an end, and is only valid once the log has the entry `needed`.
+                    // The lease is only valid once the log has the entry `needed`. Grants can arrive out of
+                    // order, so neither that entry nor the end moves back.
                     let (end, needed) = holder.lease.unwrap_or_default();
                     holder.lease = Some((end.max(requested_at + duration), needed.max(commit)));
                     return true;
@@ -160,6 +162,7 @@ impl Raft {
         mut send: impl FnMut(NodeId, LeaseMessage),
     ) {
         let Role::Follower { leader: Some(leader), .. } = self.role else {
+            // This does nothing unless this node leads.
             return self.answer_holders(now, is_able, send);
         };
 

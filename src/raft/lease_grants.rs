@@ -96,9 +96,7 @@ impl Grants {
             *it = Applicant { penalty: it.penalty, ..Applicant::new(id, process) };
         }
 
-        // Messages can be late or repeated, so a request or release only counts if its time `at` is the
-        // latest. `last` is the end of the follower's log; commits wait until lease holders have `received`
-        // them.
+        // `last` is the end of the follower's log. Commits wait until all lease holders have `received` them.
         match step {
             LeaseStep::Request(at, last) if it.latest < Some(at) => {
                 (it.latest, it.is_asking, it.received) = (Some(at), true, it.received.max(last));
@@ -107,6 +105,7 @@ impl Grants {
             LeaseStep::Release(at) if it.latest <= Some(at) => {
                 (it.latest, it.is_asking, it.grant) = (Some(at), false, None);
             }
+            // A request or release whose time `at` is outdated, or a step that only a leader sends.
             _ => {}
         }
     }
@@ -195,7 +194,8 @@ impl Raft {
             };
             let is_suitable = !must_end && (it.grant.is_some() || it.is_asking && keeps_up());
 
-            // A revocation takes the place of a grant. A request is considered only once.
+            // The follower gets at most one message: a revocation if one is due, or else a grant if it is
+            // suitable and has asked. A request that is not granted now is dropped; the follower asks again.
             let revocation = it.revoke(now, must_end, &self.config);
             let step = revocation.or_else(|| is_suitable.then(|| it.grant(now, end, self.commit))?);
             it.is_asking = false;

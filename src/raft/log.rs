@@ -276,8 +276,8 @@ impl Log {
         let bytes = append.iter().flat_map(|append| &append.entries).map(Entry::size).sum::<usize>();
         let write_time = Span((bytes / BYTES_PER_MICROSECOND) as u64);
         // The disk does one write after the other, so this one begins when the earlier ones should have
-        // ended. That is at the `latest` when a slow disk that starts now has written the pending bytes.
-        // Otherwise the estimates for writes that a fast disk has long completed would add up.
+        // ended. Their estimate also has the time for writes that a fast disk has long completed. So it is
+        // capped at `latest`, when a slow disk that starts now would have written all pending bytes.
         let latest = now + Span((self.pending_bytes / BYTES_PER_MICROSECOND) as u64);
         let earlier_writes_end = self.writes.back().map_or(now, |write| write.expected_by.clamp(now, latest));
 

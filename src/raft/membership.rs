@@ -211,7 +211,7 @@ impl Membership {
     }
 
     /// Returns a reason to reject the change, if it does not fit the present members or exceeds their limits.
-    /// `Raft::check_quorum` checks which nodes reply.
+    /// Whether enough nodes reply is checked separately, by `Raft::check_quorum`.
     ///
     /// `Add` adds a learner. `AddVoter` adds a *staging* member: a learner that the leader promotes when it
     /// has caught up, and that may then replace another member.
@@ -223,6 +223,7 @@ impl Membership {
             Change::AddVoter { replaces: Some(id), .. } if self.get(*id).is_none() => {
                 Some(ChangeRejection::NotMember(*id))
             }
+            // The ids of this addition are valid, so only the limits remain.
             Change::Add { .. } | Change::AddVoter { .. } => {
                 // Staging members count as voters, because they will become voters.
                 let is_voter = |member: &Member| member.role != MemberRole::Learner;
@@ -253,7 +254,8 @@ impl Membership {
 
                 // This is a trial of both steps of the change, so the index of its entry does not matter.
                 let voters_after = self.with_change(change, Index(0)).leave_joint().voters().count();
-                // Initial clusters can have more voters than the maximum. Removing some is always allowed.
+                // Initial clusters can have more voters than the maximum. So a change is only rejected for
+                // too many voters if it also increases their number.
                 match voters_after {
                     0 => Some(ChangeRejection::NoVoters),
                     _ => (voters_after > VOTERS_MAX.max(self.voters().count()) && !promote.is_empty())

@@ -395,7 +395,8 @@ impl Raft {
     /// sender may have been added by an entry that this node lacks (section 6). Votes and acknowledgements of
     /// non-members do not count.
     ///
-    /// A message that no correct node can have sent has no effect, and is reported in [`Effects::invalid`].
+    /// A message for another node, or with this node as its sender, is ignored. Any other that no correct
+    /// node can have sent has no effect either, but is reported in [`Effects::invalid`].
     pub fn receive(&mut self, now: Instant, envelope: Envelope) {
         if envelope.to != self.config.id || envelope.from == envelope.to {
             return;
@@ -424,6 +425,7 @@ impl Raft {
             {
                 return;
             }
+            // All other messages are subject to the rules for terms.
             _ => {}
         }
 

@@ -132,13 +132,14 @@ impl Raft {
         // A new connection or term needs a first append even without new entries, to compare the logs.
         let needs_entries = can_send_append && (follower.next <= last || follower.needs_first_append());
 
-        // A reply is needed for reads, and from a follower of the majority that has been silent (R7).
+        // A reply is needed for reads, and from a silent follower that may get entries now (R7).
         let must_confirm_reads = self.confirmation_at(priority).is_some_and(|at| at <= now);
         let is_silent = follower.reply_deadline.is_none()
             && now - follower.last_reply_at >= self.config.reply_interval_max();
         let needs_reply = must_confirm_reads || is_batch_due && is_silent;
 
-        // A follower that lacks more than one full append does not wait for its batch.
+        // First choice: an append. It waits for the follower's batch, unless a heartbeat is due anyway or the
+        // follower lacks more than one full append.
         let is_catching_up = needs_entries && !is_batch_due && self.is_far_behind(priority);
         if needs_entries && is_next_in_memory && (is_batch_due || heartbeat_due || is_catching_up) {
             // An append replaces the heartbeat, but its reply waits for the follower's disk. So with low
@@ -149,6 +150,7 @@ impl Raft {
             return self.send_next_entries(now, priority);
         }
 
+        // Second choice: a heartbeat.
         if needs_reply || heartbeat_due {
             // Followers that the majority needs always reply: the leader steps down if it does not receive
             // the replies of a majority (R7).
@@ -300,10 +302,6 @@ impl Raft {
     /// On a leader, handles the reply to the append that `stamp` identifies. With `Matched`, the follower has
     /// stored the entries. With `Mismatch`, the logs differ at `previous`, and the leader continues with an
     /// earlier entry; `hint` is the follower's last entry that can still match.
-    ///
-    /// `announced` is a commit index that all followers should learn soon, because their clients wait for it.
-    /// A rejection is outdated unless it was sent after the leader last gave up its appends in flight, and
-    /// concerns an entry that is not acknowledged. While probing, it must also answer the current probe.
     pub(super) fn on_append_reply(
         &mut self,
         now: Instant,
@@ -317,6 +315,7 @@ impl Raft {
             return;
         }
 
+        // A commit index that all followers should learn soon, because their clients wait for it.
         let announced = leader.announced_commit;
         let Some(follower) = leader.follower(from) else { return };
         follower.record_reply(now, stamp);
@@ -353,7 +352,8 @@ impl Raft {
                 }
             }
             AppendOutcome::Mismatch { previous, hint } => {
-                // Ignore rejections that are outdated (R3).
+                // Outdated rejections are ignored (R3). A rejection must fit the follower's state, answer an
+                // append that was sent since the last reset, and concern an entry that is not acknowledged.
                 let is_relevant = match follower.state {
                     ProgressState::Probe => previous.next() == follower.next,
                     ProgressState::Replicate => true,

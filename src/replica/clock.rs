@@ -168,8 +168,8 @@ impl ClusterClock {
         }
 
         let Some((term, time)) = reading.time else {
-            // The leader does not know the time, as after a restart of all nodes. So even if this node has
-            // started with an empty log, the cluster may not be new, and the timestamps in the log count.
+            // The sender does not know the time. If it leads, all nodes may have restarted. So the cluster
+            // may not be new although this node has started with an empty log, and the timestamps count.
             if is_from_leader && self.knowledge == Knowledge::Nothing {
                 self.knowledge = Knowledge::LastTimestamp;
             }
@@ -236,7 +236,7 @@ impl ClusterClock {
     /// time, by which keys expire. Returns a new offset if the stored one must be corrected. A new leader
     /// that does not know cluster time determines it first.
     ///
-    /// `store` is `None` until all entries of earlier terms are applied. While no client writes (`is_idle`),
+    /// `store` is `None` until all entries of earlier terms are applied. While the cluster `is_idle`,
     /// larger errors are tolerated, to avoid log writes.
     pub(super) fn check(
         &mut self,

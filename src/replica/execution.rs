@@ -104,6 +104,7 @@ impl Replica {
         let mut updates = Vec::new();
         let mut size = 0;
 
+        // `apply_updates` empties `updates`, or returns `false` to end the turn.
         for Committed { index, entry } in committed.drain(..) {
             if let Payload::Command(bytes) = entry.payload {
                 size += bytes.len();
@@ -118,12 +119,13 @@ impl Replica {
                 }
                 continue;
             }
+
+            // This entry has no commands, so it ends the group: the entries before it are applied first.
             if !self.apply_updates(&mut updates, steps_before) {
                 return;
             }
 
-            // This entry has no commands, and the collected ones before it are applied. Only a change of the
-            // membership needs a reply.
+            // Of such entries, only a change of the membership needs a reply.
             let reply_to = self.complete(index, entry.term).map(|write| write.reply_to);
             if let Payload::Membership(membership) = entry.payload {
                 self.finish_change(reply_to, &membership);
@@ -299,13 +301,9 @@ impl Replica {
     /// Applies one entry to the store, and passes its results on: to the clients of this node that subscribe,
     /// cache or block, and to the sender of its request. `bytes` is the encoded form of `update`. An error is
     /// the message of a panic.
-    ///
-    /// `is_since_start`: the entry was not in the log when this process started. `had_job`: another thread
-    /// has computed the results in advance. `rest` are the commands that were not executed, and `whole` is
-    /// the request if the entry has only its first commands. `is_sealed`: nothing was executed, because a
-    /// hash slot of the request is being moved.
     fn apply_update(&mut self, at: Position, bytes: &[u8], update: &Update<'_>) -> Result<(), String> {
         let index = at.index;
+        // Whether the entry was not yet in the log when this process started.
         let is_since_start = at > self.last_at_start;
         let clock_before = self.store.clock();
 
@@ -315,8 +313,8 @@ impl Replica {
         self.store.set_recorded(self.has_subscribers && is_since_start, needs_keys);
         self.store.blocked_mut().keep_replies_of(self.raft.id().0);
 
-        // The execution changes these, so they are read before it. The `window` tracks the memory that writes
-        // add, and is only active on a leader near its memory limit.
+        // `had_job`: another thread has computed the results in advance. The `window` tracks the memory that
+        // writes add, and is only active on a leader near its memory limit.
         let had_job = !self.store.precomputed().is_empty();
         let memory_before = self.resources.window.is_active().then(|| self.store.databases().memory());
         self.executed_entries += 1;
@@ -324,6 +322,9 @@ impl Replica {
 
         // Nodes compare these digests to detect a store that differs.
         self.checkpoints.record(index, clock_before, &self.store);
+
+        // `rest` are the entry's unexecuted commands, and `whole` is the request if the entry has only a part
+        // of it. `is_sealed`: nothing was executed, because a hash slot of the request is being moved.
         let (reply_to, whole) = self.recipient(at, update);
         let is_sealed = values.is_empty() && commands::must_wait(&self.store, update.commands);
         if let Some(before) = memory_before {

@@ -457,7 +457,8 @@ impl Replica {
         let steps_before = self.store.interpreter().steps();
         self.large.turn_steps = 0;
 
-        // The last entry that the consensus core has returned. It is not executed yet.
+        // The last entry that the consensus core has returned. The store reaches it in `apply_all` below,
+        // unless it has it already or the turn ends early.
         let needed = self.raft.status().applied;
 
         // A follower may be searching these entries for writes that it has forwarded (see `attempts`).
@@ -721,7 +722,8 @@ impl Replica {
     fn correct_wall_offset(&mut self, now: Now) {
         let Some(leadership) = self.leadership.as_mut() else { return };
 
-        // The cluster is idle if no client has written since the last check. Small errors are then tolerated.
+        // The cluster counts as idle if the log has not grown since the last check, or ends with an internal
+        // entry, such as an expiry. `check` then tolerates a larger error, to avoid log writes.
         let is_idle = leadership.record_clock_check(self.raft.status().last.index);
 
         // `check` needs a store that has all entries of earlier terms. Until a new leader has applied them,

@@ -272,13 +272,9 @@ impl Replica {
     /// `None` if the first command is large and needs a job on another thread. The number is the size of the
     /// values, in bytes.
     ///
-    /// `bytes_max` limits all replies together, and `single_max` one reply. With the highest limit
-    /// (`takes_any_size`), the client's node has reserved memory for any reply. With a lower one, a reply
-    /// that does not fit is left out, and the node asks again with more memory.
-    ///
-    /// `steps` is the estimated work of a command. Two kinds of commands need the leader's own state:
-    /// `CountReplicas` serves WAIT, and `Lease` serves etcd's leases. Writes only get here if they would have
-    /// changed nothing.
+    /// With the highest `reply_bytes_max` (`takes_any_size`), the client's node has reserved memory for any
+    /// reply. With a lower one, a reply that does not fit is left out, and the node asks again with more.
+    /// `steps` is the estimated work of a command.
     fn read_batch(&mut self, batch: &Batch, reply_bytes_max: usize) -> (Option<Response>, usize) {
         if !batch.is_read_only() {
             // When these writes arrived, they would have changed nothing. The first one that would change
@@ -288,6 +284,7 @@ impl Replica {
             return (Some(Response::to_first(values, batch)), bytes);
         }
 
+        // `bytes_max` limits all replies together, and `single_max` one reply.
         let bytes_max = reply_bytes_max.min(READ_REPLY_BYTES);
         let single_max = single_reply_max(reply_bytes_max).min(REPLY_BYTES_MAX);
 
@@ -307,7 +304,7 @@ impl Replica {
                 break;
             }
 
-            // The first command is always executed, so that each request makes progress.
+            // A long turn ends the batch, but not before its first command, so that it makes progress.
             if steps > 0 && !values.is_empty() && self.large.turn_steps > STEPS_PER_TURN {
                 break;
             }
@@ -315,6 +312,7 @@ impl Replica {
 
             let _encoding = Encoding::begin(batch, &invocation);
             let value = match invocation.command.run {
+                // WAIT and etcd's leases need the leader's own state, which is not in the store.
                 Run::CountReplicas => {
                     self.followers_need_commit = true;
                     self.count_replicas(&invocation)

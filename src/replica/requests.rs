@@ -73,13 +73,11 @@ impl Replica {
         self.read_or_write(now, reply_to, request, waited);
     }
 
-    /// Decides what becomes of a valid request on a leader. It is handled as a read if it needs no log entry,
-    /// which also holds for writes that are refused or change nothing. Otherwise it waits in a queue, or is
+    /// Decides what becomes of a valid request on a leader: it is handled as a read, waits in a queue, or is
     /// proposed. If it comes out of that queue, `waited` says what it has waited for.
     ///
-    /// `admit` checks a request against the limits of memory and disks, and replaces the commands that do not
-    /// fit by errors. `once` is the client's id for a request that must be executed only once. `known`
-    /// receives the replies of writes that change nothing.
+    /// A write that is refused or changes nothing also counts as a read, unless it has an id (`once`) with
+    /// which the client asks that it is executed only once.
     fn read_or_write(
         &mut self,
         now: Now,
@@ -87,6 +85,7 @@ impl Replica {
         mut request: Request,
         waited: Option<WaitReason>,
     ) {
+        // `admit` checks the limits of memory and disks, and replaces the commands that do not fit by errors.
         let is_write = !request.batch.is_read_only();
         let admission = is_write.then(|| self.admit(&mut request.batch, waited));
 
@@ -102,6 +101,7 @@ impl Replica {
         }
 
         let Request { once, batch, .. } = &request;
+        // The replies, if `changes_nothing` has already produced them.
         let mut known = None;
         // With a request id, a write goes through the log even if the memory limit has turned it into an
         // error: if an earlier attempt is in the log, the client must get the reply to that attempt.

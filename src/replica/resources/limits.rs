@@ -133,8 +133,8 @@ impl Limits {
             fullness_at(limit, keys > margin_end, is_over_plan_or_disk, is_memory_used)
         });
 
-        // When the memory is full, short writes that wake a blocked client still pass, up to `WAKING_BYTES`
-        // in total. The blocked clients may themselves have filled the memory, and only they can free it.
+        // When the memory is full, short writes that wake a blocked client still pass, until the keys have
+        // grown by `WAKING_BYTES`. Otherwise blocked clients that have filled the memory would never free it.
         let may_wake = fullness == Some(Fullness::Full)
             && !is_over_plan_or_disk
             && keys <= maxmemory.unwrap_or(UNLIMITED).min(usage.full_at.unwrap_or(keys) + WAKING_BYTES);
@@ -260,15 +260,17 @@ fn memory_bounds(bounds: &Bounds, usage: Usage) -> [Option<Bound>; 3] {
     // subtracted from that, because a measurement may already contain the copies.
     let smallest = Pool::new(bounds.present_total.map_or(UNLIMITED, |total| total.bytes));
     let beside_copies = |count: usize| smallest.spare().saturating_sub(count * usage.longest_string);
-    // An upgrade must keep the data that fitted before. `earlier` is the capacity in cluster version 7, and
-    // `as_before` the part of it beside which one copy fits.
+
+    // The copies set an upper limit, `most`, which is the highest of three sizes. The first, `as_before`,
+    // lets an upgrade keep its data: the capacity in cluster version 7 (`earlier`), as far as one copy fits.
     let earlier = earlier_capacity(&smallest, usage);
     let as_before = beside_copies(1).min(earlier);
-    // The usual limit leaves room for all copies, and also the working memory: `longest_string` is rounded
-    // down, and the log and the rest of a snapshot need memory at the same time.
+
+    // The second is the usual one. It leaves room for all copies, and also for the working memory, because
+    // `longest_string` is rounded down, and the log and the rest of a snapshot need memory at the same time.
     let beside_work = beside_copies(STRING_COPIES).saturating_sub(smallest.working_bytes());
 
-    // The copies never lower the capacity below `as_before`, or below the node's small fixed reserve.
+    // The third is the node's small fixed reserve.
     let most = beside_work.max(as_before).max(smallest.reserve());
 
     // A measured capacity also loses the minimum memory that requests always get, but not below `earlier`.

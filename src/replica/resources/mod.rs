@@ -385,9 +385,9 @@ impl Replica {
     /// The memory limits (the *room*) for executing a request of `request_bytes`. The request may add at
     /// least `growth_min` bytes to the data, even if less is free.
     ///
-    /// All nodes must apply these limits alike. So limits for the keys are converted from this node's real
-    /// size (`keys`) to sizes that every node computes equally (`charged_bytes`, `counted_bytes`): the equal
-    /// size is added, and the real one subtracted.
+    /// Nodes measure the same keys differently, but must apply these limits alike. So a limit for the keys is
+    /// converted: the distance from this node's measurement (`keys`) to the limit is added to a size that all
+    /// nodes compute equally (`charged_bytes` or `counted_bytes`).
     fn room(&self, request_bytes: usize, growth_min: usize) -> Room {
         let Resources { bounds, limits, .. } = &self.resources;
         let databases = self.store.databases();

@@ -77,8 +77,8 @@ impl Replica {
     /// requests. A write waits for the job of a large write (`Job`), for memory or disk space for its data
     /// (`Growth`), or for room in the log (`Log`).
     ///
-    /// The clients of waiting writes get no timeout. So if nothing makes progress for long, the writes are
-    /// rejected with `Busy`.
+    /// The clients of waiting writes get no timeout. So if nothing makes progress for long, the writes that
+    /// wait for `Growth` or `Log` are rejected with `Busy`. A job always ends.
     pub(crate) fn release_waiting_writes(&mut self, now: Now) {
         if self.resources.queue.is_empty() {
             return;
@@ -100,8 +100,8 @@ impl Replica {
             }
         }
 
-        // Waiting for a job or for memory counts as progress: jobs end, and a task that frees memory has its
-        // own deadline. Waiting for a snapshot does not count, because a snapshot can hang.
+        // It counts as progress if committed entries wait for a job or for memory: jobs end, and a task that
+        // frees memory has its own deadline. Memory does not count during a snapshot, which can hang.
         let awaits_snapshot = self.store.is_taking_snapshot();
         let awaits_memory = self.resources.pressure() > Pressure::None || self.lacks_memory_for_copies();
         if self.large.is_stalled || awaits_memory && !awaits_snapshot {

@@ -118,7 +118,7 @@ fn large_values_need_the_new_release_on_all_nodes() {
         assert!(set(&mut client, "a", &large).is_error(error), "node {id}");
         nodes.signal(id, "TERM");
         assert_eq!(nodes.wait_for_exit(id).0, Some(0));
-        nodes.set_release(id, 9);
+        nodes.set_release(id, 10);
         nodes.restart(id);
     }
     wait_until("the new version is active", || (1..=3).all(|id| nodes.has_latest_version(id)));

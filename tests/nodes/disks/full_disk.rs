@@ -479,7 +479,7 @@ fn an_upgrade_waits_instead_of_refusing_what_a_small_disk_holds() {
     let mut client = nodes.client(1);
     (0..260).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
     nodes.kill(1);
-    nodes.set_release(1, 9);
+    nodes.set_release(1, 10);
     nodes.restart(1);
     wait_until("the node warns", || nodes.log(1).contains("the new cluster version waits"));
     let mut client = nodes.client(1);

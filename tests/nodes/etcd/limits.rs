@@ -115,7 +115,7 @@ fn members_have_long_ids_unless_the_cluster_was_upgraded() {
     let mut old = old.started();
     assert_eq!(id(&old), "2");
     old.kill(1);
-    old.set_release(1, 9);
+    old.set_release(1, 10);
     old.restart(1);
     wait_until("the latest version is active", || old.has_latest_version(1));
     restart_from_snapshot(&mut old);

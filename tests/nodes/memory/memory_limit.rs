@@ -198,7 +198,7 @@ fn cache_above_its_capacity(name: &str, version: u16) -> Nodes {
     }
 
     nodes.kill(1);
-    nodes.set_release(1, 9);
+    nodes.set_release(1, 10);
     nodes.start(1, &["--memory-budget", "40m"]);
     nodes.await_ready(1);
     wait_until("the version is active", || nodes.has_latest_version(1));

@@ -109,3 +109,15 @@ fn a_flood_of_eval_leaves_most_of_the_room_to_loaded_scripts() {
     assert!((76..200).all(|number| is_stored(&shell, number)));
     assert!((560..600).all(|number| is_stored(&shell, number)));
 }
+
+#[test]
+fn a_script_that_is_called_by_its_hash_outlasts_newer_ones() {
+    let mut shell = Shell::new();
+    let Value::Bytes(hash) = run(&mut shell, &["script|load", &script(0)]) else { panic!("it is valid") };
+    let hash = std::str::from_utf8(&hash).unwrap();
+
+    for number in 1..400 {
+        run(&mut shell, &["script|load", &script(number)]);
+        assert_eq!(run(&mut shell, &["evalsha", hash, "0"]), Value::Integer(0), "after {number}");
+    }
+}

@@ -125,13 +125,19 @@ fn keep(store: &mut Store, hash: ScriptHash, text: Option<&[u8]>) -> Result<(), 
             add(store, hash, text, false);
         }
         Some(text) if stored::must_be_kept(store, &hash) => stored::keep(store, hash, text, true),
-        None if !store.scripts().is_shared(&hash) => {
+        None if !stays_as_it_is(store, &hash) => {
             let text = store.scripts().get(&hash).cloned().ok_or_else(missing_script)?;
             stored::keep(store, hash, &text, true);
         }
         _ => {}
     }
     Ok(())
+}
+
+/// Whether a call by its hash changes nothing about how long a script is stored. A script that is in use must
+/// not be the next one to be removed.
+fn stays_as_it_is(store: &Store, hash: &ScriptHash) -> bool {
+    store.scripts().is_shared(hash) && !stored::must_be_kept(store, hash)
 }
 
 /// Stores a script, after it has removed old ones to make room for it. Returns `false` if only the removal
@@ -214,9 +220,7 @@ pub(super) fn may_only_read(store: &Store, invocation: &Invocation<'_>) -> bool 
     let args = invocation.arguments();
     let hash = match invocation.command.properties.script.filter(|_| !is_readonly(invocation)) {
         Some(ScriptSource::Text) => Some(hash_of(args[0])).filter(|hash| !stored::must_be_kept(store, hash)),
-        Some(ScriptSource::Hash) => {
-            hexadecimal::decode(args[0]).filter(|hash| store.scripts().is_shared(hash))
-        }
+        Some(ScriptSource::Hash) => hexadecimal::decode(args[0]).filter(|hash| stays_as_it_is(store, hash)),
         _ => None,
     };
     hash.is_some_and(|hash| !store.interpreter().has_written(&hash))

@@ -3,7 +3,7 @@
 use super::ScriptHash;
 use crate::{Rule, Store};
 
-/// Whether a call with the text of this script has to store it, so that a call by its hash can follow.
+/// Whether a call of this script has to store or renew it, so that a call by its hash can follow.
 pub fn must_be_kept(store: &Store, hash: &ScriptHash) -> bool {
     let scripts = store.scripts();
     let Some(script) = scripts.scripts.get(hash) else { return true };

@@ -95,8 +95,10 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
         found.dedup_by(|one, other| one.is_rejection && one.cause == other.cause);
         let uptime = report.as_ref().ok().and_then(|report| report.number("uptime_in_seconds"));
         let has_other_data = report.as_ref().is_ok_and(|report| !ids(report, "foreign_nodes").is_empty());
+        // A founder of a new cluster can have its first entries while the leader still reports it as empty.
+        let was_empty = found.iter().any(|it| it.from == leader && it.cause.contains("empty data directory"));
         if found.iter().any(|failure| failure.is_rejection || has_other_data) {
-            warnings.push(not_accepted(address, report));
+            warnings.push(not_accepted(address, report, was_empty));
         } else if !found.is_empty() {
             warnings.push(not_connected(address));
         } else if is_starting(report) {
@@ -104,7 +106,7 @@ pub(super) fn warnings(rows: &[Row]) -> Vec<String> {
                 "the node at {address} waits for the leader. If this lasts, see docs/repair/node-down.md."
             ));
         } else if lacks_leader(report) && uptime.is_none_or(|seconds| seconds >= START_SECONDS) {
-            warnings.push(not_accepted(address, report) + " Or the network drops its packets.");
+            warnings.push(not_accepted(address, report, was_empty) + " Or the network drops its packets.");
         }
         warnings.extend(found.iter().map(LinkFailure::describe));
     }
@@ -123,9 +125,9 @@ fn not_connected(address: &Address) -> String {
     )
 }
 
-fn not_accepted(address: &Address, report: &Result<Report, Problem>) -> String {
+fn not_accepted(address: &Address, report: &Result<Report, Problem>, was_empty: bool) -> String {
     let is_empty = |it: &Report| it.number("last") == Some(0) && it.text("file_condition") != "incomplete";
-    if report.as_ref().is_ok_and(is_empty) {
+    if was_empty || report.as_ref().is_ok_and(is_empty) {
         return format!(
             "WARNING: the leader does not accept the node at {address}, which has no data. If it should have \
              some, mount its disk; see docs/repair/node-down.md."
@@ -176,6 +178,16 @@ mod tests {
             let text = warning(other);
             assert!(text.contains(part) && !text.contains("only copy"), "{text}");
         }
+    }
+
+    #[test]
+    fn a_node_that_the_leader_has_found_empty_is_not_said_to_have_the_only_copy() {
+        let rejection = "problem=rejected,address=a,cause=it runs with an empty data directory";
+        let leader = format!("node:1\r\nleader:1\r\nlink2:{rejection}");
+        let row = |info| (Address::Unix("c".into()), Ok(Report::new(parse_info(info))));
+
+        let text = warnings(&[&*leader, "node:2\r\nleader:none\r\nlast:1"].map(row)).concat();
+        assert!(text.contains("which has no data") && !text.contains("only copy"), "{text}");
     }
 
     #[test]

@@ -17,6 +17,30 @@ pub const REQUEST_ROOM_BYTES: usize = 8 << 20;
 /// steps.
 pub const PATTERN_BYTES_MAX: usize = 1 << 10;
 
+/// Maximum number of levels of arrays and objects in a JSON document, as in RedisJSON.
+pub const JSON_DEPTH_MAX: usize = 127;
+
+/// Maximum length of a JSON path, in bytes.
+pub const JSON_PATH_BYTES_MAX: usize = 64 << 10;
+
+/// Maximum number of levels of filters and parentheses in a JSON path.
+pub const JSON_PATH_DEPTH_MAX: usize = 64;
+
+/// Maximum size of a regular expression in a JSON path, with its counted repetitions written out.
+pub const JSON_REGEX_SIZE_MAX: usize = 4 << 10;
+
+/// A JSON command may take this many steps for each byte of its documents and arguments.
+pub const JSON_STEPS_PER_BYTE: usize = 128;
+
+/// It may always take this many steps.
+pub const JSON_STEPS_MIN: usize = 2_000_000;
+
+/// It may never take more steps.
+pub const JSON_STEPS_MAX: usize = 400_000_000;
+
+/// Maximum memory for the matches and the new texts of a JSON command, in bytes.
+pub const JSON_MEMORY_BYTES_MAX: usize = 512 << 20;
+
 /// Maximum number of keys in a command that combines their values, or waits for them. Below version 6 of the
 /// cluster, this is also the limit for the keys of all other commands, and for the commands of a transaction.
 pub const KEYS_PER_COMMAND_MAX: usize = 16 << 10;

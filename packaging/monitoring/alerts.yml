@@ -19,6 +19,15 @@ groups:
           summary: "{{ $labels.job }} has no leader, so it serves no commands."
           action: "Check which nodes are down, and whether the others can reach each other."
 
+      # Kubernetes removes the target of a deleted pod, so nothing is left for the two alerts above.
+      - alert: QuorateNodesGone
+        expr: max by (job) (max_over_time(up{job=~"quorate.*"}[1d])) unless on (job) up{job=~"quorate.*"}
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus no longer finds any node of {{ $labels.job }}."
+          action: "Check that its pods exist. If you have removed it on purpose, silence this alert for a day."
+
       - alert: QuorateNextFailureStopsCluster
         expr: >
           max by (job) (quorate_tolerated_failures and quorate_is_leader == 1) == 0
@@ -108,7 +117,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has found damage in its files."
-          action: "It repairs them by itself. Check its disk; see docs/repair.md."
+          action: "It repairs them by itself. Check its disk; see docs/repair/damaged.md."
 
       - alert: QuorateBugFound
         expr: >
@@ -117,7 +126,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} had wrong data, or could not execute a command."
-          action: "Read its log, and report the bug; see docs/repair.md."
+          action: "Read its log, and report the bug; see docs/repair/damaged.md."
 
       - alert: QuorateShardProblem
         expr: max by (job) (quorate_shard_problem) == 1
@@ -137,8 +146,9 @@ groups:
 
       - alert: QuorateMemoryLow
         expr: >
-          quorate_memory_used_bytes / (quorate_memory_capacity_bytes > 0) > 0.8
+          quorate_memory_used_bytes / (quorate_memory_capacity_bytes > 1) > 0.8
           and quorate_is_leader == 1
+          unless quorate_memory_limit_bytes > 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -157,6 +167,7 @@ groups:
         expr: >
           quorate_memory_used_bytes / (quorate_disk_capacity_bytes > 0) > 0.8
           and quorate_is_leader == 1
+          unless (quorate_memory_limit_bytes > 0) <= quorate_disk_capacity_bytes
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -192,6 +203,15 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           action: "Replace the file. The node reads it again without a restart."
+
+      # The metric exists only after 'quorate backup --alert-after AGE', which also sets the age.
+      - alert: QuorateBackupMissing
+        expr: time() - max by (job) (quorate_backup_due_timestamp_seconds) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A backup of {{ $labels.job }} is overdue by {{ $value | humanizeDuration }}."
+          action: "Read the log of the backup job; see docs/run/back-up.md. If it was stopped for good, send RAFT.BACKUP ALERT OFF."
 
       # An archive that has never worked ends in 1970, or is not reported at all.
       - alert: QuorateArchiveMissing

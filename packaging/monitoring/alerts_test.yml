@@ -40,6 +40,7 @@ tests:
     alert_rule_test:
       - { eval_time: 1h, alertname: QuorateNodeDown }
       - { eval_time: 1h, alertname: QuorateNoLeader }
+      - { eval_time: 1h, alertname: QuorateNodesGone }
       - { eval_time: 1h, alertname: QuorateNextFailureStopsCluster }
       - { eval_time: 1h, alertname: QuorateMemberMissing }
       - { eval_time: 1h, alertname: QuorateForeignNode }
@@ -100,6 +101,22 @@ tests:
             exp_annotations:
               summary: "quorate has no leader, so it serves no commands."
               action: "Check which nodes are down, and whether the others can reach each other."
+
+  - name: QuorateNodesGone if all pods of one job vanish, but not if they are replaced
+    interval: 15s
+    input_series:
+      - { series: 'up{job="quorate/a", instance="a"}', values: "1x20 stale" }
+      - { series: 'up{job="quorate/b", instance="b"}', values: "1x20 stale" }
+      - { series: 'up{job="quorate/b", instance="c"}', values: "_x24 1x300" }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: QuorateNodesGone }
+      - eval_time: 1h
+        alertname: QuorateNodesGone
+        exp_alerts:
+          - exp_labels: { job: quorate/a, severity: critical }
+            exp_annotations:
+              summary: "Prometheus no longer finds any node of quorate/a."
+              action: "Check that its pods exist. If you have removed it on purpose, silence this alert for a day."
 
   - name: QuorateNextFailureStopsCluster
     interval: 15s
@@ -265,7 +282,7 @@ tests:
           - exp_labels: { job: quorate, instance: a, severity: warning }
             exp_annotations:
               summary: "a has found damage in its files."
-              action: "It repairs them by itself. Check its disk; see docs/repair.md."
+              action: "It repairs them by itself. Check its disk; see docs/repair/damaged.md."
 
   - name: QuorateBugFound
     interval: 15s
@@ -278,11 +295,24 @@ tests:
           - exp_labels: { job: quorate, instance: a, severity: warning }
             exp_annotations:
               summary: "a had wrong data, or could not execute a command."
-              action: "Read its log, and report the bug; see docs/repair.md."
+              action: "Read its log, and report the bug; see docs/repair/damaged.md."
+
+  - name: a cache that maxmemory keeps below its capacities causes no alert
+    interval: 15s
+    input_series:
+      - { series: 'quorate_memory_limit_bytes{job="quorate", instance="a"}', values: "160x300" }
+      - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "160x300" }
+      - { series: 'quorate_memory_capacity_bytes{job="quorate", instance="a"}', values: "182x300" }
+      - { series: 'quorate_disk_capacity_bytes{job="quorate", instance="a"}', values: "182x300" }
+      - { series: 'quorate_is_leader{job="quorate", instance="a"}', values: "1x300" }
+    alert_rule_test:
+      - { eval_time: 1h, alertname: QuorateMemoryLow }
+      - { eval_time: 1h, alertname: QuorateDiskCapacityLow }
 
   - name: QuorateMemoryLow
     interval: 15s
     input_series:
+      - { series: 'quorate_memory_limit_bytes{job="quorate", instance="a"}', values: "0x300" }
       - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "90x300" }
       - { series: 'quorate_memory_capacity_bytes{job="quorate", instance="a"}', values: "100x300" }
       - { series: 'quorate_is_leader{job="quorate", instance="a"}', values: "1x300" }
@@ -312,6 +342,7 @@ tests:
   - name: QuorateDiskCapacityLow
     interval: 15s
     input_series:
+      - { series: 'quorate_memory_limit_bytes{job="quorate", instance="a"}', values: "200x300" }
       - { series: 'quorate_memory_used_bytes{job="quorate", instance="a"}', values: "90x300" }
       - { series: 'quorate_disk_capacity_bytes{job="quorate", instance="a"}', values: "100x300" }
       - { series: 'quorate_is_leader{job="quorate", instance="a"}', values: "1x300" }
@@ -400,6 +431,28 @@ tests:
               action: "Read the log of quorate backup --follow. If no archive is wanted, see docs/backups.md."
       - eval_time: 1h
         alertname: QuorateArchiveOld
+
+  - name: QuorateBackupMissing
+    interval: 1m
+    input_series:
+      # The nodes restart one after the other.
+      - { series: 'quorate_backup_due_timestamp_seconds{job="quorate", instance="a"}', values: "3600x100 stale _x19" }
+      - { series: 'quorate_backup_due_timestamp_seconds{job="quorate", instance="b"}', values: "3600x60 stale _x20 3600x39" }
+      # A node that is cut off gets no reports.
+      - { series: 'quorate_backup_due_timestamp_seconds{job="quorate-2", instance="c"}', values: "60x120" }
+      - { series: 'quorate_backup_due_timestamp_seconds{job="quorate-2", instance="d"}', values: "90000x120" }
+      # A single backup before an upgrade.
+      - { series: 'quorate_backup_timestamp_seconds{job="quorate-3", instance="e"}', values: "1x120" }
+    alert_rule_test:
+      - eval_time: 59m
+        alertname: QuorateBackupMissing
+      - eval_time: 2h
+        alertname: QuorateBackupMissing
+        exp_alerts:
+          - exp_labels: { job: quorate, severity: critical }
+            exp_annotations:
+              summary: "A backup of quorate is overdue by 1h 0m 0s."
+              action: "Read the log of the backup job; see docs/run/back-up.md. If it was stopped for good, send RAFT.BACKUP ALERT OFF."
 
   - name: QuorateArchiveOld
     interval: 15s

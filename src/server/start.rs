@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use log::info;
+use log::{info, warn};
 use mio::{Poll, Waker};
 use quorate_base::limits::{
     ENTRY_READ_BYTES, LOG_REQUESTS_MAX, MAILBOX_BATCHES_MAX, REPLICAS_MAX, SNAPSHOT_CHUNK_BYTES,
@@ -16,7 +16,7 @@ use quorate_node::ListenerRole;
 use quorate_node::peers::{BETWEEN_SHARDS, ClientAddresses, ClusterKey, PeerSettings};
 use quorate_node::recovery::{Findings, Storage};
 use quorate_node::workers::{LogWorker, SnapshotWorker};
-use quorate_node::{Node, SnapshotSchedule, expect_shard, set_whole_room};
+use quorate_node::{Node, SnapshotSchedule, expect_shard, hold_version, set_whole_room};
 use quorate_raft::Config;
 use quorate_runtime::{Clock, MailboxSender, Placement, arbitrary_seed, mailbox};
 use quorate_storage::disk::Directory;
@@ -286,6 +286,10 @@ fn create_node(
     if options.settings.sharded || options.is_called_as_shard {
         expect_shard(&mut node.group);
     }
+    if let Some(version) = options.settings.held_version() {
+        info!("cluster-version-max is set: this node lets the cluster activate no version above {version}");
+        hold_version(&mut node.group, version);
+    }
     node.group.watch_memory(process_info::measure_memory);
     if options.roles.contains(&ListenerRole::Single) {
         node.ports.redis.act_as_single_server();
@@ -321,6 +325,13 @@ fn limit_clients(
 ) -> (usize, usize) {
     let has_etcd = !listeners.etcd.is_empty();
     let possible = make_room_for_clients(wanted, peers.addresses.len(), io_threads, listeners);
+    if possible < wanted {
+        warn!(
+            "the limit for open files allows only {possible} clients, but clients-max is {wanted}; raise \
+             'ulimit -Hn', or LimitNOFILE with systemd"
+        );
+    }
+
     log_addresses(listeners, possible.min(wanted));
     (possible.min(wanted), possible * (1 + usize::from(has_etcd)))
 }

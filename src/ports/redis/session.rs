@@ -50,6 +50,8 @@ pub(super) struct Session {
     state: ClientState,
     local_login: Option<Box<LocalLogin>>,
     is_closing: bool,
+    /// Whether the client has sent SHUTDOWN. It takes the end of its connection for that of the node.
+    pub(super) awaits_exit: bool,
     /// See [`restricted`].
     pub(super) is_restricted: bool,
     /// See [`databases`].
@@ -119,6 +121,7 @@ impl Session {
             state: ClientState::new(id, address),
             local_login: None,
             is_closing: false,
+            awaits_exit: false,
             is_restricted: false,
             lacks_database: false,
             expects_equal_replies: false,
@@ -628,6 +631,9 @@ impl Session {
             Special::RaftBackup if request.get(1).is_some_and(|it| it.eq_ignore_ascii_case(b"archive")) => {
                 self.report_archive(request, node, batch, output);
             }
+            Special::RaftBackup if request.get(1).is_some_and(is_backup_report) => {
+                self.report_backup(request, node, batch, output);
+            }
             Special::RaftBackup => return self.back_up(request, batch, output),
         }
         Handled::Done
@@ -694,6 +700,25 @@ impl Session {
         }
     }
 
+    /// `RAFT.BACKUP VERIFIED` and `RAFT.BACKUP ALERT`
+    fn report_backup(
+        &mut self,
+        request: Request<'_>,
+        node: &NodeInfo,
+        batch: &mut ClientBatch,
+        output: &mut Vec<u8>,
+    ) {
+        let arguments: Vec<&[u8]> = request.iter().skip(1).collect();
+        if !node.version.has(Rule::BackupReports) {
+            self.reject(&CommandError::new("reports about backups need cluster version 10"), output);
+        } else if arguments.len() != 2 {
+            self.reject(&CommandError::syntax(), output);
+        } else {
+            let command = commands::find_name(b"_backup").expect("it is in the table");
+            self.add(None, command, &arguments, node, batch, output);
+        }
+    }
+
     /// `SYNC`
     fn begin_transfer(&mut self, node: &NodeInfo, batch: &mut ClientBatch, output: &mut Vec<u8>) {
         match RdbTransfer::new(self.state.sync_options, node) {
@@ -735,6 +760,7 @@ impl Session {
                 let choices = options.iter().filter(|option| option.ends_with(b"save"));
                 stand_in.saves_at_stop.set(choices.map(|option| option == b"save").min());
             }
+            self.awaits_exit = true;
             self.close();
         } else {
             self.reject(&CommandError::syntax(), output);
@@ -915,4 +941,9 @@ impl Session {
 fn sets_password(command: &Command, words: &[&[u8]]) -> bool {
     command.flags.has(Flags::SETS_CONFIG)
         && matches!(words, [_, _, name, _] if name.eq_ignore_ascii_case(b"requirepass"))
+}
+
+/// Whether this first argument of `RAFT.BACKUP` begins a report about backups.
+fn is_backup_report(word: &[u8]) -> bool {
+    word.eq_ignore_ascii_case(b"verified") || word.eq_ignore_ascii_case(b"alert")
 }

@@ -16,6 +16,7 @@ mod hostile {
     pub(crate) mod course;
     mod history;
     pub(crate) mod http2;
+    pub(crate) mod json;
     pub(crate) mod log_files;
     pub(crate) mod peer;
     mod pieces;
@@ -42,8 +43,8 @@ mod hostile {
 }
 
 use hostile::{
-    answers, client, commands, course, http2, log_files, peer, rdb_files, redis_conf, s3_replies, scripts,
-    snapshot_files, user_files,
+    answers, client, commands, course, http2, json, log_files, peer, rdb_files, redis_conf, s3_replies,
+    scripts, snapshot_files, user_files,
 };
 
 /// Streams on the peer port.
@@ -145,4 +146,9 @@ pub fn user_files(bytes: &[u8]) {
 /// Replies of S3 servers.
 pub fn s3_replies(bytes: &[u8]) {
     s3_replies::check(bytes);
+}
+
+/// JSON paths and documents.
+pub fn json_paths(bytes: &[u8]) {
+    json::check(bytes);
 }

@@ -108,6 +108,12 @@ pub(crate) fn take(bytes: usize) -> Result<(), CommandError> {
     if request(TAKEN.get(), allowed) && peak() <= allowed { Ok(()) } else { Err(does_not_fit()) }
 }
 
+/// How many bytes [`take`] would still accept.
+pub(crate) fn left() -> usize {
+    let Some(Allowance::Memory(allowed)) = ALLOWANCE.get() else { return usize::MAX };
+    allowed.saturating_sub(TAKEN.get())
+}
+
 /// Fails if a call of [`take`] has failed.
 pub(crate) fn check() -> Result<(), CommandError> {
     take(0)

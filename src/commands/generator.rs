@@ -33,6 +33,18 @@ const UNUSUAL: u64 = 30;
 const SCRIPTS: [&str; 3] =
     ["return 1", "return redis.call('type', KEYS[1])", "return redis.call('del', KEYS[1])"];
 
+const PATHS: [&str; 12] =
+    ["$", "$", ".", "$.a", "$.a", "a", ".n", "$..*", "$..a[0]", "$.*", "$.a[-2:]", "$..[?(@>1||@=~'s')]"];
+
+const DOCUMENTS: [&str; 6] = [
+    r#"{"a":[1,2.5,"s",[true]],"n":7,"s":"text"}"#,
+    r#"{"a":[1,2.5,"s",[true]],"n":7,"s":"text"}"#,
+    r#"{"a":{"a":[0.1],"b":false},"n":null}"#,
+    "[2,{}]",
+    "1",
+    "null",
+];
+
 /// The digest of the first script.
 const SCRIPT_DIGEST: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
 
@@ -169,8 +181,10 @@ impl Generator<'_> {
     }
 
     fn key(&mut self) -> String {
+        // Commands for all types do not use the keys for documents. So some documents get other keys.
+        let unusual = if self.command.group == "json" { 5 * UNUSUAL } else { UNUSUAL };
         let has_any_type =
-            ["generic", "scripting"].contains(&self.command.group) || self.prng.chance(UNUSUAL);
+            ["generic", "scripting"].contains(&self.command.group) || self.prng.chance(unusual);
         let group = if has_any_type { self.prng.pick(&GROUPS) } else { self.command.group };
         format!("{}{group}{}", self.prefix, self.prng.below(3))
     }
@@ -190,6 +204,12 @@ impl Generator<'_> {
 /// The usual values of an argument.
 fn values(command: &Command, name: &str) -> &'static [&'static str] {
     match (command.group, name) {
+        ("json", "path") => &PATHS,
+        ("json", "json") => &DOCUMENTS,
+        ("json", "json-string") => &["\"s\"", "\"\\n\""],
+        ("json", "number") => &["1", "-2", "0.5"],
+        ("json", "format") => &["EXPAND", "EXPAND1"],
+        ("json", "float-type") => &["FP16", "FP32"],
         ("stream", "id") if command.name == "xreadgroup" => &[">", ">", "0"],
         ("stream", "id" | "last-id") => &["0", "1-1", "2-0", "3-5", "7-0"],
         ("stream", "start") => &["-", "0", "2"],

@@ -161,6 +161,7 @@ fn write_key_specs(keys: Keys, first: i64, reply: &mut ReplyWriter<'_>) {
         Keys::All(usage) => write_key_ranges(first, &[(usage, -1, 1)], reply),
         Keys::AllButLast(usage) => write_key_ranges(first, &[(usage, -2, 1)], reply),
         Keys::Pairs(usage) => write_key_ranges(first, &[(usage, -1, 2)], reply),
+        Keys::Triples(usage) => write_key_ranges(first, &[(usage, -1, 3)], reply),
         Keys::Two(usage, second_usage) => {
             write_key_ranges(first, &[(usage, 0, 1), (second_usage, 0, 1)], reply);
         }

@@ -395,7 +395,7 @@ impl Flags {
 pub struct Categories(u32);
 
 /// The categories in the order in which Redis lists them.
-pub(super) const CATEGORY_NAMES: [(Categories, &str); 21] = [
+pub(super) const CATEGORY_NAMES: [(Categories, &str); 22] = [
     (Categories::KEYSPACE, "keyspace"),
     (Categories::READ, "read"),
     (Categories::WRITE, "write"),
@@ -417,6 +417,7 @@ pub(super) const CATEGORY_NAMES: [(Categories, &str); 21] = [
     (Categories::CONNECTION, "connection"),
     (Categories::TRANSACTION, "transaction"),
     (Categories::SCRIPTING, "scripting"),
+    (Categories::JSON, "json"),
 ];
 
 impl Categories {
@@ -464,6 +465,13 @@ impl Categories {
     pub const STREAM: Categories = Categories(1 << 19);
     /// Scripts and functions.
     pub const SCRIPTING: Categories = Categories(1 << 20);
+    /// JSON documents.
+    pub const JSON: Categories = Categories(1 << 21);
+
+    /// Whether the rules of a user can name this category in a cluster with this version.
+    pub(super) fn exists_in(self, version: ClusterVersion) -> bool {
+        self != Categories::JSON || version.has(Rule::JsonDocuments)
+    }
 
     /// All categories of both.
     pub const fn union(self, other: Categories) -> Categories {
@@ -533,6 +541,8 @@ pub enum Keys {
     Streams(KeyUse, usize),
     /// The third argument, or all after the option KEYS: MIGRATE.
     Migrated,
+    /// Every third argument, starting with the first: JSON.MSET.
+    Triples(KeyUse),
 }
 
 impl Keys {
@@ -554,6 +564,7 @@ impl Keys {
             Keys::All(_) | Keys::DestinationAndAll(..) => (1, -1, 1),
             Keys::AllButLast(_) => (1, -2, 1),
             Keys::Pairs(_) => (1, -1, 2),
+            Keys::Triples(_) => (1, -1, 3),
         }
     }
 
@@ -567,6 +578,7 @@ impl Keys {
             Keys::All(usage) => (1..words.len(), 1, usage),
             Keys::AllButLast(usage) => (1..words.len() - 1, 1, usage),
             Keys::Pairs(usage) => (1..words.len(), 2, usage),
+            Keys::Triples(usage) => (1..words.len(), 3, usage),
             Keys::Counted(usage) => (2..key_count(words, 1)?.checked_mul(2)?.checked_add(1)?, 2, usage),
             Keys::Numbered(usage) => (2..key_count(words, 1)?.checked_add(2)?, 1, usage),
             Keys::Script(usage) => {

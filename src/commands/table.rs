@@ -6,8 +6,8 @@
 use super::arguments::Arguments;
 use super::error::CommandError;
 use super::keyspace::{
-    bitfields, bitmaps, blocking, counters, expiry, field_expiry, geo, hashes, hyperloglog, keys, lists,
-    objects, payloads, sets, sort, sorted_sets, streams, strings, transactions,
+    bitfields, bitmaps, blocking, counters, expiry, field_expiry, geo, hashes, hyperloglog, json, keys,
+    lists, objects, payloads, sets, sort, sorted_sets, streams, strings, transactions,
 };
 use super::spec::{Command, Flags};
 use super::{
@@ -43,6 +43,7 @@ const FAMILIES: &[&[Command]] = &[
     blocking::COMMANDS,
     streams::COMMANDS,
     geo::COMMANDS,
+    json::COMMANDS,
     keys::COMMANDS,
     objects::COMMANDS,
     payloads::COMMANDS,

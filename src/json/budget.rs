@@ -85,7 +85,7 @@ impl Budget {
 
     /// Counts memory that was taken and is free again.
     #[inline]
-    pub(crate) fn release(&mut self, bytes: usize) {
+    pub fn release(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 }

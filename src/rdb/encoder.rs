@@ -2,10 +2,11 @@
 
 use quorate_store::stream::StreamId;
 
+use super::document;
 use super::encoding::{write_length, write_string};
 use super::listpack_form::ListpackForm;
 use super::stream::{Entry, Group, PendingEntry, Producers, StreamInfo, UNKNOWN, id_bytes};
-use super::value::{Dialect, Part};
+use super::value::{Dialect, MODULE, Part};
 use crate::lossless_writer::CHUNK_BYTES;
 
 /// The type of a stream of Redis 7.0.
@@ -85,7 +86,7 @@ impl Outline {
         if let Some(lowest) = self.lowest_expiry {
             output.extend(lowest.to_le_bytes());
         }
-        if self.value_type != 0 {
+        if ![0, MODULE].contains(&self.value_type) {
             write_length(self.count, output);
         }
         let empty = || Listpack { form, ..Listpack::default() };
@@ -93,11 +94,12 @@ impl Outline {
         visit(&mut |part| {
             match part {
                 Part::String(bytes) | Part::Element(bytes) | Part::Member(bytes) => {
-                    write_length(bytes.len() as u64, output);
-                    for chunk in bytes.chunks(CHUNK_BYTES) {
-                        output.extend_from_slice(chunk);
-                        drain(output);
-                    }
+                    write_in_chunks(bytes, output, &mut drain);
+                }
+                Part::Document(value) => {
+                    document::write_head(output);
+                    write_in_chunks(value.text().as_bytes(), output, &mut drain);
+                    output.push(document::END_OPCODE);
                 }
                 Part::ScoredMember(member, score) => {
                     write_string(member, output);
@@ -138,6 +140,7 @@ impl Outline {
     fn add(&mut self, part: &Part<'_>) {
         self.value_type = match part {
             Part::String(_) => 0,
+            Part::Document(_) => MODULE,
             Part::Element(_) => 1,
             Part::Member(_) => 2,
             Part::ScoredMember(..) => 5,
@@ -158,6 +161,15 @@ impl Outline {
             Part::Stream(_) | Part::Producers(_) => {}
             _ => self.count += 1,
         }
+    }
+}
+
+/// Appends a string that can be long. After each chunk, `drain` may take the output so far.
+fn write_in_chunks(bytes: &[u8], output: &mut Vec<u8>, drain: &mut impl FnMut(&mut Vec<u8>)) {
+    write_length(bytes.len() as u64, output);
+    for chunk in bytes.chunks(CHUNK_BYTES) {
+        output.extend_from_slice(chunk);
+        drain(output);
     }
 }
 

@@ -123,7 +123,7 @@ pub struct Reader<R> {
     input: R,
     at: u64,
     /// Whether there is memory to decompress a string of this length.
-    has_room: fn(usize) -> bool,
+    pub(super) has_room: fn(usize) -> bool,
     /// The only form of listpacks that is read; `None` for both.
     pub(super) listpack_form: Option<ListpackForm>,
 }

@@ -10,9 +10,12 @@
 //!
 //! # Known limitations
 //!
-//! * Values of modules and arrays are skipped. Later types than those of Redis 8.8 and Valkey 9.1 are errors.
+//! * Arrays, and values of modules other than RedisJSON, are skipped. Later types than those of Redis 8.8 and
+//!   Valkey 9.1 are errors.
 
 mod append_only;
+mod cbor;
+mod document;
 mod encoder;
 pub mod encoding;
 mod file;
@@ -33,7 +36,7 @@ pub use listpack_form::{AmbiguousKeys, ListpackForm, depends_on_form};
 pub use lossless_writer::LosslessWriter;
 pub use module::ModuleData;
 pub use stream::{Consumer, Entry, Group, Message, PendingEntry, Producers, StreamInfo};
-pub use value::{Dialect, Part, read_payload, read_value, read_value_v5, read_value_v8};
+pub use value::{Dialect, Part, read_payload, read_value, read_value_v5, read_value_v8, read_value_v9};
 
 /// The opcode before the text of a library of functions.
 pub const OPCODE_FUNCTION: u8 = 245;

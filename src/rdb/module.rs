@@ -1,4 +1,4 @@
-//! What modules of Redis store. It can be skipped and named, but not read.
+//! What modules of Redis store. Except for JSON documents, it can only be skipped and named.
 
 use std::io::BufRead;
 

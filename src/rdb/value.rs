@@ -6,17 +6,21 @@ use std::borrow::Cow;
 use std::io::BufRead;
 
 use quorate_base::limits::VALUE_BYTES_MAX;
+use quorate_store::Document;
 use quorate_wire::resp::number::parse_i64;
 
 use super::encoding::{
     ReadError, Reader, {self},
 };
 use super::listpack_form::ListpackForm;
-use super::module;
 use super::packed::{Damaged, Element, Form, Packed};
 use super::stream::{
     Additions, Entry, Group, Producers, StreamInfo, {self},
 };
+use super::{document, module};
+
+/// The type of a value of a module.
+pub(super) const MODULE: u8 = 7;
 
 /// A part of a value. All parts of a value have the same type, but a stream consists of entries, its
 /// properties, and groups.
@@ -40,6 +44,8 @@ pub enum Part<'a> {
     Group(Group),
     /// The last part of a stream that uses `XADD IDMP` or XCFGSET.
     Producers(Producers),
+    /// A whole JSON document.
+    Document(Document),
 }
 
 impl Part<'_> {
@@ -56,6 +62,7 @@ impl Part<'_> {
             Part::Stream(info) => Part::Stream(info),
             Part::Group(group) => Part::Group(group),
             Part::Producers(producers) => Part::Producers(producers),
+            Part::Document(document) => Part::Document(document),
         }
     }
 }
@@ -122,7 +129,14 @@ pub fn read_value<R: BufRead>(
         (17, _) => packed(reader, text, listpack, packed_score, give)?,
         (18, _) => quicklist(reader, text, give)?,
         (20, _) => packed(reader, text, listpack, packed_member, give)?,
-        (7, _) => return read_module(reader).map(Some),
+        (MODULE, _) => {
+            let id = reader.length()?;
+            return if document::is_document(id) {
+                document::read(reader, id, give)
+            } else {
+                skip_module(reader, id)
+            };
+        }
         (6, _) => return Err(reader.error(RELEASE_CANDIDATE)),
         (28, Dialect::Redis) => return skip_array(reader).map(Some),
         _ if stream::TYPES.contains(&value_type) => {
@@ -133,7 +147,25 @@ pub fn read_value<R: BufRead>(
     Ok(skipped)
 }
 
-/// Like [`read_value`], but takes all listpacks for padded ones, as RESTORE does up to cluster version 8.
+/// Like [`read_value`], but skips JSON documents, as RESTORE does up to cluster version 9.
+///
+/// # Errors
+///
+/// See [`read_value`].
+pub fn read_value_v9<R: BufRead>(
+    reader: &mut Reader<R>,
+    value_type: u8,
+    dialect: Dialect,
+    give: &mut dyn FnMut(Part<'_>),
+) -> Result<Option<String>, ReadError> {
+    if value_type == MODULE {
+        let id = reader.length()?;
+        return skip_module(reader, id);
+    }
+    read_value(reader, value_type, dialect, give)
+}
+
+/// Like `read_value_v9`, but takes all listpacks for padded ones, as RESTORE does up to cluster version 8.
 ///
 /// # Errors
 ///
@@ -144,7 +176,7 @@ pub fn read_value_v8<R: BufRead>(
     dialect: Dialect,
     give: &mut dyn FnMut(Part<'_>),
 ) -> Result<Option<String>, ReadError> {
-    with_padded_listpacks(reader, |reader| read_value(reader, value_type, dialect, give))
+    with_padded_listpacks(reader, |reader| read_value_v9(reader, value_type, dialect, give))
 }
 
 fn with_padded_listpacks<R, T>(reader: &mut Reader<R>, read: impl FnOnce(&mut Reader<R>) -> T) -> T {
@@ -379,10 +411,9 @@ fn quicklist<R: BufRead>(
 }
 
 /// Skips a value of a module. Returns the reason, which names the module.
-fn read_module<R: BufRead>(reader: &mut Reader<R>) -> Result<String, ReadError> {
-    let name = module::type_name(reader.length()?);
+fn skip_module<R: BufRead>(reader: &mut Reader<R>, id: u64) -> Result<Skipped, ReadError> {
     module::skip_values(reader)?;
-    Ok(format!("the value has the type {name} of a module"))
+    Ok(Some(format!("the value has the type {} of a module", module::type_name(id))))
 }
 
 /// Skips an array of Redis 8.8. Returns the reason.

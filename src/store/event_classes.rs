@@ -51,8 +51,8 @@ impl EventClasses {
     pub const EVICTED: EventClasses = EventClasses(1 << 7);
     /// Commands for streams.
     pub const STREAM: EventClasses = EventClasses(1 << 8);
-    /// Events of modules, which this store does not have. Accepted, because it is part of `A`.
-    const MODULE: EventClasses = EventClasses(1 << 9);
+    /// Commands for JSON documents, which belong to a module in Redis.
+    pub const MODULE: EventClasses = EventClasses(1 << 9);
     /// Keys that are created. Not part of `A`.
     pub const NEW: EventClasses = EventClasses(1 << 10);
     /// Publish in the channel of the key.

@@ -105,6 +105,7 @@ pub use object::{
     stream,
 };
 pub use old_items::OldItems;
+pub use quorate_json::Document;
 pub use room::{HISTORY_BYTES_MIN, Room, RoomUsage};
 pub use rules::Rule;
 pub use script_reads::{ScriptReads, UndeclaredKeys};

@@ -302,5 +302,7 @@ rules! {
         HeldVersions,
         /// The cluster stores when a backup was last verified, and when the next one is due.
         BackupReports,
+        /// Keys can hold JSON documents, which RESTORE accepts, and ACL rules can name `@json`.
+        JsonDocuments,
     }
 }

@@ -37,6 +37,10 @@ pub enum Value {
     NilArray,
     /// Keys and values in turn. In RESP2, each pair is an array.
     PairedMap(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>),
+    /// True or false. RESP2 sends 1 or 0. From cluster version 10 on.
+    Boolean(bool),
+    /// The reply for RESP2, and then that for RESP3; see [`Value::for_protocol`]. From cluster version 10 on.
+    ByProtocol(#[serde(deserialize_with = "quorate_base::bounded::list")] Vec<Value>),
     /// A reply in the protocol of its client. It only exists on the node of that client.
     #[serde(skip)]
     Encoded(Vec<u8>),
@@ -64,6 +68,11 @@ impl Value {
         Value::Bytes(bytes.into())
     }
 
+    /// One of the `forms` of [`Value::ByProtocol`]. Nil if a faulty node has left it out.
+    pub fn for_protocol(forms: &[Value], is_resp3: bool) -> &Value {
+        forms.get(usize::from(is_resp3)).unwrap_or(&Value::Nil)
+    }
+
     /// The replies in this one; `None` if it is not a list of them.
     #[inline]
     pub fn elements(&self) -> Option<&[Value]> {
@@ -83,6 +92,7 @@ impl Value {
     pub fn size(&self) -> usize {
         let content_bytes = match self {
             Value::Okay | Value::Nil | Value::NilArray | Value::Integer(_) | Value::Double(_) => 0,
+            Value::Boolean(_) => 0,
             Value::Bytes(bytes) => bytes.len(),
             Value::Encoded(bytes) => bytes.len(),
             Value::Shared(value) => return size_of_all(std::slice::from_ref(value)),
@@ -91,6 +101,7 @@ impl Value {
             | Value::Map(values)
             | Value::Set(values)
             | Value::Pairs(values)
+            | Value::ByProtocol(values)
             | Value::PairedMap(values) => size_of_all(values),
         };
         Value::OWN_BYTES + content_bytes

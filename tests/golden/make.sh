@@ -31,6 +31,8 @@ ask xadd events 1-2 kind second
 ask xgroup create events workers 0
 ask xreadgroup group workers alice count 1 streams events '>'
 ask xdel events 1-2
+ask json.set document '$' '{"name": "Ada", "visits": 1, "scores": [1.50, 1e16]}'
+ask once token-3 json.numincrby document '$.visits' 1
 for id in 1 2; do ask xadd jobs $id kind job; done
 ask xgroup create jobs workers 0
 ask xreadgroup group workers alice streams jobs '>'
@@ -57,6 +59,7 @@ for id in 1 2 3; do "$program" cli --connect unix:c$id append after-snapshot "$(
 etcd auth/user/add '{"name": "patroni", "password": "secret"}'
 etcd auth/user/grant '{"user": "patroni", "role": "readers"}'
 ask once token-2 incr visits
+ask json.arrappend document '$.scores' 3
 ask eval "redis.call('set', 'receivers', redis.call('publish', 'news', 'hello'))" 0
 ask zadd times 1798968599044502016 now
 ask eval "redis.call('set', 'score', redis.call('zscore', 'times', 'now'))" 0

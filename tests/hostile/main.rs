@@ -31,6 +31,7 @@ mod course;
 mod golden;
 mod history;
 mod http2;
+mod json;
 mod log_files;
 mod lying_member;
 mod mutator;

@@ -107,6 +107,10 @@ pub(crate) fn corpus() -> Corpus {
         .collect();
     written.extend([
         stream.to_vec(),
+        // JSON documents: a text, and CBOR with typed arrays.
+        b"\x07\x81\x45\xE2\x52\x38\xDF\x91\x2C\x03\x05\x0B{\"a\":[1.5]}\0".to_vec(),
+        b"\x07\x81\x45\xE2\x52\x38\xDF\x91\x2C\x04\x05\x0F\xA1\x61a\x83\xF5\xD8\x48\x42\xFF\x01\xD8\x54\x42\xCD\x34\0"
+            .to_vec(),
         b"\x00\xC3\x04\x08\0a\xA0\0".to_vec(),
         b"\x0B\x0C\x02\0\0\0\x02\0\0\0\xFF\xFF\x07\0".to_vec(),
         b"\x09\x0A\x01\x01a\x02\x03xy___\xFF".to_vec(),

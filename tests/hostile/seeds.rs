@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 
 use super::{
-    answers, client, commands, course, http2, log_files, peer, rdb_files, redis_conf, s3_replies, scripts,
-    snapshot_files, user_files,
+    answers, client, commands, course, http2, json, log_files, peer, rdb_files, redis_conf, s3_replies,
+    scripts, snapshot_files, user_files,
 };
 
 #[test]
@@ -38,6 +38,7 @@ fn write_seeds() {
         ("lua_scripts", scripts::corpus()),
         ("redis_conf", redis_conf::corpus()),
         ("user_files", user_files::corpus()),
+        ("json_paths", json::corpus()),
         ("s3_replies", s3_replies::corpus()),
     ];
     for (target, seeds) in targets {

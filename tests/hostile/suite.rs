@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::mutator::Mutator;
 use super::verdict::Verdict;
 use super::{
-    answers, client, commands, course, http2, log_files, peer, rdb_files, redis_conf, s3_replies, scripts,
-    snapshot_files, user_files,
+    answers, client, commands, course, http2, json, log_files, peer, rdb_files, redis_conf, s3_replies,
+    scripts, snapshot_files, user_files,
 };
 
 /// Number of malformed inputs for each port in an ordinary run.
@@ -261,6 +261,12 @@ fn redis_conf() {
 fn user_files() {
     let (valid, check) = (user_files::corpus(), plain(user_files::check));
     Target { name: "user_files", share: 200, valid, bodies: None, check }.run_inputs();
+}
+
+#[test]
+fn json_paths() {
+    let (valid, check) = (json::corpus(), plain(json::check));
+    Target { name: "json_paths", share: 10, valid, bodies: None, check }.run_inputs();
 }
 
 #[test]

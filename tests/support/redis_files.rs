@@ -83,6 +83,7 @@ fn add(value: &mut Json, part: &Part<'_>) {
     };
     match part {
         Part::String(bytes) => *value = text(bytes),
+        Part::Document(document) => *value = text(document.text().as_bytes()),
         Part::Element(bytes) | Part::Member(bytes) => push(text(bytes)),
         Part::ScoredMember(member, number) => push(json!([text(member), score(*number)])),
         Part::Field(field, content, None) => push(json!([text(field), text(content)])),

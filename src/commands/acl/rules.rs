@@ -355,7 +355,7 @@ fn add_command(
         return Ok(());
     }
     let is_known = match subject.strip_prefix('@') {
-        Some(name) => CATEGORY_NAMES.iter().any(|(_, category)| *category == name),
+        Some(name) => CATEGORY_NAMES.iter().any(|(it, known)| *known == name && it.exists_in(version)),
         None => is_command(&subject, version),
     };
     if !is_known {

@@ -137,7 +137,7 @@ fn events<'a>(command: Option<&Command>, changes: &'a [(Database, Change)]) -> V
 }
 
 /// The class of the events of commands in each category.
-const CLASSES: [(Categories, EventClasses); 9] = [
+const CLASSES: [(Categories, EventClasses); 10] = [
     (Categories::STRING, EventClasses::STRING),
     (Categories::BITMAP, EventClasses::STRING),
     (Categories::HYPERLOGLOG, EventClasses::STRING),
@@ -147,6 +147,7 @@ const CLASSES: [(Categories, EventClasses); 9] = [
     (Categories::SORTEDSET, EventClasses::SORTED_SET),
     (Categories::GEO, EventClasses::SORTED_SET),
     (Categories::STREAM, EventClasses::STREAM),
+    (Categories::JSON, EventClasses::MODULE),
 ];
 
 fn class_of(event: &str, command: Option<&Command>) -> EventClasses {

@@ -9,6 +9,7 @@
 //! | `set_operations` | intersections, unions and differences of sets |
 //! | `score_ranges`, `weighted_sets` | ranges and combinations of sorted sets |
 //! | `geo`, `geohash` | sorted sets of positions |
+//! | `json` | JSON documents |
 //! | `blocking` | commands that wait for an element |
 //! | `keys`, `expiry`, `objects`, `payloads`, `sort`, `transactions` | commands for all types |
 //! | `cluster_scan` | iterates over the keys of all shards |
@@ -32,6 +33,7 @@ pub(super) mod geo;
 pub(super) mod geohash;
 pub(super) mod hashes;
 pub(super) mod hyperloglog;
+pub(super) mod json;
 pub(super) mod keys;
 pub(super) mod lists;
 mod live_fields;

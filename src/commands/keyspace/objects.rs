@@ -179,6 +179,7 @@ fn encoding(value: ObjectRef<'_>, version: ClusterVersion) -> &'static [u8] {
             if is_small { b"listpack" } else { b"skiplist" }
         }
         ObjectRef::Stream(_) => b"stream",
+        ObjectRef::Json(_) => b"raw",
     }
 }
 

@@ -4,7 +4,8 @@ use quorate_base::limits::RESTORED_BYTES_MAX;
 use quorate_base::portable::counted_size;
 use quorate_base::time::WallClock;
 use quorate_rdb::{
-    Part, Reader, encoding, read_value, read_value_v5, read_value_v8, write_value, write_value_v8,
+    Part, Reader, encoding, read_value, read_value_v5, read_value_v8, read_value_v9, write_value,
+    write_value_v8,
 };
 use quorate_store::stream::{Group, Groups, StreamId};
 use quorate_store::{
@@ -91,6 +92,7 @@ pub fn visit(store: &Keyspace, value: ObjectRef<'_>, give: &mut dyn FnMut(&Part<
             give(&Part::Field((*field).into(), value.into(), expires_at));
         }),
         ObjectRef::Stream(stream) => visit_stream(stream, give),
+        ObjectRef::Json(document) => give(&Part::Document(document.clone())),
     }
 }
 
@@ -250,7 +252,8 @@ fn decode(store: &Keyspace, payload: &[u8]) -> Result<Object, CommandError> {
     let mut builder = ObjectBuilder::new(store);
     let mut reader = Reader::new(content).with_room(|bytes| !crate::allowance::exceeds(bytes, usize::MAX));
     let read_value = match store.version() {
-        version if version.has(Rule::ShortestListpackLengths) => read_value,
+        version if version.has(Rule::JsonDocuments) => read_value,
+        version if version.has(Rule::ShortestListpackLengths) => read_value_v9,
         version if version.has(Rule::Redis8Payloads) => read_value_v8,
         _ => read_value_v5,
     };
@@ -327,6 +330,7 @@ impl<'a> ObjectBuilder<'a> {
             Part::Field(field, value, _) => size(&[field, value]),
             Part::Entry(entry) => entry.fields.iter().map(Vec::len).sum(),
             Part::Stream(_) => 0,
+            Part::Document(document) => document.text().len(),
             Part::Producers(producers) => producers.bytes(),
             Part::Group(group) => {
                 let consumer = |consumer: &quorate_rdb::Consumer| {
@@ -348,6 +352,10 @@ impl<'a> ObjectBuilder<'a> {
             Part::String(bytes) => {
                 self.object = Some(Object::String((&**bytes).into()));
                 Some(())
+            }
+            Part::Document(document) => {
+                self.object = Some(Object::Json(document.clone()));
+                (document.text().len() <= self.store.value_bytes_max()).then_some(())
             }
             Part::Element(element) => {
                 let list = self.collection::<List>()?;

@@ -17,6 +17,7 @@ mod field_expiry;
 mod fullness;
 mod hidden_fields;
 mod introspection;
+mod json;
 mod keys;
 mod large;
 mod limits;
@@ -151,6 +152,8 @@ fn format_reply(value: &Value) -> String {
             format!("({})", values.iter().map(format_reply).collect::<Vec<_>>().join(" "))
         }
         Value::Double(number) => format_double(number.get()),
+        Value::Boolean(value) => value.to_string(),
+        Value::ByProtocol(forms) => forms.iter().map(format_reply).collect::<Vec<_>>().join(" or "),
         Value::NilArray => "nil-array".into(),
         Value::Error(text) => format!("-{text}"),
     }

@@ -305,3 +305,20 @@ fn a_room_belongs_to_its_entry_only() {
     );
     assert!(!of_words(&["set", "a", "1"]).needs_room());
 }
+
+#[test]
+fn a_change_of_a_document_that_does_not_fit_is_refused_but_a_full_node_deletes_it() {
+    let mut machine = SmallMachine::new();
+    let free = 4 << 20;
+    machine.room = Room::from_pool(&machine.store, free, free, 4 * MIB);
+    let document = format!("[{}0]", "0,".repeat(20_000));
+    assert_eq!(machine.run(&["json.set", "d", "$", &document]), "OK");
+
+    assert_oom(&machine.run(&["json.set", "d", "$[*]", &format!("\"{}\"", "x".repeat(1_000))]));
+    assert_eq!(machine.run(&["json.set", "d", "$[:1000]", "1"]), "OK");
+    assert_eq!(machine.eval("return #redis.call('json.get', 'd')"), document.len().to_string());
+
+    machine.prepare(&of_words(&["json.set", "d", "$", &format!("\"{}\"", "x".repeat(8 << 20))]));
+    assert_oom(&machine.run(&["json.strappend", "d", "\"x\""]));
+    assert_eq!(machine.run(&["json.del", "d"]), "1");
+}

@@ -29,13 +29,15 @@ const GROUP_LENGTH: &[u8] = b"500";
 const VALUE_BYTES_MAX: u64 = 32 << 20;
 
 /// For each type, the command that returns the length of a value.
-const LENGTH_COMMANDS: [(&str, &[u8]); 6] = [
+const LENGTH_COMMANDS: [(&str, &[u8]); 7] = [
     ("string", b"STRLEN"),
     ("list", b"LLEN"),
     ("set", b"SCARD"),
     ("zset", b"ZCARD"),
     ("hash", b"HLEN"),
     ("stream", b"XLEN"),
+    // A document has no length. The command returns the type of its root.
+    ("ReJSON-RL", b"JSON.TYPE"),
 ];
 
 /// What the user of the source needs for the comparison, in addition to the rules for replication.

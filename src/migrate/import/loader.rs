@@ -460,7 +460,7 @@ impl Loader {
                 OVERHEAD_BYTES + group.name.len() + group.consumers.iter().map(bytes).sum::<usize>()
             }
             Part::Producers(producers) => producers.bytes(),
-            Part::String(_) | Part::Stream(_) => 0,
+            Part::String(_) | Part::Document(_) | Part::Stream(_) => 0,
         };
         self.key.parts.push(self.expiries.part(part).into_owned());
         match self.key.parts.last() {
@@ -470,7 +470,12 @@ impl Loader {
                 }
             }
             Some(
-                Part::String(_) | Part::Entry(_) | Part::Stream(_) | Part::Group(_) | Part::Producers(_),
+                Part::String(_)
+                | Part::Document(_)
+                | Part::Entry(_)
+                | Part::Stream(_)
+                | Part::Group(_)
+                | Part::Producers(_),
             ) => {}
             _ if self.key.parts.len() < ELEMENTS_PER_COMMAND_MAX && self.key.bytes < PAYLOAD_BYTES_MAX => {}
             _ => self.write_parts(),

@@ -41,7 +41,8 @@ fn add_elements(parts: &[Part<'_>], key: &[u8]) -> Option<Words> {
                 words.extend([field.to_vec(), value.to_vec()]);
                 Some("HSET")
             }
-            // A string is written with another command.
+            // A string or a document is written with another command.
+            Part::Document(_) => None,
             Part::String(_) | Part::Entry(_) | Part::Stream(_) | Part::Group(_) | Part::Producers(_) => None,
         };
     }
@@ -105,6 +106,10 @@ pub(super) fn value_commands(key: &[u8], parts: &[Part<'_>]) -> Vec<Words> {
         return vec![words(&[b"SET", key, value])];
     }
     let mut all = vec![words(&[b"DEL", key])];
+    if let [Part::Document(document)] = parts {
+        all.push(words(&[b"JSON.SET", key, b"$", document.text().as_bytes()]));
+        return all;
+    }
     match parts.iter().position(|part| matches!(part, Part::Stream(_))) {
         Some(end) => {
             all.push(empty_stream(key, &parts[end + 1..]));

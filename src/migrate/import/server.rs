@@ -62,6 +62,9 @@ const TYPES: [Type; 5] = [
     Type { name: "zset", read: &["ZRANGE", "0", "-1", "WITHSCORES"], write: "ZADD", element_words: 2 },
 ];
 
+/// The types that are copied with DUMP, which has all of a stream.
+const DUMPED_TYPES: [&str; 2] = ["stream", "ReJSON-RL"];
+
 /// The clock of the cluster. Some seconds can pass until the time to live that was read for a key is written.
 /// So it is converted to a time of this clock.
 #[derive(Clone, Copy)]
@@ -194,11 +197,11 @@ fn copy_all(
         if selected.is_error() {
             return Err(source.unexpected(&selected));
         }
-        let streams = copy_database(source, target, clock, report)?;
-        if !streams.is_empty() {
+        let dumped_keys = copy_database(source, target, clock, report)?;
+        if !dumped_keys.is_empty() {
             let nodes = Target::new(vec![target.address.clone()], access.clone());
             let nodes = nodes.with_router(target.router.as_ref().map(Router::another));
-            copy_streams(source, Loader::start(nodes, target.keeps_existing)?, (number, streams), report)?;
+            copy_dumped(source, Loader::start(nodes, target.keeps_existing)?, (number, dumped_keys), report)?;
         }
     }
     copy_functions(source, target, report)?;
@@ -229,25 +232,26 @@ fn copy_functions(source: &mut Server, target: &mut Server, report: &mut Report)
     Ok(())
 }
 
-/// The name of a stream, and when it expires.
-type StreamKey = (Vec<u8>, Option<u64>);
+/// The name of a stream or a document, and when it expires.
+type DumpedKey = (Vec<u8>, Option<u64>);
 
-/// Copies streams of the selected database like the values in a file. Only a payload of DUMP has all of a
-/// stream.
-fn copy_streams(
+/// Copies streams and documents of the selected database like the values in a file.
+fn copy_dumped(
     source: &mut Server,
     mut loader: Loader,
-    (database, streams): (u64, Vec<StreamKey>),
+    (database, dumped_keys): (u64, Vec<DumpedKey>),
     report: &mut Report,
 ) -> Result<(), Failure> {
-    let copied = streams.into_iter().try_for_each(|(key, expires_at)| {
+    let copied = dumped_keys.into_iter().try_for_each(|(key, expires_at)| {
         let dumped = source.request(&[b"DUMP", &key])?;
         loader.begin_key(database, key, expires_at);
         let skipped = match dumped {
             Reply::Bulk(payload) => read_payload(&payload, &mut |part| loader.add(part)).err(),
             // The key has expired or was deleted since its type was read.
             Reply::Nil => None,
-            Reply::Error(error) => Some(format!("streams need DUMP: {}", String::from_utf8_lossy(&error))),
+            Reply::Error(error) => {
+                Some(format!("streams and documents need DUMP: {}", String::from_utf8_lossy(&error)))
+            }
             other => return Err(source.unexpected(&other)),
         };
         loader.end_key(skipped)
@@ -257,14 +261,14 @@ fn copy_streams(
     finished.and(copied)
 }
 
-/// Copies the database that is selected on both servers. Returns its streams, which remain to be copied.
+/// Copies the database that is selected on both servers. Returns the keys that need DUMP.
 fn copy_database(
     source: &mut Server,
     target: &mut Server,
     clock: ClusterClock,
     report: &mut Report,
-) -> Result<Vec<StreamKey>, Failure> {
-    let (mut cursor, mut streams) = (b"0".to_vec(), Vec::new());
+) -> Result<Vec<DumpedKey>, Failure> {
+    let (mut cursor, mut dumped_keys) = (b"0".to_vec(), Vec::new());
     loop {
         let count = GROUP_LENGTH.to_string();
         let scanned = source.request(&[b"SCAN", &cursor, b"COUNT", count.as_bytes()])?;
@@ -276,23 +280,23 @@ fn copy_database(
         }
         // A reply can have more keys than requested.
         for group in keys.chunks(GROUP_LENGTH) {
-            copy_group(source, target, clock, group, &mut streams, report)?;
+            copy_group(source, target, clock, group, &mut dumped_keys, report)?;
             report.visited += group.len() as u64;
             show_progress(&report.progress(clock.local.now()));
         }
-        let Some(next_cursor) = next_cursor else { return Ok(streams) };
+        let Some(next_cursor) = next_cursor else { return Ok(dumped_keys) };
         cursor = next_cursor;
     }
 }
 
 /// Copies keys in three steps: reads their types and times to live, then their values, and writes them.
-/// Streams are only added to `streams`.
+/// Streams and documents are only added to `dumped_keys`.
 fn copy_group(
     source: &mut Server,
     target: &mut Server,
     clock: ClusterClock,
     keys: &[Vec<u8>],
-    streams: &mut Vec<StreamKey>,
+    dumped_keys: &mut Vec<DumpedKey>,
     report: &mut Report,
 ) -> Result<(), Failure> {
     // The times to live count from here, so that no copy expires later than the original.
@@ -317,7 +321,7 @@ fn copy_group(
                 reads.push(words(&[command.as_bytes(), key].into_iter().chain(options).collect::<Vec<_>>()));
                 found.push((key, kind, expires_at));
             }
-            None if name == "stream" => streams.push((key.clone(), expires_at)),
+            None if DUMPED_TYPES.contains(&&*name) => dumped_keys.push((key.clone(), expires_at)),
             None => {
                 let reason = format!("keys of type {name} are not supported");
                 report.print_if_full(&reason, key);

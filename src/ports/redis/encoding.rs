@@ -57,6 +57,13 @@ pub fn write_value(writer: &mut ReplyWriter<'_>, value: &Value) {
             }
         }
         Value::Double(number) => writer.double(number.get()),
+        Value::Boolean(value) if writer.protocol() == Protocol::Resp3 => {
+            writer.encoded(if *value { b"#t\r\n" } else { b"#f\r\n" });
+        }
+        Value::Boolean(value) => writer.integer(i64::from(*value)),
+        Value::ByProtocol(forms) => {
+            write_value(writer, Value::for_protocol(forms, writer.protocol() == Protocol::Resp3));
+        }
         Value::NilArray => writer.null_array(),
         Value::Encoded(bytes) => writer.encoded(bytes),
         Value::Shared(value) => write_value(writer, value),

@@ -653,6 +653,8 @@ pub(super) fn as_sent(value: &Value) -> Value {
         Value::Double(score) => Value::Bytes(Bytes::from(format_double(score.get()).into_bytes())),
         // Clients do not distinguish both.
         Value::NilArray => Value::Nil,
+        Value::Boolean(value) => Value::flag(*value),
+        Value::ByProtocol(forms) => as_sent(Value::for_protocol(forms, false)),
         Value::Array(values) | Value::Pairs(values) => Value::Array(values.iter().map(as_sent).collect()),
         Value::PairedMap(values) => {
             let pairs = values.chunks(2).map(|pair| Value::Array(pair.iter().map(as_sent).collect()));

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use quorate_json::Document;
+
 use super::packed::Packed;
 use super::{
     Collection, ExpiringHash, Hash, LISTED_MAX, List, Map, Object, ObjectType, Set, SortedSet, Stream,
@@ -12,11 +14,13 @@ use super::{
 pub(crate) struct Builder {
     object_type: ObjectType,
     leaves: Vec<Packed>,
+    /// A document has no leaves, but parts of its text.
+    text: Vec<u8>,
 }
 
 impl Builder {
     pub(crate) fn new(object_type: ObjectType) -> Builder {
-        Builder { object_type, leaves: Vec::new() }
+        Builder { object_type, leaves: Vec::new(), text: Vec::new() }
     }
 
     /// Adds the next leaf, as `ObjectRef::packed_at` has returned it. `None` if it is empty or not valid.
@@ -24,13 +28,16 @@ impl Builder {
         if packed.is_empty() {
             return None;
         }
-        self.leaves.push(Packed::decode(packed)?);
+        match self.object_type {
+            ObjectType::Json => self.text.extend_from_slice(packed),
+            _ => self.leaves.push(Packed::decode(packed)?),
+        }
         Some(())
     }
 
     /// The collection. `None` if it is not valid.
     pub(crate) fn finish(self) -> Option<Object> {
-        if self.leaves.is_empty() {
+        if self.leaves.is_empty() && self.text.is_empty() {
             return None;
         }
         Some(match self.object_type {
@@ -51,6 +58,7 @@ impl Builder {
             }
             ObjectType::SortedSet => SortedSet::of_leaves(self.leaves)?.into_object(),
             ObjectType::Stream => Stream::of_leaves(self.leaves)?.into_object(),
+            ObjectType::Json => Object::Json(Document::load(&self.text)?),
         })
     }
 }

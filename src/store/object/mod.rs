@@ -1,4 +1,4 @@
-//! The values of keys: strings, lists, hashes, sets, sorted sets and streams.
+//! The values of keys: strings, lists, hashes, sets, sorted sets, streams and JSON documents.
 //!
 //! All but strings are collections, which are changed in place. One structure serves all large ones: a
 //! copy-on-write B+ tree of packed elements with positions ([`tree`], [`packed`]).
@@ -8,6 +8,7 @@
 //! * An [`ExpiringHash`] is a hash with fields that expire.
 //! * A [`SortedSet`] has a map from members to scores, and a tree ordered by score.
 //! * A [`Stream`] has a tree for its entries, and one for its consumer groups.
+//! * A [`Document`] is the exception: one shared text, which each write replaces.
 //!
 //! Small hashes, sets and sorted sets are only bytes ([`small`]), which the table stores next to their keys.
 //! So commands read an [`ObjectRef`], and only a change needs an [`Object`]. Those with up to a few hundred
@@ -55,6 +56,7 @@ pub use list_ref::ListRef;
 pub use map::{Map, MapRef};
 pub use name::Name;
 pub(super) use ordered_map::OrderedMap;
+use quorate_json::Document;
 pub use score::Score;
 pub(super) use small::SmallRef;
 pub use sorted_set::{SortedSet, SortedSetRef};
@@ -153,11 +155,12 @@ pub enum ObjectType {
     SortedSet = 4,
     ExpiringHash = 5,
     Stream = 6,
+    Json = 7,
 }
 
 impl ObjectType {
     /// All types.
-    pub const ALL: [ObjectType; 7] = [
+    pub const ALL: [ObjectType; 8] = [
         ObjectType::String,
         ObjectType::List,
         ObjectType::Hash,
@@ -165,6 +168,7 @@ impl ObjectType {
         ObjectType::SortedSet,
         ObjectType::ExpiringHash,
         ObjectType::Stream,
+        ObjectType::Json,
     ];
 
     /// The name that TYPE returns.
@@ -176,6 +180,7 @@ impl ObjectType {
             ObjectType::Set => "set",
             ObjectType::SortedSet => "zset",
             ObjectType::Stream => "stream",
+            ObjectType::Json => "ReJSON-RL",
         }
     }
 }
@@ -222,6 +227,21 @@ collection!(ExpiringHash, &'a ExpiringHash);
 collection!(Set, MapRef<'a>);
 collection!(SortedSet, SortedSetRef<'a>);
 collection!(Stream, &'a Stream);
+
+/// For reading only: `Keyspace::change` would not store a new key with the document `null`.
+impl Collection for Document {
+    type Ref<'a> = &'a Document;
+    const CAN_BE_LIST: bool = false;
+    fn of(object: ObjectRef<'_>) -> Option<&Document> {
+        if let ObjectRef::Json(document) = object { Some(document) } else { None }
+    }
+    fn of_mut(object: &mut Object) -> Option<&mut Document> {
+        if let Object::Json(document) = object { Some(document) } else { None }
+    }
+    fn into_object(self) -> Object {
+        Object::Json(self)
+    }
+}
 
 /// Hashes with and without fields that expire.
 impl Collection for Hash {
@@ -310,6 +330,7 @@ impl Object {
             Object::Set(set) => ObjectRef::Set(set.view()),
             Object::SortedSet(set) => ObjectRef::SortedSet(set.view()),
             Object::Stream(stream) => ObjectRef::Stream(stream),
+            Object::Json(document) => ObjectRef::Json(document),
         }
     }
 }

@@ -19,7 +19,7 @@ impl Object {
 
     fn trees_mut(&mut self) -> [Option<&mut Tree>; 3] {
         match self {
-            Object::String(_) => [None, None, None],
+            Object::String(_) | Object::Json(_) => [None, None, None],
             Object::List(list) => [Some(list.tree_mut()), None, None],
             Object::Hash(hash) => [hash.tree_mut(), None, None],
             Object::Set(set) => [set.tree_mut(), None, None],

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use quorate_base::lower_limits;
 use quorate_base::portable::counted_size;
 
 use super::{Collection, Hash, Object, ObjectRef, ObjectType, Removed, Set, Stream};
@@ -12,6 +13,10 @@ use crate::sizes::Sizes;
 const EXPIRING_HASH_SIZES: Sizes = Sizes::new(72, 192);
 const SORTED_SET_BYTES: usize = 48;
 const STREAM_BYTES: usize = counted_size::<Stream>(112);
+const DOCUMENT_SIZES: Sizes = Sizes::new(48, 48);
+
+/// A snapshot has the text of a document in parts of this size, in bytes.
+const DOCUMENT_PART_BYTES: usize = 16 << 10;
 
 impl<'a> ObjectRef<'a> {
     /// The type.
@@ -25,6 +30,7 @@ impl<'a> ObjectRef<'a> {
             ObjectRef::Set(_) => ObjectType::Set,
             ObjectRef::SortedSet(_) => ObjectType::SortedSet,
             ObjectRef::Stream(_) => ObjectType::Stream,
+            ObjectRef::Json(_) => ObjectType::Json,
         }
     }
 
@@ -34,12 +40,12 @@ impl<'a> ObjectRef<'a> {
         !matches!(self, ObjectRef::String(_))
     }
 
-    /// The number of elements of a collection; 1 for a string.
+    /// The number of elements of a collection; 1 for a string or a document.
     #[inline]
     #[allow(clippy::len_without_is_empty, reason = "clippy finds the method of `Object` instead")]
     pub fn len(self) -> usize {
         match self {
-            ObjectRef::String(_) => 1,
+            ObjectRef::String(_) | ObjectRef::Json(_) => 1,
             ObjectRef::List(list) => list.len(),
             ObjectRef::Hash(map) => map.len(),
             ObjectRef::ExpiringHash(hash) => hash.fields().len(),
@@ -66,6 +72,7 @@ impl<'a> ObjectRef<'a> {
             ObjectRef::Set(map) => Object::Set(Set(map.to_map())),
             ObjectRef::SortedSet(set) => Object::SortedSet(set.to_sorted_set()),
             ObjectRef::Stream(stream) => stream.clone().into_object(),
+            ObjectRef::Json(document) => Object::Json(document.clone()),
         }
     }
 
@@ -98,6 +105,11 @@ impl<'a> ObjectRef<'a> {
                 let counted = STREAM_BYTES + stream.bytes();
                 Sizes::new(counted, counted + counted / 8)
             }
+            ObjectRef::Json(document) => {
+                let mut sizes = DOCUMENT_SIZES;
+                sizes += Sizes::of_string(document.text().len());
+                sizes
+            }
         }
     }
 
@@ -116,6 +128,7 @@ impl<'a> ObjectRef<'a> {
             ObjectRef::Set(map) => map.digest(),
             ObjectRef::SortedSet(set) => set.digest(),
             ObjectRef::Stream(stream) => stream.digest(),
+            ObjectRef::Json(document) => document.digest(),
         }
     }
 
@@ -123,7 +136,7 @@ impl<'a> ObjectRef<'a> {
     /// calls this before it deletes or replaces a value, because freeing millions of elements takes long.
     pub(crate) fn garbage(self) -> Removed {
         match self {
-            ObjectRef::String(_) => Removed::default(),
+            ObjectRef::String(_) | ObjectRef::Json(_) => Removed::default(),
             ObjectRef::List(list) => list.tree().garbage(),
             ObjectRef::Hash(map) => map.garbage(),
             ObjectRef::ExpiringHash(hash) => {
@@ -139,10 +152,12 @@ impl<'a> ObjectRef<'a> {
 
     /// The number of elements that a snapshot contains for a collection. It can differ from `len`: expiry
     /// times of fields are elements, too, and a stream has a head, records of groups, and blocks of entries.
+    /// For a document, it is the number of bytes.
     pub(crate) fn packed_len(self) -> usize {
         match self {
             ObjectRef::ExpiringHash(hash) => hash.fields().len() + hash.expirations.view().len(),
             ObjectRef::Stream(stream) => stream.packed_len(),
+            ObjectRef::Json(document) => document.text().len(),
             _ => self.len(),
         }
     }
@@ -166,6 +181,11 @@ impl<'a> ObjectRef<'a> {
             ObjectRef::Set(map) => map.packed_at(at),
             ObjectRef::SortedSet(set) => set.packed_at(at),
             ObjectRef::Stream(stream) => stream.packed_at(at),
+            ObjectRef::Json(document) => {
+                let text = document.text().as_bytes();
+                let end = text.len().min(at + lower_limits::for_large(DOCUMENT_PART_BYTES).max(1));
+                (Cow::Borrowed(&text[at..end]), end)
+            }
         }
     }
 }

@@ -161,7 +161,7 @@ impl Patch {
                     .with_edits(&self.edits)?;
                 space.put(self.key.clone(), edited.into_object(), Expiry::Never);
             }
-            ObjectType::String => return None,
+            ObjectType::String | ObjectType::Json => return None,
         }
         // Fields have other expiry times here, and may be gone already.
         if let Some(digest) = self.digest.filter(|_| object_type != ObjectType::ExpiringHash) {

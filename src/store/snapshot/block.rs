@@ -66,6 +66,9 @@ const VALUE_PAIRS: u8 = 9;
 const VALUE_DOUBLE: u8 = 10;
 const VALUE_NIL_ARRAY: u8 = 11;
 const VALUE_PAIRED_MAP: u8 = 12;
+const VALUE_FALSE: u8 = 13;
+const VALUE_TRUE: u8 = 14;
+const VALUE_BY_PROTOCOL: u8 = 15;
 
 /// The size of the fixed fields of a string: two lengths, the revision and the expiry time.
 const KEY_NUMBERS_BYTES: usize = 24;
@@ -348,6 +351,8 @@ impl Block {
             Value::Encoded(_) | Value::Shared(_) => unreachable!("only the replies of commands are stored"),
             Value::NilArray => self.bytes.push(VALUE_NIL_ARRAY),
             Value::PairedMap(values) => self.add_values(VALUE_PAIRED_MAP, values),
+            Value::Boolean(value) => self.bytes.push(if *value { VALUE_TRUE } else { VALUE_FALSE }),
+            Value::ByProtocol(forms) => self.add_values(VALUE_BY_PROTOCOL, forms),
         }
     }
 
@@ -633,7 +638,11 @@ impl<'a> Reader<'a> {
             }
             [VALUE_DOUBLE] => Score::decode(self.array()?).map(Value::Double).ok_or(DecodeError),
             [VALUE_NIL_ARRAY] => Ok(Value::NilArray),
-            [kind @ (VALUE_ARRAY | VALUE_MAP | VALUE_SET | VALUE_PAIRS | VALUE_PAIRED_MAP)] => {
+            [kind @ (VALUE_FALSE | VALUE_TRUE)] => Ok(Value::Boolean(kind == VALUE_TRUE)),
+            [
+                kind @ (VALUE_ARRAY | VALUE_MAP | VALUE_SET | VALUE_PAIRS | VALUE_PAIRED_MAP
+                | VALUE_BY_PROTOCOL),
+            ] => {
                 let count = self.length()?;
                 let depth_max = depth_max.checked_sub(1).ok_or(DecodeError)?;
                 let values = self.values(count, depth_max)?;
@@ -642,6 +651,7 @@ impl<'a> Reader<'a> {
                     VALUE_MAP => Value::Map(values),
                     VALUE_SET => Value::Set(values),
                     VALUE_PAIRED_MAP => Value::PairedMap(values),
+                    VALUE_BY_PROTOCOL => Value::ByProtocol(values),
                     _ => Value::Pairs(values),
                 })
             }

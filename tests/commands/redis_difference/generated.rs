@@ -146,6 +146,8 @@ fn shown(reply: &Value) -> String {
         Value::Pairs(values) => {
             shown(&Value::Array(values.chunks(2).map(|it| Value::Array(it.into())).collect()))
         }
+        Value::Boolean(value) => value.to_string(),
+        Value::ByProtocol(forms) => shown(Value::for_protocol(forms, true)),
         Value::Encoded(_) | Value::Shared(_) => unreachable!("no command returns such a reply"),
     }
 }

@@ -8,6 +8,7 @@ mod databases;
 mod expiry;
 mod field_names;
 mod field_values;
+mod json;
 mod large_commands;
 mod large_replies;
 mod large_values;

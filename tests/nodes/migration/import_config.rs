@@ -148,7 +148,7 @@ fn what_may_be_more_open_is_an_error() {
         ),
         ("user default on >secret ~* db=0 +@all", 1, &["rules for databases", &locked]),
         ("user a on nopass (resetdbs +get)", 1, &["rules for databases", "ACL SETUSER a reset on\n"]),
-        ("user a on +get +json.get", 1, &["the rule +json.get is not supported", "ACL SETUSER a on +get\n"]),
+        ("user a on +get +bf.add", 1, &["the rule +bf.add is not supported", "ACL SETUSER a on +get\n"]),
         (
             "rename-command FLUSHALL secret\nuser a (+@all)",
             1,

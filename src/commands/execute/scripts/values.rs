@@ -44,6 +44,9 @@ pub(super) struct ReplyForm {
 
 /// The value of a reply.
 pub(super) fn to_script(machine: &mut Machine, reply: &Value, form: ReplyForm) -> Result<lua::Value, Error> {
+    if let Value::ByProtocol(forms) = reply {
+        return to_script(machine, Value::for_protocol(forms, form.is_resp3), form);
+    }
     let bytes = reply.size();
     machine.check_room(bytes)?;
     machine.check_free(bytes + converted_bytes(reply, form.is_resp3))?;
@@ -84,6 +87,9 @@ fn convert(machine: &mut Machine, reply: &Value, form: ReplyForm) -> lua::Value 
             lua::Value::Table(error)
         }
         Value::Encoded(_) | Value::Shared(_) => unreachable!("no command returns such a reply"),
+        Value::Boolean(value) if form.is_resp3 => lua::Value::Boolean(*value),
+        Value::Boolean(value) => lua::Value::Number(u8::from(*value).into()),
+        Value::ByProtocol(forms) => convert(machine, Value::for_protocol(forms, form.is_resp3), form),
         Value::Array(values) => list(machine, values, form),
         Value::Map(values) | Value::PairedMap(values) if form.is_resp3 => {
             let fields = machine.heap.table(0, values.len() / 2);

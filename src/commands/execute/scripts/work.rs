@@ -99,6 +99,7 @@ fn long_bytes(reply: &Value) -> usize {
         | Value::Map(values)
         | Value::Set(values)
         | Value::Pairs(values)
+        | Value::ByProtocol(values)
         | Value::PairedMap(values) => values.iter().map(long_bytes).sum(),
         _ => 0,
     }

@@ -63,7 +63,9 @@ impl Replica {
         reply_to: Option<ReplyTo>,
     ) -> ChangeOutcome {
         let outcome = self.raft.change_now(now.monotonic, change, note);
-        if let (ChangeOutcome::Started(position), Some(reply_to)) = (outcome, reply_to) {
+        if let ChangeOutcome::Started(position) = outcome
+            && let Some(reply_to) = reply_to
+        {
             self.wait_for_change(position, reply_to);
         }
         outcome
@@ -89,9 +91,11 @@ impl Replica {
         self.raft.is_transferring_leadership()
     }
 
-    /// Starts a leadership transfer for an administrator. `finish_transfer` replies when it has ended.
+    /// Starts a leadership transfer for an administrator, to the node `to` or else to the best follower. If
+    /// it starts, `finish_transfer` replies when it has ended. In all other cases, the reply is sent at once.
     pub(super) fn request_transfer(&mut self, now: Now, reply_to: ReplyTo, to: Option<NodeId>) {
         if !self.raft.is_leader() {
+            // `Response::NotLeader` is only for requests with commands.
             self.reply(reply_to, Response::Overwritten);
         } else if to == Some(self.raft.id()) {
             self.reply(reply_to, done());

@@ -28,7 +28,8 @@ impl Replica {
         if delay == Span(0) || !self.raft.is_leader() || !self.is_serving() {
             return;
         }
-        let (time, status) = (self.clock.time(now), self.raft.status());
+        let time = self.clock.time(now);
+        let status = self.raft.status();
         for state in &mut self.leader_states {
             let indexes = status.applied.next().0..=status.last.index.0;
             let entries = indexes.filter_map(|index| match &self.raft.entry(Index(index))?.payload {
@@ -47,24 +48,30 @@ impl Replica {
         }
     }
 
-    /// Measures how long requests wait for a job, or for many turns. Called at the beginning of each turn.
+    /// On a leader, measures how long requests wait for a job or for many turns, and reports that with
+    /// [`Replica::record_delay`]: one of them may renew a lease. Called at the beginning of each turn.
     pub fn measure_backlog(&mut self, now: Instant) {
         let earlier = self.expiry.backlog.take();
         if !self.raft.is_leader() || !self.has_backlog() {
             return;
         }
+
+        // A backlog lasts until the work that was waiting at its start is done. Later work starts a new one,
+        // so a node that is always busy but keeps up reports no delay.
         let status = self.raft.status();
         let remains = |backlog: &Backlog| {
             status.applied < backlog.last_entry
                 || self.postponed_reads.front().is_some_and(|read| read.0 <= backlog.last_read.0)
         };
-        let (last_entry, last_read) = (status.last.index, self.last_read);
+        let last_entry = status.last.index;
+        let last_read = self.last_read;
         let mut backlog = earlier.filter(remains).unwrap_or(Backlog {
             since: now,
             last_entry,
             last_read,
             reported_at: now,
         });
+
         if now - backlog.reported_at >= BACKLOG_INTERVAL {
             backlog.reported_at = now;
             self.record_delay(now, now - backlog.since);

@@ -99,19 +99,30 @@ pub fn skipped_by(entry: &Entry) -> Option<Index> {
 
 /// The names of commands, and their user. Keys and values are left out, because they may be secret.
 pub fn describe(commands: Commands<'_>) -> String {
-    let (mut names, mut user) = (Vec::new(), None);
+    let mut names = Vec::new();
+    let mut user = None;
+
     for invocation in commands {
         user = user.or(invocation.user.map(|user| user.name));
+
+        // A transaction or a blocking request is described by the commands inside it.
         let inner = invocation.transaction().or_else(|| invocation.blocking()).into_iter().flatten();
         let mut own: Vec<&str> = inner.map(|inner| inner.command.name).collect();
-        own.extend(own.is_empty().then_some(invocation.command.name));
+        if own.is_empty() {
+            own.push(invocation.command.name);
+        }
+
         for name in own {
             if names.len() <= NAMED_COMMANDS_MAX && !names.contains(&name) {
                 names.push(name);
             }
         }
     }
-    names.iter_mut().skip(NAMED_COMMANDS_MAX).for_each(|name| *name = "...");
+
+    // One name more than the maximum was collected, to show that the list is incomplete.
+    if let Some(excess) = names.get_mut(NAMED_COMMANDS_MAX) {
+        *excess = "...";
+    }
     format!("{} of the user {:?}", names.join(", ").to_uppercase(), user.unwrap_or("default"))
 }
 
@@ -184,7 +195,8 @@ impl Replica {
         if self.health.condition.is_halted() {
             self.health.incidents.push(Incident::Repaired { index: self.raft.status().applied });
         }
-        (self.health.condition, self.health.is_store_broken) = (Condition::Serving, false);
+        self.health.condition = Condition::Serving;
+        self.health.is_store_broken = false;
         self.health.skips.executed_after = self.raft.status().applied;
         self.checkpoints = Default::default();
     }
@@ -273,11 +285,15 @@ impl Replica {
     fn reject_entry(&mut self, index: Index) {
         let term = self.raft.entry(index).map(|entry| entry.term);
         let Some((bytes, term)) = self.command_at(index).zip(term) else { return };
+
         let Update { stamp, commands, .. } = decode(&bytes);
         let request = describe(commands);
         let values = errors(commands, &format!("no node could execute log entry {} ({request})", index.0));
+
+        // The client waits at the node that has forwarded the request (R31), or at the one that proposed it.
         if let Some(own) = Attempt::of_entry(&bytes).filter(|attempt| attempt.node == self.raft.id().0) {
-            let (attempt, values) = (RequestNumber(own.number), values.clone());
+            let attempt = RequestNumber(own.number);
+            let values = values.clone();
             self.attempts.own_entries.push(OwnEntry { attempt, values, is_large: false, is_sealed: false });
         }
         if let Some(write) = self.complete(index, term) {
@@ -287,6 +303,8 @@ impl Replica {
             };
             self.reply(write.reply_to, response);
         }
+
+        // A client that repeats the request would make the nodes fail again.
         let refused = &mut self.health.refused;
         refused.push_back((xxh3_64(Batch::from(commands).as_bytes()), ClusterTime(stamp.0 + REFUSAL_MS)));
         refused.drain(..refused.len().saturating_sub(REFUSED_MAX));

@@ -54,15 +54,20 @@ impl Replica {
         if !(is_due && self.has_applied_term() && self.can_propose_writes(now)) {
             return None;
         }
+
         let data = self.store.databases().memory_in(version) as u64;
         let Some(capacity) = self.lower_capacity(version).filter(|it| data > it / 100 * CAPACITY_PERCENT_MAX)
         else {
             return self.propose_version(now, version).map(UpgradeNote::LimitRaised);
         };
+
+        // The data is too close to the lower capacity. The versions before the one that lowers it need not
+        // wait.
         let possible = Rule::DiskCapacities.since().previous();
         if possible > self.version() {
             return self.propose_version(now, possible).map(UpgradeNote::LimitRaised);
         }
+
         let is_new = !std::mem::replace(&mut self.has_reported_waiting_version, true);
         is_new.then_some(UpgradeNote::Waits { data, capacity })
     }
@@ -86,7 +91,8 @@ impl Replica {
         };
         self.leadership.as_mut()?.record_version(version);
         let databases = self.store.databases();
-        let (before, after) = (databases.memory() as u64, databases.memory_in(version) as u64);
+        let before = databases.memory() as u64;
+        let after = databases.memory_in(version) as u64;
         let limit = raised_limit(self.memory_limit().bytes, before, after)?;
         // This is an entry of its own, because earlier releases must be able to decode the activation.
         let batch =

@@ -13,7 +13,7 @@ use quorate_base::histogram::{FineHistogram, Histogram};
 use quorate_base::time::{Instant, Span, WallClock};
 use quorate_raft::{NodeId, Term};
 use quorate_store::{ArchiveState, BackupState, Databases, Store};
-use quorate_wire::resp::errors::ErrorKind;
+use quorate_wire::resp::errors::{ErrorKind, NO_FIRST_LEADER};
 use smallvec::SmallVec;
 
 use super::link_failures::LinkFailures;
@@ -21,7 +21,7 @@ use super::node_facts::{NodeFacts, SaveTimes, ServerFacts};
 use super::refusals::Refusals;
 use super::slow_log::{LatencyEvents, SlowLog};
 use super::traffic::Traffic;
-use crate::refusal::Refusal;
+use crate::limits::refusal::Refusal;
 use crate::spec::Command;
 
 /// The statistics of a node, shared by the code that updates and reads them.
@@ -311,6 +311,7 @@ impl Rejection {
             Some(ErrorKind::WrongPassword) => Rejection::WrongPassword,
             Some(ErrorKind::NoPermission) => Rejection::NoPermission,
             Some(ErrorKind::ClusterDown) => Rejection::NoLeader,
+            Some(ErrorKind::Loading) if error == NO_FIRST_LEADER => Rejection::NoLeader,
             Some(ErrorKind::TryAgain | ErrorKind::Loading) => Rejection::TryAgain,
             Some(ErrorKind::DiskFull) => Rejection::DiskFull,
             Some(ErrorKind::Uncertain) => Rejection::Uncertain,

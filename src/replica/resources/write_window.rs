@@ -114,13 +114,15 @@ impl WriteWindow {
     /// How many of these commands belong into the next log entry, and their estimate. The first one always
     /// does, even if it needs more than the window.
     pub(super) fn first_part(&self, commands: impl Iterator<Item = Growth>) -> (usize, Growth) {
-        let (mut count, mut total) = (0, Growth::default());
+        let mut count = 0;
+        let mut total = Growth::default();
         for growth in commands {
             let is_growing = total != Growth::default() && growth != Growth::default();
             if is_growing && self.bytes(total + growth) > self.size {
                 break;
             }
-            (count, total) = (count + 1, total + growth);
+            count += 1;
+            total = total + growth;
         }
         (count, total)
     }
@@ -136,7 +138,10 @@ impl WriteWindow {
     /// Records that a log entry was executed, with the memory before and after it.
     pub(crate) fn record_applied(&mut self, index: Index, before: usize, after: usize) {
         let added = after.saturating_sub(before);
+
+        // Two freed bytes pay for one added byte.
         self.unpaid = self.unpaid.saturating_sub(before.saturating_sub(after).div_ceil(2));
+
         while let Some(AppendedWrite { growth, .. }) =
             self.appended.pop_front_if(|first| first.index <= index)
         {

@@ -6,24 +6,25 @@ use quorate_base::codec::DecodeError;
 use quorate_base::time::WallClock;
 
 use super::block::{Content, DecodedPiece, Header, Reader};
-use crate::archive_state::ArchiveState;
-use crate::backup_state::BackupState;
-use crate::blocked::BlockedClients;
-use crate::databases::Databases;
-use crate::entry::{Entry, EntryRef};
-use crate::key::{Key, KeyRef};
-use crate::keyspace::Keyspace;
+use crate::clients::blocked::BlockedClients;
+use crate::clients::session::ClientSessions;
+use crate::clients::subscribers::Subscribers;
+use crate::clients::tokens::Tokens;
+use crate::keys::databases::Databases;
+use crate::keys::entry::{Entry, EntryRef};
+use crate::keys::key::{Key, KeyRef};
+use crate::keys::keyspace::Keyspace;
+use crate::metadata::archive_state::ArchiveState;
+use crate::metadata::backup_state::BackupState;
+use crate::metadata::scripts::Scripts;
+use crate::metadata::settings::Settings;
+use crate::metadata::unique_id::UniqueId;
+use crate::metadata::users::Users;
 use crate::object::Builder;
-use crate::scripts::Scripts;
-use crate::session::ClientSessions;
-use crate::settings::Settings;
+use crate::script_clock::ScriptTime;
 use crate::shards::{Arrival, Relay, RelayPositions, Shard, Versions};
 use crate::state_machine::Store;
-use crate::subscribers::Subscribers;
-use crate::tokens::Tokens;
 use crate::types::{ClusterTime, Database};
-use crate::unique_id::UniqueId;
-use crate::users::Users;
 use crate::version::ClusterVersion;
 
 /// Loads a store. After an error it must not be used any more.
@@ -41,6 +42,7 @@ pub struct Restorer {
     blocked: BlockedClients,
     subscribers: Subscribers,
     scripts: Option<Scripts>,
+    script_time: ScriptTime,
     shard: Option<Box<Shard>>,
     sharing: Option<(Versions, RelayPositions)>,
     /// A collection of which only some elements were read; the next record has more of them.
@@ -122,6 +124,10 @@ impl Restorer {
                 Ok(())
             }
             (Content::Subscribers(part), Some(_)) => self.subscribers.restore(part),
+            (Content::ScriptTime(time), Some(_)) if self.script_time == ScriptTime::default() => {
+                self.script_time = time;
+                Ok(())
+            }
             (Content::Scripts(scripts), Some(_)) if self.scripts.is_none() => {
                 self.scripts = Some(scripts);
                 Ok(())
@@ -208,6 +214,7 @@ impl Restorer {
         self.backups.unwrap_or_default().save(&mut store);
         *store.tokens_mut() = self.tokens;
         *store.subscribers_mut() = self.subscribers;
+        store.script_time = self.script_time;
         store.set_shard(self.shard.map(|shard| *shard));
         let (versions, positions) = self.sharing.unwrap_or_default();
         (store.versions, store.relay) = (versions, Relay::of(positions));

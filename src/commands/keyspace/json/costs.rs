@@ -4,11 +4,11 @@ use quorate_json::{Budget, Document, JsonError};
 use quorate_store::{Keyspace, Value};
 
 use super::path_text;
-use crate::allowance::{self, REPLY_COPIES};
 use crate::arguments::{Arguments, to_key};
 use crate::error::CommandError;
 use crate::keyspace::searches;
 use crate::keyspace::work::Estimate;
+use crate::limits::allowance::{self, REPLY_COPIES};
 
 /// Any read may use this much memory for its matches and its reply, in bytes.
 const READ_BYTES_MIN: usize = 1 << 20;

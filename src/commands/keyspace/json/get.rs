@@ -11,7 +11,7 @@ use super::{check_count, find, missing_path, path_text};
 use crate::arguments::{Arguments, to_key, to_option};
 use crate::error::CommandError;
 use crate::keyspace::searches;
-use crate::reply_room;
+use crate::limits::reply_room;
 use crate::spec::Outcome;
 
 /// One step is enough to copy this many bytes of a document.

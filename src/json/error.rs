@@ -59,9 +59,12 @@ impl fmt::Display for JsonError {
                 write!(out, "{problem} at line {line} column {column}")
             }
             JsonError::PathSyntax { position, expected } => {
-                write!(out, "Error occurred at position {position}, expected {expected}")
+                write!(
+                    out,
+                    "Error occurred at position {position}, expected one of the following: {expected}"
+                )
             }
-            JsonError::Encoding => out.write_str("ERR JSON texts and paths must be UTF-8"),
+            JsonError::Encoding => out.write_str("ERR Couldn't parse as UTF-8 string"),
             JsonError::PathTooLarge => write!(
                 out,
                 "ERR nothing was done: a path may have {JSON_PATH_BYTES_MAX} bytes, and \
@@ -86,7 +89,9 @@ impl fmt::Display for JsonError {
             JsonError::NoSuchElement => out.write_str("ERR array index out of range"),
             JsonError::IndexOutOfBounds => out.write_str("ERR index out of bounds"),
             JsonError::Overflow => out.write_str("ERR numeric overflow"),
-            JsonError::NotFinite => out.write_str("ERR result is not a number"),
+            JsonError::NotFinite => {
+                out.write_str("ERR result is not a number: numeric overflow, or undefined")
+            }
             JsonError::FloatOutOfRange => out.write_str("ERR value out of range for the type of FPHA"),
         }
     }

@@ -5,11 +5,11 @@ use std::fmt;
 
 use crate::JsonError;
 
-/// The value of a JSON number. An integer above the range of `i64` counts as a float.
+/// The value of a JSON number.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Number {
-    /// An integer.
-    Integer(i64),
+    /// An integer that fits into `i64` or `u64`.
+    Integer(i128),
     /// A finite float.
     Float(f64),
 }
@@ -41,7 +41,10 @@ impl Number {
                 Operation::Multiply => left.checked_mul(right),
                 Operation::Power => u32::try_from(right).ok().and_then(|right| left.checked_pow(right)),
             };
-            return result.map(Number::Integer).ok_or(JsonError::Overflow);
+            // As in RedisJSON, a counter does not pass from the signed range into the unsigned one.
+            let is_unsigned = left.max(right) > i64::MAX.into();
+            let fits = |it: &i128| i64::try_from(*it).is_ok() || is_unsigned && u64::try_from(*it).is_ok();
+            return result.filter(fits).map(Number::Integer).ok_or(JsonError::Overflow);
         }
 
         let result = match operation {

@@ -69,6 +69,30 @@ const LARGE: &[&str] = &[
     "xrange stream - +",
     "xrevrange stream + - count 550",
     "xread streams stream 0",
+    "json.get document $..n",
+    "json.mget document missing $.*",
+    "json.resp document $.*",
+    "json.type document $.*",
+    "json.strlen document $.*",
+    "json.arrlen document $.*",
+    "json.arrindex document $.* 2",
+    "json.objlen document $.*",
+    "json.objkeys document $.*",
+    "json.set document $..n 2",
+    "json.mset new $ 1 document $..n 2",
+    "json.merge document $.* {}",
+    "json.del document $.*",
+    "json.forget document $..n",
+    "json.clear document $.*",
+    "json.numincrby document $.* 1",
+    "json.nummultby document $.* 0.5",
+    "json.numpowby document $.* 99",
+    "json.toggle document $.*",
+    "json.strappend document $.* \"x\"",
+    "json.arrappend document $.* 3",
+    "json.arrinsert document $.* 0 3",
+    "json.arrpop document $.*",
+    "json.arrtrim document $.* 1 1",
 ];
 
 /// Large commands whose replies depend on the log entry. Only as reads they get a job.
@@ -102,6 +126,8 @@ const SMALL: &[&str] = &[
     "xrange stream - + count 10",
     "hgetall string",
     "zrange sorted a b",
+    "json.get document $.n",
+    "json.del document",
 ];
 
 /// Executes a command with these words after its first ones, in several parts.
@@ -123,6 +149,8 @@ fn filled() -> Shell {
     fill(&mut shell, "zadd equal", 2 * ELEMENTS, |number| format!("0 {number}"));
     fill(&mut shell, "zadd wide", 2 * ELEMENTS, |number| format!("{number} {number}"));
     (1..=600).for_each(|number| drop(shell.execute(&format!("xadd stream {number} f v"))));
+    let text = "x".repeat(ELEMENTS);
+    shell.execute(&format!(r#"json.set document $ {{"s":"{text}","n":7,"b":true,"a":[1,2],"o":{{"n":1}}}}"#));
     shell.execute("xgroup create stream group 0");
     shell.execute("xreadgroup group group consumer streams stream >");
     shell.run_script(&[("set string s", "OK"), ("set expired e px 5", "OK"), ("expire list 999", "1")]);

@@ -145,7 +145,7 @@ impl Path {
         Selector::new(root, budget).select(&self.segments, root)
     }
 
-    /// Splits a static path that ends with a name into the path of the object and that name, as a JSON string.
+    /// Splits a static path that ends with a name into the path of the object, and the name as a JSON string.
     pub(crate) fn split_name(&self) -> Option<(Path, &str)> {
         let (Segment::Names(names), parent) = self.segments.split_last()? else { return None };
         Some((Path { segments: parent.to_vec(), is_legacy: self.is_legacy }, names.first()?))

@@ -21,8 +21,9 @@
 //!   (u32), token, values. A value is a type byte and its content: 0 okay, 1 nil, 2 integer (i64), 3 bytes, 4
 //!   text, 5 error (each length as u32, then the bytes), 6 array (count as u32, then the values), 7 map, 8
 //!   set, 9 pairs (each like an array), 10 double (as in a sorted set), 11 null array, 12 map
-//!   that RESP2 sends as pairs (like an array). In a shard, the highest bit of the sequence number says that
-//!   the [`Placement`](crate::clients::session::Placement) (u16) follows it.
+//!   that RESP2 sends as pairs (like an array), 13 false, 14 true, 15 the replies for RESP2 and RESP3 (like
+//!   an array). In a shard, the highest bit of the sequence number says that the
+//!   [`Placement`](crate::clients::session::Placement) (u16) follows it.
 //! * 4, users; omitted if they have never been changed. The encoding is that of `util::codec`: the number of
 //!   changes (u64), a list of names and users, and a list of names and selectors if there are any.
 //! * 5, the cluster version (u16), the first block; omitted if the version is 3.
@@ -31,7 +32,8 @@
 //! * 6, collections. For each: type (u8; 1 list, 2 hash, 3 set, 4 sorted set, 5 hash followed by the expiry
 //!   times of its fields as a sorted set, 6 stream; plus 128 if more elements follow in the next record),
 //!   length of the key (u32), revision (u64), expiry time or 0 (u64), key, number of packed parts (u32). Each
-//!   part has its length (u32) and elements as they are in memory (see `object::packed`).
+//!   part has its length (u32) and elements as they are in memory (see `object::packed`). Type 7 is a
+//!   JSON document, whose parts together are its text.
 //! * 7, keys of another database than the first: its number (u8), and a block of type 2 or 6.
 //! * 8, the settings of the cluster that were changed: a line of text for each, with its name and value.
 //! * 9, clients that wait for an element; omitted if there are none. The encoding is that of `util::codec`: a

@@ -1,5 +1,5 @@
-// Checks the client-side cache of node-redis with one node. Arguments: the address, and a prefix for
-// all keys.
+// Checks the client-side cache and the JSON client of node-redis with one node. Arguments: the address,
+// and a prefix for all keys.
 
 "use strict";
 
@@ -58,8 +58,20 @@ async function writesOfOthers(client, cache) {
   });
 }
 
+// The JSON client changes a document, and its cached copy follows.
+async function documents(client) {
+  const key = `${prefix}document`;
+  assert.equal(await client.json.set(key, "$", { visits: 1, tags: ["a"] }), "OK");
+  assert.deepEqual(await client.json.get(key), { visits: 1, tags: ["a"] });
+  assert.deepEqual(await client.json.numIncrBy(key, "$.visits", 2), [3]);
+  assert.deepEqual(await client.json.arrAppend(key, "$.tags", "é", null), [3]);
+  assert.deepEqual(await client.json.get(key), { visits: 3, tags: ["a", "é", null] });
+  assert.equal(await client.json.del(key), 1);
+}
+
 async function main() {
-  for (const [name, check] of [["own writes", ownWrites], ["writes of others", writesOfOthers]]) {
+  const checks = { "own writes": ownWrites, "writes of others": writesOfOthers, "JSON documents": documents };
+  for (const [name, check] of Object.entries(checks)) {
     try {
       await withCache(check);
       console.log(`ok ${name}`);

@@ -213,6 +213,18 @@ def job_queue(node, key):
     expect("waiting jobs", len(queue), 0)
 
 
+def documents(node, key):
+    value = {"name": "Ada", "visits": 1, "tags": ["a"], "more": {"é": None, "x": 1.5}}
+    json = node.json()
+    expect("JSON.SET", json.set(key, "$", value), True)
+    expect("JSON.GET", json.get(key), value)
+    expect("JSON.NUMINCRBY", json.numincrby(key, "$.visits", 2), [3])
+    expect("JSON.ARRAPPEND", json.arrappend(key, "$.tags", "b", 3), [3])
+    expect("JSON.MERGE", json.merge(key, "$", {"more": {"x": None}}), True)
+    expect("JSON.MGET", json.mget([key, key + "2"], "$.more"), [[{"é": None}], None])
+    expect("JSON.DEL", json.delete(key), 1)
+
+
 def errors(node, key):
     refused(redis.ResponseError, "unknown command", lambda: node.execute_command("NONSENSE", key))
     refused(redis.ResponseError, "wrong number", lambda: node.execute_command("GET"))
@@ -250,6 +262,7 @@ CHECKS = {
     "client-side cache": client_side_cache,
     "BLPOP, BRPOP, BLMOVE, BZPOPMIN": blocking,
     "jobs of Huey": job_queue,
+    "JSON documents": documents,
     "errors": errors,
     "INFO, CONFIG, CLIENT, SCAN, COMMAND": server,
 }

@@ -356,7 +356,8 @@ impl<'a> ObjectBuilder<'a> {
             }
             Part::Document(document) => {
                 self.object = Some(Object::Json(document.clone()));
-                (document.text().len() <= self.store.value_bytes_max()).then_some(())
+                let fits = document.text().len() <= self.store.value_bytes_max();
+                (fits && version.has(Rule::JsonDocuments)).then_some(())
             }
             Part::Element(element) => {
                 let list = self.collection::<List>()?;

@@ -2,6 +2,7 @@
 
 use quorate_json::{Budget, Document, Edit, EditResult, Kind, Operation, Path};
 use quorate_store::{Keyspace, Value};
+use quorate_wire::resp::number::parse_i64;
 
 use super::costs::{checked, metered};
 use super::expanded::{self, Form};
@@ -155,9 +156,9 @@ pub(super) fn pop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
         }
         _ => (None, 1),
     };
-    check_count(args, path_at + 2)?;
     let path = path_text(args, path_at);
-    let index = if args.len() > path_at + 1 { args.integer(path_at + 1)? } else { -1 };
+    // As in RedisJSON, a word that is no integer stands for the last element.
+    let index = args.get(path_at + 1).and_then(|word| parse_i64(word)).unwrap_or(-1);
     if form.is_some() && Path::is_legacy_text(path) {
         return Err(CommandError("Legacy paths are supported only with FORMAT STRINGS".into()));
     }

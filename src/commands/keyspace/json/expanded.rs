@@ -71,11 +71,14 @@ impl Form {
     }
 }
 
-/// A number as an integer or a double.
+/// A number as an integer, or as a double if RESP has no such integer.
 pub(super) fn number(number: Number) -> Value {
+    let double = |float| Score::new(float).map_or(Value::Nil, Value::Double);
     match number {
-        Number::Integer(integer) => Value::Integer(integer),
-        Number::Float(float) => Score::new(float).map_or(Value::Nil, Value::Double),
+        Number::Integer(integer) => {
+            i64::try_from(integer).map_or_else(|_| double(integer as f64), Value::Integer)
+        }
+        Number::Float(float) => double(float),
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_store::{Keyspace, Value};
 
 use super::costs::{checked, document_bytes, is_root, metered};
 use super::expanded::Form;
-use super::{check_count, find, missing_path, path_text};
+use super::{find, missing_path, path_text};
 use crate::arguments::{Arguments, to_key, to_option};
 use crate::error::CommandError;
 use crate::keyspace::searches;
@@ -192,7 +192,6 @@ pub(super) fn get_many(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `JSON.RESP key [path]`
 pub(super) fn resp(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    check_count(args, 2)?;
     let Some(document) = find(store, &args.key(0)?)? else { return Ok(Value::Nil) };
     let reply = metered(args, document.text().len(), |budget| {
         let path = Path::parse_within(path_text(args, 1), budget)?;

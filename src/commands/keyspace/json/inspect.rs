@@ -59,7 +59,6 @@ fn count(value: Json<'_>, budget: &mut Budget) -> Outcome {
 
 /// `JSON.TYPE key [path]`. In RESP3, the reply is inside one more list.
 pub(super) fn types(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    check_count(args, 2)?;
     let name = |value: Json<'_>, _: &mut Budget| Ok(Value::bytes(value.kind().name().as_bytes()));
     let reply = inspect(store, args, None, name, |_| Ok(Value::Nil))?;
     checked(args, Value::ByProtocol(vec![reply.clone(), Value::Array(vec![reply])]))
@@ -67,7 +66,6 @@ pub(super) fn types(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `JSON.STRLEN key [path]`
 pub(super) fn string_length(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    check_count(args, 2)?;
     let length = |value: Json<'_>, budget: &mut Budget| Ok(Value::count(value.string_length(budget)?));
     inspect(store, args, Some(Kind::String), length, |missing| match missing {
         Missing::Key => Err(missing_key()),
@@ -79,7 +77,6 @@ pub(super) fn string_length(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `JSON.ARRLEN key [path]`
 pub(super) fn array_length(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    check_count(args, 2)?;
     inspect(store, args, Some(Kind::Array), count, |missing| match missing {
         Missing::Key => Err(missing_key()),
         Missing::LegacyKey => Ok(Value::Nil),
@@ -90,7 +87,6 @@ pub(super) fn array_length(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `JSON.OBJLEN key [path]`
 pub(super) fn object_length(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    check_count(args, 2)?;
     inspect(store, args, Some(Kind::Object), count, |missing| match missing {
         Missing::Key => Err(missing_or("not an object")),
         Missing::LegacyKey | Missing::Match => Ok(Value::Nil),
@@ -100,7 +96,6 @@ pub(super) fn object_length(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `JSON.OBJKEYS key [path]`
 pub(super) fn object_keys(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
-    check_count(args, 2)?;
     let names = |object: Json<'_>, budget: &mut Budget| {
         budget.scan(object.text().len())?;
         let name = |(name, _)| {

@@ -209,7 +209,7 @@ fn path_text<'a>(args: &Arguments<'a>, index: usize) -> &'a [u8] {
     args.from(0).get(index).copied().unwrap_or(b".")
 }
 
-/// Checks that a command has at most this many arguments.
+/// Checks that a command has at most this many arguments. As in RedisJSON, most ignore further ones.
 fn check_count(args: &Arguments<'_>, count_max: usize) -> Result<(), CommandError> {
     if args.len() > count_max { Err(CommandError::wrong_arity(args.command)) } else { Ok(()) }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_json::{Budget, Condition, Document, FloatType, Path};
+use quorate_json::{Budget, Condition, Document, FloatType, JsonError, Path};
 use quorate_store::{Expiry, Keyspace, Object, Value};
 
 use super::costs::{document_bytes, is_root, metered};
@@ -94,7 +94,12 @@ pub(super) fn set_many(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
             let key = to_key(key)?;
             let old = documents.get(&key).or(find(store, &key)?);
             let replaced_bytes = documents.get(&key).map_or(0, |old| old.text().len());
-            if let Some(new) = with_value(old, [path, json], &Options::NONE, budget)? {
+            let new = match with_value(old, [path, json], &Options::NONE, budget) {
+                // As in RedisJSON, it is no error if an earlier value has removed the element.
+                Err(error) if replaced_bytes > 0 && error == JsonError::NoSuchElement.into() => None,
+                result => result?,
+            };
+            if let Some(new) = new {
                 check_length(store, &new)?;
                 budget.release(replaced_bytes);
                 budget.take(KEY_BYTES + 2 * key.as_bytes().len())?;
@@ -132,7 +137,6 @@ pub(super) fn merge(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
 /// `JSON.DEL key [path]`
 pub(super) fn delete(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
-    check_count(args, 2)?;
     let key = args.key(0)?;
     let Some(old) = find(store, &key)? else { return Ok(Value::Integer(0)) };
 

@@ -111,15 +111,17 @@ enum SnapshotState {
 }
 
 impl SnapshotSchedule {
-    /// The schedule of a node that has just started. Its last snapshot has `last_bytes`, and was begun when
-    /// `log_bytes_at_start` bytes of log had been written.
+    /// The schedule of a node that has just started. Its last snapshot has `last_bytes`, which is 0 if there
+    /// is none, and was begun when `log_bytes_at_start` bytes of log had been written.
     pub fn new(growth_min: u64, last_bytes: u64, log_bytes_at_start: u64) -> SnapshotSchedule {
         SnapshotSchedule {
             growth_min,
             log_bytes_at_start,
             log_bytes: log_bytes_at_start,
+            // Without a snapshot, the store began empty. Otherwise `next` sets this.
             memory_at_start: (last_bytes == 0).then_some(0),
             disk: DiskPlan::default(),
+            // Which files the disk has is unknown here, so a short disk tries to delete an older one.
             may_have_older: last_bytes > 0,
             block_bytes: 0,
             holds_log: false,
@@ -144,7 +146,8 @@ impl SnapshotSchedule {
     /// Counts the time of the recovery, which the next start would need again. `log_bytes`: how many bytes of
     /// log have been written.
     pub fn count_recovery(&mut self, time: Span, log_bytes: u64) {
-        (self.recovery_time, self.log_bytes) = (time, log_bytes);
+        self.recovery_time = time;
+        self.log_bytes = log_bytes;
     }
 
     /// Plans for the space that this function measures. Otherwise the disk has no limit.
@@ -208,7 +211,8 @@ impl SnapshotSchedule {
     /// Called when a snapshot makes it unnecessary to execute the entries until now again.
     fn reset_work(&mut self, replica: &Replica) {
         self.steps_at_start = replica.entry_steps;
-        (self.time_at_start, self.recovery_time) = (replica.entry_time.total, Span(0));
+        self.time_at_start = replica.entry_time.total;
+        self.recovery_time = Span(0);
     }
 
     /// Requests a snapshot that includes this index, for a backup or BGSAVE. A backup repeats the request
@@ -251,7 +255,9 @@ impl SnapshotSchedule {
     }
 
     fn begin(&mut self, replica: &mut Replica, is_copy: bool) -> SnapshotRequest {
-        (self.state, self.is_copy, self.block_bytes) = (SnapshotState::Writing, is_copy, 0);
+        self.state = SnapshotState::Writing;
+        self.is_copy = is_copy;
+        self.block_bytes = 0;
         self.position = replica.begin_snapshot();
         self.awaited = if is_copy { Index(0) } else { self.position.index };
         SnapshotRequest::Begin(self.position, replica.applied_membership().clone())
@@ -263,20 +269,28 @@ impl SnapshotSchedule {
         self.log_bytes = bytes;
     }
 
-    /// The next request to the snapshot worker, if there is one now.
+    /// The next request to the snapshot worker, if there is one now. Called in every turn. Also decides anew
+    /// which writes wait for the snapshot. `leads`: whether this node is the leader.
     pub(crate) fn next(&mut self, replica: &mut Replica, leads: bool) -> Option<SnapshotRequest> {
+        // Writes wait only if `limit_writes` says so again below.
         self.set_waiting(Waiting::Nothing, replica);
         if !self.is_in_progress() {
             self.disk.is_log_stopped = self.disk.must_stop_log(memory_of(replica));
         }
+
+        // A store that may be wrong gets into no snapshot. Only its copy for the operator is written.
         self.needs_copy &= replica.condition() == Condition::Diverged;
         if replica.condition() != Condition::Serving && !(self.is_copy && self.is_in_progress()) {
             return self.next_in_doubt(replica);
         }
+
+        // A restart executes the log again, so slow entries make a snapshot due before their size would.
         let Status { applied, snapshot, durable, .. } = replica.status();
         let steps = replica.entry_steps - self.steps_at_start;
         let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
         let is_expensive = has_long_scripts || self.has_slow_entries(replica);
+
+        // The size of the store at the last snapshot is unknown after a start, so the present one is used.
         let memory = memory_of(replica);
         if self.memory_at_start.is_none() {
             self.memory_at_start = Some(memory);
@@ -284,16 +298,12 @@ impl SnapshotSchedule {
         }
         self.disk.keep_current(memory);
         if self.is_in_progress() && durable >= self.awaited {
-            let growth = self.log_bytes - self.log_bytes_at_start;
-            let waiting = match self.disk.waiting(self.block_bytes, growth, memory) {
-                // A follower cannot delay requests, so its log waits in their place.
-                Waiting::Requests if !leads => Waiting::LogWrites,
-                waiting => waiting,
-            };
-            self.set_waiting(waiting, replica);
+            self.limit_writes(replica, memory, leads);
         }
+
         match self.state {
             SnapshotState::Writing => None,
+            // The log must reach the snapshot on the disk first; see `awaited`.
             SnapshotState::Ready if durable < self.awaited => None,
             SnapshotState::Idle if self.may_have_older && self.disk.is_short(memory) => {
                 // A follower that receives an older one gets the newest instead. It would need that anyway,
@@ -310,20 +320,39 @@ impl SnapshotSchedule {
                 self.log_bytes_at_start = self.log_bytes;
                 self.reset_work(replica);
                 self.begun_for_scripts += u64::from(has_long_scripts);
-                (self.requested, self.cancelled, self.memory_at_start) = (None, None, Some(memory));
+                self.requested = None;
+                self.cancelled = None;
+                self.memory_at_start = Some(memory);
                 Some(self.begin(replica, false))
             }
-            SnapshotState::Ready => {
-                self.state = SnapshotState::Writing;
-                let block = replica.next_snapshot_block();
-                let bytes = block.as_ref().map_or(0, Vec::len) as u64;
-                self.block_bytes += bytes;
-                self.disk.count_written(bytes);
-                let block = block
-                    .map(SnapshotRequest::Block)
-                    .or(self.is_copy.then_some(SnapshotRequest::FinishDiverged));
-                Some(block.unwrap_or_else(|| SnapshotRequest::Finish { pinned: replica.pinned_snapshots() }))
-            }
+            SnapshotState::Ready => Some(self.next_block(replica)),
+        }
+    }
+
+    /// Lets writes wait if the log would take the space of the snapshot in progress.
+    fn limit_writes(&mut self, replica: &mut Replica, memory: u64, leads: bool) {
+        let growth = self.log_bytes - self.log_bytes_at_start;
+        let waiting = match self.disk.waiting(self.block_bytes, growth, memory) {
+            // A follower cannot delay requests, so its log waits in their place.
+            Waiting::Requests if !leads => Waiting::LogWrites,
+            waiting => waiting,
+        };
+        self.set_waiting(waiting, replica);
+    }
+
+    /// The request to write the next block, or to complete the snapshot after the last one.
+    fn next_block(&mut self, replica: &mut Replica) -> SnapshotRequest {
+        self.state = SnapshotState::Writing;
+        let block = replica.next_snapshot_block();
+
+        let bytes = block.as_ref().map_or(0, Vec::len) as u64;
+        self.block_bytes += bytes;
+        self.disk.count_written(bytes);
+
+        match block {
+            Some(block) => SnapshotRequest::Block(block),
+            None if self.is_copy => SnapshotRequest::FinishDiverged,
+            None => SnapshotRequest::Finish { pinned: replica.pinned_snapshots() },
         }
     }
 
@@ -332,14 +361,15 @@ impl SnapshotSchedule {
     fn is_due(&self, applied: Index, memory: u64) -> bool {
         let loaded = memory.saturating_sub(self.memory_at_start.unwrap_or(memory));
         let is_loading = loaded >= LOADED_BYTES_MIN && self.disk.is_known();
-        let (bytes, growth) = (if is_loading { loaded } else { 0 }, self.log_bytes - self.log_bytes_at_start);
+        let bytes = if is_loading { loaded } else { 0 };
+        let growth = self.log_bytes - self.log_bytes_at_start;
         growth >= self.growth_min.max(GROWTH_FACTOR * bytes.max(self.last_bytes))
             || self.disk.needs_snapshot(growth, memory)
             || self.requested.is_some_and(|index| index <= applied)
     }
 
-    /// Handles a report of the snapshot worker. Returns the request that has to follow at once, if there is
-    /// one.
+    /// Handles a report of the snapshot worker: about the snapshot that this node takes, a chunk for a
+    /// follower, or the leader's snapshot. Returns the request that has to follow at once, if there is one.
     pub(crate) fn report(
         &mut self,
         now: Now,
@@ -348,6 +378,7 @@ impl SnapshotSchedule {
     ) -> Option<SnapshotRequest> {
         match report {
             SnapshotReport::Ready => {
+                // The snapshot may have been cancelled since the worker wrote the block.
                 if self.state == SnapshotState::Writing {
                     self.state = SnapshotState::Ready;
                 }
@@ -360,6 +391,8 @@ impl SnapshotSchedule {
                 self.disk.set_snapshot(self.memory_at_start.unwrap_or(0), id.bytes);
                 replica.took_snapshot(id, keep_after);
             }
+            // A copy of a diverged store always ends with this report. Otherwise the disk was full, and the
+            // next attempt waits for more space than there is now.
             SnapshotReport::NotTaken(position) => {
                 self.cancelled = Some(position.index).filter(|_| !self.is_copy);
                 self.disk.measure(memory_of(replica));
@@ -393,6 +426,8 @@ impl SnapshotSchedule {
                 let was_in_progress = self.is_in_progress();
                 self.cancel(self.position, replica);
                 self.complete(id.last, id.bytes);
+
+                // The next snapshot is planned from the new store.
                 let ReplicatedState { store, membership } = *state;
                 replica.install(id, store, membership);
                 self.memory_at_start = Some(memory_of(replica));
@@ -407,7 +442,9 @@ impl SnapshotSchedule {
     /// Called when the snapshot that ends at `position` is durable. If this node has cancelled it too late,
     /// the next snapshot may be in progress already, and continues.
     fn complete(&mut self, position: Position, bytes: u64) {
-        (self.last_bytes, self.may_have_older, self.disk.failure) = (bytes, true, None);
+        self.last_bytes = bytes;
+        self.may_have_older = true;
+        self.disk.failure = None;
         self.disk.age_seconds = 0;
         if position == self.position {
             self.state = SnapshotState::Idle;

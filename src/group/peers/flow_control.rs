@@ -21,13 +21,18 @@ impl Group {
     /// Adapts the limits to the free memory. To be called at the end of each turn.
     pub(crate) fn limit_replication(&mut self, now: Instant, peers: &mut Peers) {
         self.adapt_to_pool(now, peers);
-        let (requests, was_full) = (self.pending.requests(), self.has_forwarded_enough());
+
+        // A write that is queued again no longer counts. Only one that has ended shows progress.
+        let requests = self.pending.requests();
+        let was_full = self.has_forwarded_enough();
         let mut has_finished = false;
         self.forwarded_writes.retain(|number| {
             let pending = requests.get(&number);
             has_finished |= pending.is_none();
             pending.is_some_and(|pending| pending.attempt().is_some())
         });
+
+        // The queue needs another turn if there is room again.
         self.has_new_requests |= was_full && !self.has_forwarded_enough();
         if was_full && has_finished {
             // The queue advances, so its requests must not time out.

@@ -181,14 +181,19 @@ impl PeerStream {
         let body_bytes_max = if is_accepted { FRAME_BYTES_MAX } else { HANDSHAKE_FRAME_BYTES };
         let mut frames = Frames::new(input, key.cluster, body_bytes_max);
         frames.version_max = self.accepted.unwrap_or_default().0;
+
+        // Messages are passed on only after the caller was accepted. A step of the handshake ends the call,
+        // because it decides how the next frames are read.
         while let Some(body) = frames.next() {
             let message = decode(body.map_err(|error| error.to_string())?)?;
             match (self.hello(), message) {
+                // A node may only send the Raft messages that name it as their sender.
                 (Some(hello), PeerMessage::Raft(envelope, clocks))
                     if is_accepted && envelope.from == hello.from =>
                 {
                     take(envelope.from, PeerMessage::Raft(envelope, clocks));
                 }
+                // The first hello, or a later one of the same process.
                 (_, PeerMessage::Hello(greeting))
                     if self.greeting.as_ref().is_none_or(|earlier| greeting.repeats(earlier)) =>
                 {
@@ -202,6 +207,8 @@ impl PeerStream {
                     self.is_proven = true;
                     return Ok((frames.used, Step::Proof(mac)));
                 }
+                // A hello of another process, a forged sender, or a message that only the receiver of a
+                // connection sends.
                 (
                     _,
                     PeerMessage::Hello(_)
@@ -241,7 +248,9 @@ impl Responses {
     /// Why an answer is invalid.
     pub(super) fn parse(input: &[u8], cluster: ClusterId) -> Result<Responses, String> {
         let mut frames = Frames::new(input, cluster, HANDSHAKE_FRAME_BYTES);
-        let (mut challenges, mut heartbeats, mut rejection) = (Vec::new(), Vec::new(), None);
+        let mut challenges = Vec::new();
+        let mut heartbeats = Vec::new();
+        let mut rejection = None;
         for body in frames.by_ref() {
             match decode(body.map_err(|error| error.to_string())?) {
                 Ok(PeerMessage::Challenge(number, latest, mac)) => challenges.push((number, latest, mac)),
@@ -279,7 +288,9 @@ pub fn cluster_of_caller(input: &[u8], id: NodeId, secret: &[u8]) -> Result<Opti
     Ok(hello_of_caller(input, id, secret)?.map(|(cluster, _)| cluster))
 }
 
-/// Like [`cluster_of_caller`], and also returns the hello.
+/// For the node `id`, which waits to be added and does not know its cluster yet: returns the cluster and the
+/// hello of a caller. `None` if the hello is not complete. Fails if the bytes are no hello, or it is not
+/// meant for this node.
 pub fn hello_of_caller(
     input: &[u8],
     id: NodeId,
@@ -292,7 +303,11 @@ pub fn hello_of_caller(
         let reason = "the caller is not a node, or runs another release".to_owned();
         return Err(NotForUs { reason, reply: Vec::new() });
     };
-    let (NodeId(from), NodeId(to), NodeId(id)) = (greeting.hello.from, greeting.hello.to, id);
+
+    // The secret is checked first, so that a stranger does not learn the id of this node.
+    let NodeId(from) = greeting.hello.from;
+    let NodeId(to) = greeting.hello.to;
+    let NodeId(id) = id;
     let reason = if !greeting.is_genuine(&ClusterKey::from_lines(cluster, secret)) {
         OTHER_SECRET.to_owned()
     } else if to != id {
@@ -307,7 +322,8 @@ pub fn hello_of_caller(
 
 /// The reply with which a node that has no cluster yet rejects a hello.
 pub fn rejection(cluster: ClusterId, reason: &str) -> Vec<u8> {
-    let (mut reply, message) = (Vec::new(), PeerMessage::Rejected(reason.into()));
+    let mut reply = Vec::new();
+    let message = PeerMessage::Rejected(reason.into());
     append_frame(&mut reply, cluster, |buffer| codec::encode_into(&message, buffer));
     reply
 }
@@ -358,7 +374,8 @@ mod tests {
 
     #[test]
     fn a_caller_without_the_secret_is_rejected_at_its_first_message() {
-        let (ours, other) = (key("ours"), key("other"));
+        let ours = key("ours");
+        let other = key("other");
         let mut stream = PeerStream::default();
         let hello = PeerMessage::Hello(greeting(9, &other));
         assert_eq!(receive(&hello, &mut stream, &ours), Err(OTHER_SECRET.to_owned()));

@@ -167,20 +167,25 @@ pub struct PeerIdentities {
 }
 
 impl PeerIdentities {
-    /// Starts with the recorded identities. The configuration follows with [`PeerIdentities::configure`].
+    /// Starts with the identities that an earlier process has recorded. The configuration follows with
+    /// [`PeerIdentities::configure`].
     pub fn new(
         node: NodeId,
         incarnation: Incarnation,
         is_founder: bool,
         recorded: BTreeMap<NodeId, MemberIdentity>,
     ) -> PeerIdentities {
-        let (peers, voters) = (BTreeMap::new(), BTreeSet::new());
+        let peers = BTreeMap::new();
+        let voters = BTreeSet::new();
         let versions = NodeVersions::default();
+
         PeerIdentities {
             node,
             incarnation,
             is_founder,
             added_by: None,
+            // The record under the id of this node is special: it has the first entry that may add this node,
+            // or is `LOST`.
             first_entry: recorded.get(&node).map_or(Index(0), |own| own.added_by),
             is_first_entry_stored: true,
             peers,
@@ -201,6 +206,8 @@ impl PeerIdentities {
     pub fn configure(&mut self, peers: &[NodeId], membership: &Membership) -> Vec<NodeId> {
         let own_record = self.recorded.get(&self.node).copied();
         self.ignore_lone_predecessor(membership);
+
+        // First: which entry has added this node?
         let added_by = |id: NodeId| membership.get(id).map(|member| member.since);
         // A node that was removed and added again first receives old log entries. In them, its id belongs to
         // the founder that it replaces, which was added at index 0.
@@ -208,20 +215,31 @@ impl PeerIdentities {
         let own = own.filter(|added_by| *added_by >= self.first_entry);
         // Keep the value when the node is removed: the removal may be uncommitted, and can be truncated.
         self.added_by = own.or(self.added_by);
+
+        // If the roster names another directory for that entry or a later one, this node is not that member.
         self.roster = Roster::of(membership);
         let other = self.other_directory();
         self.added_by.take_if(|own| other.is_some_and(|other| other.added_by >= *own));
+        // A founder that has lost its disk counts again when a later entry adds it.
         self.has_lost_disk &= self.added_by <= Some(Index(0));
+
+        // Second: who are the peers?
         let voters = membership.members().iter().filter(|member| !member.role.is_learner());
         self.voters = voters.map(|member| member.id).collect();
         self.peers = peers.iter().map(|id| (*id, added_by(*id))).collect();
-        // `peers` contains a removed member until its removal is committed.
+
+        // Third: which records are no longer needed? `peers` contains a removed member until its removal is
+        // committed.
         let keeps_own = self.has_lost_disk || self.first_entry > Index(0) || self.began_empty();
         let keeps_other = |id: &NodeId| self.keeps_records || self.peers.contains_key(id);
         let is_kept = |id: &NodeId| if *id == self.node { keeps_own } else { keeps_other(id) };
         let mut changed: Vec<NodeId> = self.recorded.keys().copied().filter(|id| !is_kept(id)).collect();
         self.recorded.retain(|id, _| !changed.contains(id));
-        changed.extend((self.recorded.get(&self.node) != own_record.as_ref()).then_some(self.node));
+        if self.recorded.get(&self.node) != own_record.as_ref() {
+            changed.push(self.node);
+        }
+
+        // Last: record the directories that the roster names.
         for id in peers.iter().filter(|id| **id != self.node) {
             if let Some(known) = self.known(*id)
                 && self.recorded.insert(*id, known) != Some(known)
@@ -244,7 +262,8 @@ impl PeerIdentities {
     /// A node that joins is a learner first. So if the log begins with its id as the only voter, that is the
     /// first node of a restored cluster. A leader of an earlier release does not say so.
     fn ignore_lone_predecessor(&mut self, membership: &Membership) {
-        let (node, mark) = (self.node, self.empty_mark());
+        let node = self.node;
+        let mark = self.empty_mark();
         if membership.members().is_empty() && !self.is_founder && !self.keeps_records {
             self.recorded.entry(node).or_insert(mark);
         } else if let Some(member) = membership.get(node).filter(|_| self.began_empty()) {
@@ -270,7 +289,8 @@ impl PeerIdentities {
         if id == self.node {
             return Some(MemberIdentity { added_by: self.added_by?, incarnation: self.incarnation });
         }
-        let (recorded, added_by) = (self.recorded.get(&id).copied(), self.added_by(id));
+        let recorded = self.recorded.get(&id).copied();
+        let added_by = self.added_by(id);
         // A damaged log may end before the member was replaced. Any other record with another entry belongs
         // to an earlier member with the same id.
         let after_log = recorded.filter(|it| self.keeps_records && Some(it.added_by) > added_by);
@@ -306,7 +326,8 @@ impl PeerIdentities {
 
     /// Records that no log entry before this one adds this node. [`PeerIdentities::recorded`] must be stored.
     pub(super) fn set_first_entry(&mut self, first_entry: Index) {
-        (self.first_entry, self.is_first_entry_stored) = (self.first_entry.max(first_entry), true);
+        self.first_entry = self.first_entry.max(first_entry);
+        self.is_first_entry_stored = true;
         self.added_by.take_if(|added_by| *added_by < first_entry);
         let own = MemberIdentity { added_by: self.first_entry, incarnation: self.incarnation };
         self.recorded.insert(self.node, own);
@@ -392,9 +413,15 @@ impl PeerIdentities {
         if hello.to != self.node {
             return Err(Rejection::OtherNode { wanted: hello.to, found: self.node });
         }
-        let (own_versions, other_versions) = (self.versions, hello.versions);
+
+        // Each node must support the version that is active in the cluster of the other one.
+        let own_versions = self.versions;
+        let other_versions = hello.versions;
         other_versions.supported.check(&format!("node {}", hello.from.0), own_versions.active)?;
         own_versions.supported.check(&format!("node {}", self.node.0), other_versions.active)?;
+
+        // Is this node the member that the sender takes it for? Not if it is a founder that has lost its
+        // disk.
         if self.has_lost_disk && hello.known.is_some_and(|known| known.added_by == Index(0)) {
             return Err(Rejection::DiskReplaced(self.node));
         }
@@ -408,6 +435,8 @@ impl PeerIdentities {
                 None => Rejection::NotAddedYet { by: hello.from, node: self.node },
             });
         }
+
+        // Is the sender the member that this node takes it for?
         let added_by = self.added_by(hello.from);
         let is_valid = match self.known(hello.from) {
             // Both nodes may have lost the entry that replaced this member, and need each other's files. A
@@ -481,6 +510,7 @@ fn lost_data_reason(id: NodeId) -> String {
 }
 
 impl fmt::Display for Rejection {
+    /// The reason that is logged, and sent to the rejected node.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Rejection::OtherNode { wanted, found } => {
@@ -658,8 +688,8 @@ mod tests {
     fn a_learner_is_a_voter_only_with_a_hello_that_names_the_entry_that_added_it() {
         let mut one = configured(1, &founders());
         configure(&mut one, &with_node_3_again());
-        let (early, late) =
-            (hello_of_3(NEW_DISK, None, 1), hello_of_3(NEW_DISK, Some(&with_node_3_again()), 1));
+        let early = hello_of_3(NEW_DISK, None, 1);
+        let late = hello_of_3(NEW_DISK, Some(&with_node_3_again()), 1);
         assert!(late.repeats(&early));
         assert_eq!(one.accept(&early), Ok(()), "a learner has yet to receive the log");
         let promote = Change::PromoteAndRemove { promote: vec![NodeId(3)], remove: Vec::new() };
@@ -681,7 +711,8 @@ mod tests {
 
     /// That configuration, in which the log names this directory of node 3.
     fn naming(membership: Membership, incarnation: Incarnation) -> Membership {
-        let (mut roster, added_by) = (Roster::of(&membership), membership.get(NodeId(3)).unwrap().since);
+        let mut roster = Roster::of(&membership);
+        let added_by = membership.get(NodeId(3)).unwrap().since;
         roster.name_directories(
             |id| (id == NodeId(3)).then_some(MemberIdentity { added_by, incarnation }),
             |_| None,
@@ -716,7 +747,8 @@ mod tests {
         let start = |recorded| PeerIdentities::new(NodeId(3), NEW_DISK, false, recorded);
         let mut empty = start(BTreeMap::new());
         assert_eq!(empty.configure(&[], &Membership::default()), [NodeId(3)], "the mark must be stored");
-        let (mut restored, mut joined) = (start(BTreeMap::new()), start(empty.recorded().clone()));
+        let mut restored = start(BTreeMap::new());
+        let mut joined = start(empty.recorded().clone());
         for (node, abstains) in [(&mut restored, false), (&mut joined, true)] {
             configure(node, &Membership::of_single_voter(NodeId(3), Index(5)));
             assert_eq!(node.must_abstain(false), abstains);
@@ -740,7 +772,9 @@ mod tests {
             let hello = Hello { versions: three, ..hello_of_3(OLD_DISK, Some(&founders()), 1) };
             receiver.check(&hello).map_err(|rejection| rejection.to_string())
         };
-        let (old, upgraded, new) = (versions(3, 3, Some(3)), versions(3, 4, Some(3)), versions(4, 5, None));
+        let old = versions(3, 3, Some(3));
+        let upgraded = versions(3, 4, Some(3));
+        let new = versions(4, 5, None);
         assert_eq!(check(old, upgraded), Ok(()));
         assert_eq!(check(upgraded, old), Ok(()));
         let active = versions(3, 4, Some(4));

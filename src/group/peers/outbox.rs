@@ -89,12 +89,15 @@ impl Outbox {
             .max(own.checked_sub(bytes_max.saturating_add(self.longest)))
     }
 
-    /// Appends a message in a frame of this version.
+    /// Appends a message in a frame of this version. The content of a single large entry is not copied, but
+    /// shared with the log until it is sent.
     pub(super) fn push(&mut self, version: ClusterVersion, cluster: ClusterId, message: &PeerMessage) {
         self.refill();
         if self.is_empty() {
             self.longest = 0;
         }
+
+        // The order is kept: behind a shared entry, new output waits until that entry is sent.
         let output = self.shared.back_mut().map_or(self.buffers.output(), |last| &mut last.following);
         let Some(content) = large_entry(message) else {
             let start = output.len();
@@ -108,6 +111,8 @@ impl Outbox {
             self.longest = self.longest.max(output.len() - start);
             return;
         };
+
+        // Only the start of the frame is written now. Its length and its checksum cover the rest, too.
         let (before, following) = encode_around(message, content);
         append_frame_start(version.0, output, cluster, |it| it.extend(before), &[&content[..], &following]);
         self.shared.push_back(SharedEntry { content: Arc::clone(content), copied: 0, following });
@@ -138,7 +143,8 @@ fn large_entry(message: &PeerMessage) -> Option<&Arc<[u8]>> {
 
 /// The encoding of a message before and after `content`, which is a part of it.
 fn encode_around(message: &PeerMessage, content: &[u8]) -> (Vec<u8>, Vec<u8>) {
-    let (mut before, mut after) = (Vec::new(), None);
+    let mut before = Vec::new();
+    let mut after = None;
     codec::encode_in_pieces(message, |piece| match &mut after {
         None if std::ptr::eq(piece, content) => after = Some(Vec::new()),
         None => before.extend_from_slice(piece),
@@ -167,7 +173,9 @@ mod tests {
 
     #[test]
     fn large_entries_are_sent_without_a_copy_and_in_the_usual_frames() {
-        let (mut outbox, mut expected, mut sent) = (Outbox::default(), Vec::new(), Vec::new());
+        let mut outbox = Outbox::default();
+        let mut expected = Vec::new();
+        let mut sent = Vec::new();
         for message in [10, SHARED_BYTES_MIN, 1_000_001, 20, 30].map(append) {
             outbox.push(VERSION, ClusterId(7), &message);
             append_frame_of(VERSION.0, &mut expected, ClusterId(7), |it| codec::encode_into(&message, it));

@@ -70,7 +70,8 @@ impl Group {
     /// Counts the log as damaged until it has reached `end`.
     pub(crate) fn record_older_copy(&mut self, now: Instant, end: Position) {
         let repair = &mut self.log_repair;
-        (repair.reported_end, repair.former_end) = (Some(end), repair.former_end.max(end));
+        repair.reported_end = Some(end);
+        repair.former_end = repair.former_end.max(end);
         repair.next_warning = now + self.integrity.election_timeout.times(FIRST_WARNING);
         repair.was_incomplete = true;
         self.file_checks.note_damage(Notice::OlderCopy { last: self.replica.status().last.index });
@@ -78,7 +79,8 @@ impl Group {
 
     /// Whether this node asks for entries.
     fn wants_entries(&self) -> bool {
-        let (status, others) = (self.replica.status(), self.log_repair.needed_by_others);
+        let status = self.replica.status();
+        let others = self.log_repair.needed_by_others;
         status.leader.is_none()
             && (self.replica.lost_end().is_some() || others.is_some_and(|(end, _)| status.last < end))
     }
@@ -88,22 +90,27 @@ impl Group {
         self.wants_entries().then_some(self.log_repair.next_request)
     }
 
-    /// Asks for entries if that is due.
+    /// Asks for the entries that this log lacks, while there is no leader to send them: all nodes once in a
+    /// heartbeat interval, and in between the node whose last reply has helped.
     pub(crate) fn request_entries(&mut self, now: Instant) {
         self.log_repair.needed_by_others.take_if(|(_, until)| *until <= now);
         if !self.wants_entries() {
             return;
         }
+
         let is_due = self.log_repair.next_request <= now;
         if is_due {
             self.log_repair.next_request = now + self.integrity.heartbeat;
         }
-        // Entries must not collect in memory.
+
+        // Entries must not collect in memory, so the earlier ones have to be stored and executed first.
         let status = self.replica.status();
         if status.durable < status.last.index || status.applied < status.commit && self.replica.is_log_full()
         {
             return;
         }
+
+        // This node asks itself, too, because its old segments may still have some of the entries.
         let nodes = match self.log_repair.source.take() {
             _ if is_due => self.log_repair.peers.iter().copied().chain([self.id()]).collect(),
             source => Vec::from_iter(source),
@@ -122,17 +129,23 @@ impl Group {
         }
     }
 
-    /// Handles a message of another node, or of this one.
+    /// Handles a request for log entries, or the reply to one. It comes from another node, or from this one.
     pub(crate) fn receive_repair(&mut self, now: Instant, from: NodeId, message: RepairMessage) {
-        let (election_timeout, own_id) = (self.integrity.election_timeout, self.id());
+        let election_timeout = self.integrity.election_timeout;
+        let own_id = self.id();
         match message {
+            // The sender votes only for a log that reaches its lost end. So for an election timeout, this
+            // node asks for the entries up to there, too.
             RepairMessage::Request(outline, lost_end) => {
-                let (repair, new) = (&mut self.log_repair, lost_end.map(|end| (end, now + election_timeout)));
-                repair.needed_by_others = repair.needed_by_others.max(new);
+                let repair = &mut self.log_repair;
+                let needed = lost_end.map(|end| (end, now + election_timeout));
+                repair.needed_by_others = repair.needed_by_others.max(needed);
+
                 // The log of this node may end before the entry that added the damaged one.
-                if new.is_some() && from != own_id && !repair.peers.contains(&from) {
+                if needed.is_some() && from != own_id && !repair.peers.contains(&from) {
                     repair.peers.push(from);
                 }
+
                 // A leader sends the entries by itself, to the nodes that can have it as their leader.
                 if self.replica.status().leader.is_none() && repair.reading.insert(from) {
                     self.log_requests.push_back(LogRequest::ReadFragment(from, outline));
@@ -164,16 +177,24 @@ impl Group {
         peers: &mut Peers,
         notices: &mut Vec<Notice>,
     ) -> FileHealth {
-        let (lost_end, repair) = (self.needed_end(), &mut self.log_repair);
+        let lost_end = self.needed_end();
+        let repair = &mut self.log_repair;
         for (to, message) in repair.outbox.drain(..) {
             peers.send_if_supported(to, Rule::LogRepair, &PeerMessage::Repair(message));
         }
-        if std::mem::replace(&mut repair.was_incomplete, lost_end.is_some()) && lost_end.is_none() {
+
+        // While the log was damaged, this node has kept all identities, and has connected to all nodes in its
+        // settings. Applying the members again ends that.
+        let was_incomplete = std::mem::replace(&mut repair.was_incomplete, lost_end.is_some());
+        if was_incomplete && lost_end.is_none() {
             notices.push(Notice::LogRepaired);
             self.output.members_changed = true;
         }
+
+        // A leader sends the missing entries by itself, so the warning is only due after a time without one.
         if let Some(end) = lost_end {
-            let (status, election_timeout) = (self.replica.status(), self.integrity.election_timeout);
+            let status = self.replica.status();
+            let election_timeout = self.integrity.election_timeout;
             if status.leader.is_some() {
                 repair.next_warning = now + election_timeout.times(FIRST_WARNING);
             } else if repair.next_warning <= now {
@@ -181,6 +202,7 @@ impl Group {
                 notices.push(Notice::EntriesMissing { first: status.last.index.next(), last: end.index });
             }
         }
+
         FileHealth { lacks_entries: lost_end.is_some(), ..self.file_checks.report(notices) }
     }
 }

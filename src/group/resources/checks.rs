@@ -54,7 +54,8 @@ impl Group {
         self.measure_memory(now, read);
         let planned = self.planned_keys();
         if std::mem::replace(&mut self.resources.planned, planned) != planned {
-            (self.integrity.must_report, self.resources.has_news) = (true, true);
+            self.integrity.must_report = true;
+            self.resources.has_news = true;
         }
         if self.resources.has_news || self.integrity.has_news {
             self.pass_reports(now);
@@ -67,10 +68,15 @@ impl Group {
         self.resources.arriving.is_none() && self.replica.condition() == Condition::Serving
     }
 
+    /// Measures the memory if that is due, tells the replica what has to wait for memory, and updates the
+    /// report for the other nodes.
     fn measure_memory(&mut self, now: Instant, read: fn() -> ProcessInfo) {
         self.resources.arriving.take_if(|last| *last <= self.replica.status().applied);
         let is_steady = self.reports_measured_memory();
-        let (replica, resources) = (&mut self.replica, &mut self.resources);
+
+        // The accounts must be up to date, because the gauge compares the measurement with them.
+        let replica = &mut self.replica;
+        let resources = &mut self.resources;
         let Resources { pool, gauge, source, .. } = resources;
         hold_store(pool, replica.store());
         gauge.set_awaited(replica.awaited_bytes());
@@ -78,6 +84,8 @@ impl Group {
             gauge.discard_measurement();
         }
         gauge.measure(now, pool, |trims| source.map_or_else(|| measurement_of(read()), |it| it(trims)));
+
+        // A node that loads a snapshot or is halted has no usual use of memory, so it reports only its total.
         let running = || {
             (replica.free_garbage().then_some(Task::Deletion))
                 .or(replica.large.has_job().then_some(Task::LargeCommand))
@@ -89,15 +97,27 @@ impl Group {
             (Pressure::None, MemoryReport::nominal(pool.total()))
         };
         replica.set_headroom(gauge.headroom(pool), pressure);
-        self.has_new_requests |= std::mem::replace(&mut resources.pressure, pressure) > pressure;
+
+        // What has waited for memory needs a turn when the pressure falls.
+        let earlier_pressure = std::mem::replace(&mut resources.pressure, pressure);
+        self.has_new_requests |= earlier_pressure > pressure;
+
+        // Each report is a message to all nodes, so small changes are left out. A node without a limit sends
+        // no first report.
         let tolerance = (pool.free() / 16).max(REPORTED_CHANGE_BYTES_MIN);
-        if resources.own.memory.map_or(pool.total() < UNLIMITED, |last| last.differs(report, tolerance)) {
-            (resources.own.memory, resources.has_news) = (Some(report), true);
+        let must_report = match resources.own.memory {
+            Some(last) => last.differs(report, tolerance),
+            None => pool.total() < UNLIMITED,
+        };
+        if must_report {
+            resources.own.memory = Some(report);
+            resources.has_news = true;
         }
     }
 
     fn planned_keys(&self) -> Option<usize> {
-        let (version, report) = (self.replica.version(), self.resources.own.memory?);
+        let version = self.replica.version();
+        let report = self.resources.own.memory?;
         if version.has(Rule::MemoryPool) {
             return Some(self.pool().planned_keys());
         }
@@ -110,7 +130,8 @@ impl Group {
 
     /// Passes the reports of all members to the replica.
     fn pass_reports(&mut self, now: Instant) {
-        let (own, resources) = (self.id(), &self.resources);
+        let own = self.id();
+        let resources = &self.resources;
         let report_of = |node| {
             if node == own {
                 let Measured { memory, disk } = resources.own;
@@ -124,13 +145,16 @@ impl Group {
     }
 
     fn warn_of_limits(&mut self, notices: &mut Vec<Notice>) {
-        let (resources, replica) = (&mut self.resources, &self.replica);
-        let (data, planned) = (resources.pool.held(Account::Keys) as u64, resources.planned());
+        let resources = &mut self.resources;
+        let replica = &self.replica;
+        let data = resources.pool.held(Account::Keys) as u64;
+        let planned = resources.planned();
         let excessive = Some(replica.memory_limit().bytes).filter(|limit| planned > 0 && *limit > planned);
         if std::mem::replace(&mut resources.excessive_limit, excessive) != excessive {
             notices.extend(excessive.map(|limit| Notice::LimitAboveBudget { limit, capacity: planned }));
         }
-        let (memory, disk) = (replica.memory_capacity(), replica.disk_capacity());
+        let memory = replica.memory_capacity();
+        let disk = replica.disk_capacity();
         if resources.memory_warning.update(data, memory) {
             notices.push(Notice::MemoryLow { data, capacity: memory, node: replica.bottleneck().smallest });
         }
@@ -141,13 +165,17 @@ impl Group {
 
     /// Measures the disk if that is due, and sends new reports of memory and disk to the other nodes.
     pub fn check_disk(&mut self, now: Instant, peers: &mut Peers, notices: &mut Vec<Notice>) {
-        let (disk, resources) = (&mut self.snapshots.disk, &mut self.resources);
+        let disk = &mut self.snapshots.disk;
+        let resources = &mut self.resources;
+        // Other programs also change the free space, so it is measured once per second.
         let is_due = resources.disk_measured_at.is_none_or(|at| now - at >= INTERVAL);
         if is_due {
             disk.measure(self.replica.store().databases().memory() as u64);
             disk.age_seconds += 1;
             resources.disk_measured_at = Some(now);
         }
+
+        // The replica computes the limits from the reports of all nodes, which also expire with time.
         set_own_disk(&mut self.replica, to_usize(disk.capacity_of(disk.whole_room)));
         let capacity = Some(disk.capacity()).filter(|bytes| *bytes > 0);
         if std::mem::replace(&mut resources.own.disk, capacity) != capacity || is_due {
@@ -155,6 +183,7 @@ impl Group {
             self.pass_reports(now);
             self.warn_of_limits(notices);
         }
+
         if std::mem::take(&mut self.resources.has_news) {
             self.announce(peers);
         }
@@ -168,7 +197,8 @@ impl Group {
 
     /// Adapts the log and the output for other nodes to the pool. To be called at the end of each turn.
     pub(crate) fn adapt_to_pool(&mut self, now: Instant, peers: &mut Peers) {
-        let (old_values, unsent) = (self.replica.store().old_values_bytes(), peers.unshared_entry_bytes());
+        let old_values = self.replica.store().old_values_bytes();
+        let unsent = peers.unshared_entry_bytes();
         let results = self.replica.large.result_bytes();
         self.pool().hold(Account::Replication, self.replication_bytes(peers) - old_values + unsent + results);
         let Resources { pool, pressure, log_reads, .. } = &mut self.resources;

@@ -112,7 +112,9 @@ impl Gauge {
         self.last.map_or_else(Headroom::default, |last| Headroom::new(pool, last.free))
     }
 
-    /// Measures if that is due, and updates the pool.
+    /// Measures if that is due, and updates the pool. It is due when the free memory could have filled up,
+    /// when the accounts have changed by an eighth of it, and after a defragmentation. `source` is a
+    /// [`MeasureMemory`].
     pub(crate) fn measure(&mut self, now: Instant, pool: &mut Pool, source: impl Fn(bool) -> Measurement) {
         let change = |pool: &Pool| (pool.free() / 8).max(CHANGE_BYTES_MIN);
         let has_ended = self.freeing.is_some_and(|freeing| freeing.is_defragmented);
@@ -122,6 +124,9 @@ impl Gauge {
         if !has_ended && !self.last.is_none_or(is_due) {
             return;
         }
+
+        // New excess may only be memory that the allocator keeps. Returning that takes time, so it is done
+        // only after the excess has grown.
         let mut excess = self.record(now, pool, source(has_ended));
         if excess > self.trimmed_excess + change(pool) {
             excess = self.record(now, pool, source(true));
@@ -132,7 +137,8 @@ impl Gauge {
 
     /// Returns the excess.
     fn record(&mut self, at: Instant, pool: &mut Pool, measurement: Measurement) -> usize {
-        let (Measurement { total, used, available }, before) = (measurement, pool.unaccounted().overhead);
+        let Measurement { total, used, available } = measurement;
+        let before = pool.unaccounted().overhead;
         // The other accounts can hold bytes that are only reserved, or shared with the keys.
         let overhead = before.min(used.saturating_sub(pool.lasting() - before)).max(PROGRAM_BYTES);
         let excess = used.saturating_sub(pool.explained() + overhead);
@@ -144,15 +150,18 @@ impl Gauge {
         excess
     }
 
-    /// Decides what waits. `running` returns the task that is in progress, other than a defragmentation.
+    /// Chooses the task that has to free memory, if any, and returns what waits for it. `running` returns the
+    /// task that is in progress, other than a defragmentation.
     pub(crate) fn judge(
         &mut self,
         now: Instant,
         pool: &mut Pool,
         running: impl FnOnce() -> Option<Task>,
     ) -> Pressure {
+        // The next entry may use more than is free.
         let lacks_room = self.awaited.is_some_and(|bytes| !self.headroom(pool).covers(bytes));
-        // A room leaves an eighth of the free memory, so less than that is not the cause of its lack.
+        // A task starts when it could free half as much as is free, or an eighth if an entry waits. A room
+        // leaves an eighth of the free memory, so less than that is not the cause of its lack.
         let tolerated = pool.free() / if lacks_room { 8 } else { 2 };
         let old_values = pool.held(Account::OldValues);
         let task = if old_values > pool.limit(Account::OldValues) || lacks_room && old_values > tolerated {
@@ -163,12 +172,15 @@ impl Gauge {
             self.freeing = None;
             return Pressure::None;
         };
+
         // The next entry may store a value of that size, however little is free.
         let pressure = match pool.free().saturating_sub(SINGLE_BYTES_MIN) {
             free if free == 0 || lacks_room => Pressure::PausesExecution,
             free if free < pool.working_bytes() / 2 => Pressure::DelaysWrites,
             _ => Pressure::None,
         };
+
+        // Nothing waits for good. After a defragmentation or the deadline, the excess counts as overhead.
         let earlier = self.freeing.and_then(|freeing| freeing.waits_since);
         let waits_since = (pressure > Pressure::None).then(|| earlier.unwrap_or(now));
         let has_ended = self.freeing.is_some_and(|freeing| freeing.is_defragmented)
@@ -176,14 +188,15 @@ impl Gauge {
         self.freeing = Some(Freeing { task, waits_since, is_defragmented: false });
         if has_ended {
             self.settle(pool);
+            return Pressure::None;
         }
-        if has_ended { Pressure::None } else { pressure }
+        pressure
     }
 
     /// Accepts that the excess cannot be freed.
     fn settle(&mut self, pool: &mut Pool) {
-        let (Unaccounted { overhead, excess, foreign }, used) =
-            (pool.unaccounted(), self.last.map_or(0, |last| last.used));
+        let Unaccounted { overhead, excess, foreign } = pool.unaccounted();
+        let used = self.last.map_or(0, |last| last.used);
         // Evicted keys may only leave gaps. If those lowered the capacity again, all keys would be evicted.
         let added = excess.min(used.saturating_sub(std::mem::replace(&mut self.settled_use, used)));
         self.kept_excess = excess - added;
@@ -212,7 +225,9 @@ impl Gauge {
 
     /// Records that a defragmentation has ended, or that there will be none.
     pub(crate) fn end_defragmentation(&mut self) {
-        self.freeing.iter_mut().for_each(|it| it.is_defragmented = it.task == Task::Defragmentation);
+        if let Some(freeing) = &mut self.freeing {
+            freeing.is_defragmented = freeing.task == Task::Defragmentation;
+        }
     }
 
     /// When an idle node must measure, so that a shortage that has passed refuses no request.
@@ -270,7 +285,8 @@ mod tests {
 
     #[test]
     fn gaps_delay_writes_and_then_the_execution_but_lower_no_capacity() {
-        let (mut node, task) = (Node::default(), Some(Task::Defragmentation));
+        let mut node = Node::default();
+        let task = Some(Task::Defragmentation);
         assert_eq!(node.turn(170, 190), CALM);
         assert_eq!(node.turn(170, 210), (Pressure::None, task));
         assert_eq!(node.turn(170, 240), (Pressure::DelaysWrites, task));

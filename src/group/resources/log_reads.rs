@@ -65,8 +65,10 @@ impl LogReads {
         }
     }
 
-    /// Updates the account, and returns the worker's new limit if it needs one. `unsent`: the bytes that were
-    /// read, and are in another account now. `promised`: what the entries in the log may use.
+    /// Updates the memory that is reserved in `pool` for reads of large entries. Returns the size of the
+    /// largest record that the log worker may read, if that changes: it rises when there is memory for the
+    /// read that waits, and falls when the reservation ends unused. `unsent`: the bytes that were read, and
+    /// are in another account now. `promised`: what the entries in the log may use.
     pub(super) fn update(
         &mut self,
         now: Instant,
@@ -74,6 +76,7 @@ impl LogReads {
         unsent: usize,
         promised: impl FnOnce() -> Option<usize>,
     ) -> Option<usize> {
+        // Without a deadline, there is no reservation.
         let is_due = now >= self.deadline?;
         if is_due && !self.is_waiting {
             if self.requested.is_empty() {
@@ -87,14 +90,20 @@ impl LogReads {
         // The worker has one record at a time, and each reader an entry. More than this cannot become free.
         let bytes = ((1 + self.readers.len()) * self.record_bytes).min(pool.spare() / 3 * 2);
         pool.hold(Account::LogReads, bytes.saturating_sub(unsent));
+
+        // The worker continues when the read leaves enough for the entries in the log, or after the longest
+        // wait.
         let is_free = || {
             pool.free() >= pool.execution_bytes_min()
                 && promised().is_none_or(|bytes| bytes <= for_entry(pool.free()))
         };
-        (self.is_waiting && (is_due || is_free())).then(|| {
-            (self.is_waiting, self.deadline) = (false, Some(now + UNUSED_MAX));
-            self.record_bytes
-        })
+        if !(self.is_waiting && (is_due || is_free())) {
+            return None;
+        }
+
+        self.is_waiting = false;
+        self.deadline = Some(now + UNUSED_MAX);
+        Some(self.record_bytes)
     }
 
     /// When [`LogReads::update`] must be called.
@@ -113,7 +122,8 @@ mod tests {
 
     /// A node with 59 MiB of spare memory, which must read a record of 8 MiB.
     fn full_node() -> (Pool, LogReads) {
-        let (pool, mut reads) = (Pool::new(256 * MIB), LogReads::default());
+        let pool = Pool::new(256 * MIB);
+        let mut reads = LogReads::default();
         pool.hold(Account::Keys, 182 * MIB);
         reads.claim(Instant(0), NodeId(2), 8 * MIB);
         (pool, reads)

@@ -32,8 +32,8 @@ impl Group {
 
     /// Records in the statistics why writes are refused at present, and which task frees memory.
     pub fn report_refusals(&self, now: Instant, statistics: &mut Statistics) {
-        let (Bottleneck { keys, is_full, .. }, refusals) =
-            (self.replica.bottleneck(), &mut statistics.refusals);
+        let Bottleneck { keys, is_full, .. } = self.replica.bottleneck();
+        let refusals = &mut statistics.refusals;
         refusals.now = now;
         refusals.cause = keys.filter(|_| is_full).map(cause);
         refusals.task = self.memory_task().map(Task::name);
@@ -43,7 +43,8 @@ impl Group {
 impl ClusterView<'_> {
     /// A node because of whose memory or disk the cluster refuses writes that add data.
     pub fn node_without_space(&self) -> Option<NodeId> {
-        let (group, leader) = (&self.group, self.status().leader);
+        let group = &self.group;
+        let leader = self.status().leader;
         let Bottleneck { keys, is_full, .. } = group.replica.bottleneck();
         let at_limit = keys.filter(|_| is_full).map(|resource| match resource {
             Resource::Maxmemory => leader.unwrap_or(self.id()),
@@ -58,6 +59,7 @@ impl ClusterView<'_> {
     }
 }
 
+/// Why writes are refused when this resource is used up, and what the operator can do about it.
 fn cause(resource: Resource) -> String {
     match resource {
         Resource::Maxmemory => "used memory > 'maxmemory'".to_owned(),
@@ -83,6 +85,8 @@ fn cause(resource: Resource) -> String {
     }
 }
 
+/// The error with its cause and a remedy. `None` if it is no refusal for lack of space, or the cause is
+/// unknown. The kinds are told apart by their texts, because that is all that the result of a log entry has.
 fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
     let kind = Refusal::of(error)?;
     let tightest = bottleneck.tightest.0;
@@ -99,10 +103,13 @@ fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
             "{error}; node {tightest} has no memory for it, so divide it, or {MORE_MEMORY}"
         ));
     }
+
     if !matches!(kind, Refusal::Write | Refusal::Script | Refusal::LargeRequest) {
         return None;
     }
+
     if error.contains(TOO_LARGE) {
+        // One request needs too much, so a smaller one may pass.
         let text = match bottleneck.keys? {
             resource if bottleneck.is_full => format!("{TOO_LARGE}; divide it. Also, {}", cause(resource)),
             Resource::Maxmemory => {
@@ -114,11 +121,12 @@ fn explained(error: &str, bottleneck: Bottleneck) -> Option<String> {
         };
         return Some(error.replacen(TOO_LARGE, &text, 1));
     }
+
+    // The data has reached a limit. The error names `maxmemory` for any limit of the memory.
     let [of_any_limit, of_disks] = FULL;
-    let (phrase, resource) = match error.contains(of_disks) {
-        true => (of_disks, Resource::Disk(bottleneck.disk)),
-        false => (of_any_limit, bottleneck.keys?),
-    };
+    let is_about_disks = error.contains(of_disks);
+    let phrase = if is_about_disks { of_disks } else { of_any_limit };
+    let resource = if is_about_disks { Resource::Disk(bottleneck.disk) } else { bottleneck.keys? };
     Some(error.replacen(phrase, &format!("when {}", cause(resource)), 1))
 }
 

@@ -163,7 +163,8 @@ impl<D: Disk> LogWorker<D> {
         }
     }
 
-    /// Writes the next batch or prepares the next segment, and executes one read.
+    /// Takes one step: writes the next batch or prepares the next segment. Then executes at most one read,
+    /// one fragment and one check, so that the next write never waits for long.
     ///
     /// # Errors
     ///
@@ -171,10 +172,14 @@ impl<D: Disk> LogWorker<D> {
     pub fn work(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
         // Only a prepared segment ends the state of a full disk, so constant writes must not prevent the
         // preparation then: every second step prepares.
-        let is_urgent = match self.is_full {
-            true => self.steps_since_write == 0,
-            false => self.steps_since_write < STEPS_BETWEEN_BATCHES && self.writer.is_preparation_behind(),
+        let is_urgent = if self.is_full {
+            self.steps_since_write == 0
+        } else {
+            self.steps_since_write < STEPS_BETWEEN_BATCHES && self.writer.is_preparation_behind()
         };
+
+        // Otherwise writes come first. Only a preparation that has fallen behind delays them, for a few
+        // steps.
         let prepares = !self.is_next_segment_ready && (!self.has_writes() || is_urgent);
         let outcome = if prepares {
             self.steps_since_write += 1;
@@ -185,10 +190,13 @@ impl<D: Disk> LogWorker<D> {
         } else {
             Ok(())
         };
+
         self.last_step_failed = outcome.is_err();
         if let Err(error) = outcome {
             self.handle_error(&error, report)?;
         }
+
+        // Reads are possible while the disk is full.
         self.read(report)?;
         self.read_fragment(report)?;
         self.check(report)
@@ -214,27 +222,33 @@ impl<D: Disk> LogWorker<D> {
         let is_idle = self.writes.is_empty() && self.is_next_segment_ready;
         // If only the preparation has failed, a waiting write may still fit into the current segment.
         let is_blocked = self.last_step_failed && (self.steps_since_write == 0 || !self.has_writes());
-        match (is_blocked, is_idle) {
-            (true, _) => FULL_RETRY,
-            (false, true) => IDLE,
-            (false, false) => Span(0),
+        if is_blocked {
+            FULL_RETRY
+        } else if is_idle {
+            IDLE
+        } else {
+            Span(0)
         }
     }
 
-    /// Writes and syncs the next batch.
+    /// Writes and syncs the next batch, and reports it together with the messages that have waited for it.
     fn write(&mut self, report: &mut impl FnMut(LogReport)) -> Result<(), WriteError> {
         let (start, _) = self.writer.range();
         let durable = self.writer.write(&mut self.writes);
+        // A read that has met damage can be answered once the log starts after it. This is checked even if
+        // the write has failed.
         if self.writer.range().0 != start {
             self.retry_blocked_reads();
         }
         let durable = durable?;
+
         // Even on a full disk, a write succeeds if it fits into the current segment. Only a prepared segment
         // shows that there is space again.
         self.is_next_segment_ready = self.writer.is_next_segment_ready();
         if self.is_next_segment_ready {
             self.report_space_available(report);
         }
+
         report(LogReport::Written {
             ack: durable.ack,
             envelopes: durable.then_send,
@@ -260,7 +274,8 @@ impl<D: Disk> LogWorker<D> {
         self.blocked_reads.drain(..).rev().for_each(|read| self.reads.push_front(read));
     }
 
-    /// Executes the next read.
+    /// Executes the next read for a follower or an archive. One that meets damage or too large a record is
+    /// kept, and repeated after the repair or the reservation of memory.
     fn read(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
         let Some((to, first)) = self.reads.pop_front() else { return Ok(()) };
         let result = match self.writer.read_within(first, self.read_bytes_max, self.record_bytes_max) {
@@ -273,6 +288,7 @@ impl<D: Disk> LogWorker<D> {
             }
             Err(error) => return Err(io::Error::other(error.to_string())),
         };
+
         if !matches!(result, LogReport::Read(..)) {
             // A follower waits for one read only. The archives of this node wait for each of theirs.
             self.blocked_reads.retain(|(other, _)| *other != to || to == self.writer.node());
@@ -288,8 +304,8 @@ impl<D: Disk> LogWorker<D> {
         let fragment = match self.writer.read_fragment(&outline, self.read_bytes_max) {
             Ok(fragment) => fragment,
             Err(ReadError::Damaged { file, offset, .. }) => {
-                let (what, last) =
-                    (format!("{file} is damaged at byte {offset}"), outline.commit.index.next());
+                let what = format!("{file} is damaged at byte {offset}");
+                let last = outline.commit.index.next();
                 report(LogReport::Damaged(LogDamage { what, last }));
                 None
             }

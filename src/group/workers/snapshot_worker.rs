@@ -125,7 +125,8 @@ type WorkResult = io::Result<Option<SnapshotReport>>;
 impl<D: Disk> SnapshotWorker<D> {
     /// The worker for these snapshots.
     pub fn new(snapshots: Snapshots<D>, chunk_bytes: usize) -> SnapshotWorker<D> {
-        let (last_begun, sent_to) = (Position::default(), BTreeMap::new());
+        let last_begun = Position::default();
+        let sent_to = BTreeMap::new();
         SnapshotWorker { snapshots, chunk_bytes, last_begun, sent_to, found_damage: false }
     }
 
@@ -134,7 +135,8 @@ impl<D: Disk> SnapshotWorker<D> {
         self.snapshots.ids()
     }
 
-    /// Executes a request.
+    /// Executes a request, and returns its report, if it has one. A full disk only cancels the snapshot. Any
+    /// other failure of the disk is an error, which ends the process.
     pub fn work(&mut self, request: SnapshotRequest) -> WorkResult {
         match request {
             SnapshotRequest::Begin(last, membership) => {
@@ -156,6 +158,7 @@ impl<D: Disk> SnapshotWorker<D> {
             SnapshotRequest::FinishDiverged => match self.snapshots.finish_as_diverged() {
                 Ok(()) => {
                     warn!("kept the diverged data of this node in the file snapshots/{DIVERGED_NAME}");
+                    // The copy is only for the operator, and must not let the log shrink.
                     Ok(Some(SnapshotReport::NotTaken(self.last_begun)))
                 }
                 Err(error) => self.report_cancellation(&error),
@@ -170,6 +173,8 @@ impl<D: Disk> SnapshotWorker<D> {
             }
             SnapshotRequest::Read { to, id, offset } => self.read(to, id, offset),
             SnapshotRequest::ReadForBackup { request, last, offset, bytes_max } => {
+                // A backup knows only the last entry of its snapshot. The pin keeps the file for the next
+                // chunks.
                 let id = self.snapshots.ids().find(|id| id.last == last);
                 if let Some(id) = id {
                     self.snapshots.pin(id);
@@ -245,7 +250,8 @@ impl<D: Disk> SnapshotWorker<D> {
         if let Some(bytes) = &bytes {
             let previous = self.sent_to.insert(to, (id, offset + bytes.len() as u64));
             if previous.is_none_or(|(previous_id, _)| previous_id != id) {
-                let (last, bytes) = (id.last.index.0, id.bytes);
+                let last = id.last.index.0;
+                let bytes = id.bytes;
                 info!("sending node {} the snapshot up to entry {last}, {bytes} bytes", to.0);
             }
         }

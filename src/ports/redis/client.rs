@@ -5,6 +5,11 @@
 //! in progress at a time. So replies are in order, a read sees the writes before it, and the longer a batch
 //! takes, the more commands the next one has.
 //!
+//! For example, a client sends `SET a 1`, and then two `GET`s while that write waits for the log. The reads
+//! stay in the input. After `+OK` is written, they become the next batch together.
+//!
+//! Invariant: the next batch is submitted only after the previous one has its outcome.
+//!
 //! A request passes `input`, `reading`, `batches`, `next_step` and `output`. One [`State`] says what the
 //! connection waits for, and one [`Pipeline`] has the commands that wait with it.
 //!
@@ -109,8 +114,8 @@ impl Client {
     }
 
     /// What the client has set for its connection.
-    pub(super) fn state(&self) -> &ClientState {
-        self.session.state()
+    pub(super) fn settings(&self) -> &ClientState {
+        self.session.settings()
     }
 
     /// The request whose outcome the connection waits for.
@@ -188,8 +193,8 @@ impl Client {
     pub(super) fn may_be_idle(&self) -> bool {
         matches!(self.state, State::Reading | State::AwaitingRoom { .. })
             && !matches!(self.session.operation, Some(Operation::Sync(_) | Operation::Migrate(_)))
-            && !self.state().is_subscriber()
-            && !self.state().is_monitor
+            && !self.settings().is_subscriber()
+            && !self.settings().is_monitor
             && !self.output.is_held()
             && !self.session.awaits_exit
     }
@@ -213,7 +218,7 @@ impl Client {
 
     /// Whether its replies have to wait for the invalidations and messages of their turn.
     pub(super) fn gets_pushes_first(&self) -> bool {
-        (self.state().is_tracking || self.state().is_subscriber())
+        (self.settings().is_tracking || self.settings().is_subscriber())
             && (self.timing.began().is_some() || self.is_blocked())
             && self.session.migration().is_none()
     }

@@ -1,4 +1,12 @@
 //! All client connections: which of them are read from, the requests that they send, and the replies.
+//!
+//! Thousands of connections share one thread and a limited memory, and most of them are idle. So a turn
+//! serves only those in the queue `busy`, and each gets a share of the memory. For example, a client sends a
+//! value that is larger than its share. It claims a reservation, and is not read from until `budget` grants
+//! that. The other clients continue meanwhile.
+//!
+//! Invariant: a connection is in `busy` at most once, and those that a turn has served move to its end. So no
+//! client can keep the others from their turn.
 
 mod batches;
 mod budget;
@@ -106,6 +114,8 @@ pub(super) struct Clients {
 }
 
 impl Clients {
+    /// No connections yet. `limit` is their largest number, `value_bytes_max` the longest value that they may
+    /// send, and `subscriber_bytes_max` the limit for the unread messages of one subscriber.
     pub(super) fn new(
         limit: usize,
         value_bytes_max: usize,
@@ -196,7 +206,10 @@ impl Clients {
     /// The connection may be readable.
     pub(super) fn mark_readable(&mut self, connection: ConnectionId) {
         let Some(client) = self.connections.get_mut(&connection) else {
-            return self.target(connection).into_iter().for_each(Target::mark_readable);
+            if let Some(target) = self.target(connection) {
+                target.mark_readable();
+            }
+            return;
         };
         client.mark_readable();
         enqueue(&mut self.busy, connection, client);
@@ -215,39 +228,49 @@ impl Clients {
     /// Appends received bytes to the input.
     pub(super) fn receive(&mut self, connection: ConnectionId, bytes: &[u8], received: Received) {
         let Some(client) = self.connections.get_mut(&connection) else {
-            return self.target(connection).into_iter().for_each(|target| target.receive(bytes, received));
+            if let Some(target) = self.target(connection) {
+                target.receive(bytes, received);
+            }
+            return;
         };
         client.receive(bytes, received);
         client.totals.input_bytes += bytes.len() as u64;
         record_input(&mut self.statistics.borrow_mut(), bytes.len(), client.input.buffer.unparsed().len());
     }
 
-    /// A connection has ended. Returns its request in progress, if there is one.
+    /// Removes a connection that has ended from all lists, and frees its memory. Returns its request in
+    /// progress, if there is one.
     pub(super) fn remove(&mut self, connection: ConnectionId) -> Option<RequestNumber> {
         let mut client = self.connections.remove(&connection)?;
-        if client.state().is_subscriber() {
-            self.subscriptions.borrow_mut().remove_client(client.state().id);
+
+        if client.settings().is_subscriber() {
+            self.subscriptions.borrow_mut().remove_client(client.settings().id);
         }
-        if client.state().is_tracking {
-            self.tracking.borrow_mut().remove(client.state().id);
+        if client.settings().is_tracking {
+            self.tracking.borrow_mut().remove(client.settings().id);
         }
-        if client.state().is_monitor {
-            self.modes.monitors.borrow_mut().remove(&client.state().id);
+        if client.settings().is_monitor {
+            self.modes.monitors.borrow_mut().remove(&client.settings().id);
         }
+
         self.delayed.retain(|delayed| *delayed != connection);
         self.restricted.retain(|restricted| *restricted != connection);
+
         self.memory.account(&mut client.accounted, Usage::default());
         self.reservations.set((client.room.reserved_at, connection), Reservation::default());
         self.stalls.forget(connection, &client);
+
         if client.is_queued {
             self.busy.retain(|busy| *busy != connection);
         }
+
         client.request()
     }
 
     /// Grants reservations, and decides how much to read from each connection.
     pub(super) fn reads(&mut self, now: Instant, reads: &mut Vec<Read>) {
         self.turn_began = now;
+        // First, because these steps add connections to `busy`, and decide which ones to close.
         self.handle_stalls(now);
         self.enforce_ceiling();
         self.target_reads(reads);
@@ -256,10 +279,14 @@ impl Clients {
             return;
         }
 
-        let (share, mut room) = (self.memory.share(self.busy.len()), self.unread_room());
+        let share = self.memory.share(self.busy.len());
+        let mut room = self.unread_room();
+        // `room` is for backlogs. `lacking` is the part of it that the pool does not have at present. That
+        // part is taken from the reserve for stalled connections first.
         let lacking = (self.used_bytes() + room).saturating_sub(self.memory.room).min(room);
         room -= lacking;
         let reserve = self.stall_reserve().saturating_sub(lacking);
+
         for connection in self.busy.iter().take(self.memory.connections_per_turn()) {
             let Some(client) = self.connections.get_mut(connection) else { continue };
             client.room.share = if client.input.has_closed() {
@@ -308,6 +335,7 @@ impl Clients {
         if self.modes.pause.get().is_some_and(|pause| pause.until <= now) {
             self.modes.pause.set(None);
         }
+
         if self.modes.pause.get().is_none() {
             for connection in std::mem::take(&mut self.delayed) {
                 if let Some(client) = self.connections.get_mut(&connection) {
@@ -316,12 +344,15 @@ impl Clients {
                 }
             }
         }
+
+        // `paused` is ordered by time.
         while let Some((until, connection)) = self.paused.first().copied()
             && until <= now
         {
             self.paused.pop_first();
             if let Some(client) = self.connections.get_mut(&connection) {
                 if client.has_ended_output() {
+                    // The error was sent, and the client has had time to read it.
                     client.input.stop_discarding();
                 } else if client.input.is_discarded() {
                     // The client is still reading earlier replies.
@@ -351,15 +382,21 @@ impl Clients {
             user.created <= users.revision()
                 && users.get(&user.name).is_none_or(|it| it.created != user.created)
         };
+
+        // Sorted, so that the order does not depend on the hash map.
         let mut deleted: Vec<_> = self
             .connections
             .iter_mut()
-            .filter(|(_, client)| client.state().user.as_ref().is_some_and(is_deleted))
+            .filter(|(_, client)| client.settings().user.as_ref().is_some_and(is_deleted))
             .collect();
         deleted.sort_unstable_by_key(|(connection, _)| **connection);
+
         for (connection, client) in deleted {
             client.session.close();
-            self.killed.extend(client.is_blocked().then_some(*connection));
+            // A blocked client would wait for its reply, perhaps forever, so it is closed at once.
+            if client.is_blocked() {
+                self.killed.push(*connection);
+            }
             enqueue(&mut self.busy, *connection, client);
         }
     }
@@ -409,10 +446,12 @@ impl Clients {
         client.update_reservation(self.turn_began, connection, &mut self.reservations);
         // A claim may wait for the memory of the output that was sent.
         self.reservations.has_changed |= client.stall.is_parked && !client.is_stalled();
+
         client.free_unused(self.memory.is_scarce());
         self.stalls.update(connection, client);
         let usage = client.usage();
         self.memory.account(&mut client.accounted, usage);
+
         if client.has_work() {
             enqueue(&mut self.busy, connection, client);
         }

@@ -53,6 +53,12 @@ enum Pass {
     Sending(usize),
 }
 
+/// Where the conversion stands after a chunk of the snapshot.
+enum Converted {
+    NeedsNextChunk,
+    Complete,
+}
+
 /// What follows a step of a transfer.
 pub(super) enum Next {
     /// The next request is submitted after this pause.
@@ -76,8 +82,12 @@ impl RdbTransfer {
                 "replicas are not supported; SYNC needs REPLCONF rdb-only 1, as redis-cli --rdb sends it";
             return Err(CommandError::new(text));
         }
+
+        // The bytes for the end mark.
         let mut random = [0; 20];
         (node.process.random)(&mut random);
+
+        // The file can be sent at once only if neither its size nor its format has to be found first.
         let stand_in = node.modes.stand_in.get();
         let has_expiring_fields = node.keyspace.expiring_hashes.iter().any(|count| *count > 0);
         let (writer, pass) = if options.accepts_end_mark && !has_expiring_fields {
@@ -85,6 +95,7 @@ impl RdbTransfer {
         } else {
             (LosslessWriter::new(stand_in.is_some_and(|it| it.is_valkey), None), Pass::Measuring(0))
         };
+
         Ok(RdbTransfer {
             request: None,
             snapshot: None,
@@ -106,7 +117,9 @@ impl RdbTransfer {
         ClientBatch { is_complete: true, ..batch }
     }
 
-    /// Handles the outcome of the request, and appends the next part of the file to `output`.
+    /// Handles the outcome of the request, and appends the next part of the file to `output`. The requests
+    /// follow each other: ask the leader for the last log entry, find a snapshot that includes it, and read
+    /// that snapshot in chunks.
     pub(super) fn handle(
         mut self: Box<Self>,
         outcome: &Outcome,
@@ -119,35 +132,43 @@ impl RdbTransfer {
             Outcome::Partial(..) | Outcome::Blocked => None,
         };
         let numbers = value.and_then(Value::elements).unwrap_or_default();
+
+        // The next request follows from the last one and its reply.
         self.request = Some(match (self.request, value, numbers) {
             (_, Some(Value::Error(error)), _) => return self.fail(error),
             (None, _, [Value::Integer(index), _]) => BackupRequest::Find(Index(index.unsigned_abs())),
             (Some(BackupRequest::Find(_)), Some(Value::Nil), _) => {
+                // The snapshot is not complete yet.
                 return Next::Request(self, SNAPSHOT_PAUSE);
             }
             (Some(BackupRequest::Find(_)), _, [Value::Integer(index), Value::Integer(term), _]) => {
-                let (index, term) = (Index(index.unsigned_abs()), Term(term.unsigned_abs()));
+                let index = Index(index.unsigned_abs());
+                let term = Term(term.unsigned_abs());
                 BackupRequest::Read(Position { index, term }, 0)
             }
             (Some(BackupRequest::Read(last, offset)), Some(Value::Bytes(chunk)), _) if !chunk.is_empty() => {
                 match self.convert(chunk, output) {
-                    Some(true) => BackupRequest::Read(last, offset + chunk.len() as u64),
-                    Some(false) => return self.finish(last, output, notices),
+                    Some(Converted::NeedsNextChunk) => BackupRequest::Read(last, offset + chunk.len() as u64),
+                    Some(Converted::Complete) => return self.finish(last, output, notices),
                     None => return self.fail(DAMAGED),
                 }
             }
             _ => return self.fail(DAMAGED),
         });
+
         Next::Request(self, Span(0))
     }
 
     /// Ends the file, or begins to send it if it was only measured. `last` names the snapshot.
     fn finish(mut self: Box<Self>, last: Position, output: &mut Vec<u8>, notices: &mut Vec<Notice>) -> Next {
-        if let (Pass::Sending(_), Some(warning)) = (self.pass, self.writer.warning()) {
+        if let Some(warning) = self.writer.warning()
+            && matches!(self.pass, Pass::Sending(_))
+        {
             notices.push(Notice::AmbiguousRdbFile { warning: warning.into() });
         }
 
-        let (must_restart, next) = (self.writer.must_restart(), self.writer.restarted());
+        let must_restart = self.writer.must_restart();
+        let next = self.writer.restarted();
         let end = std::mem::replace(&mut self.writer, next).finish();
         self.pass = match self.pass {
             // The size depends on the format.
@@ -158,7 +179,11 @@ impl RdbTransfer {
                 return Next::Close;
             }
         };
-        (self.snapshot, self.has_skipped_members, self.reader) = (None, false, KeyReader::default());
+
+        // The next pass reads the same snapshot from its beginning.
+        self.snapshot = None;
+        self.has_skipped_members = false;
+        self.reader = KeyReader::default();
         self.request = Some(BackupRequest::Read(last, 0));
         Next::Request(self, Span(0))
     }
@@ -168,12 +193,12 @@ impl RdbTransfer {
         if has_sent_nothing { Next::Error(error.to_owned()) } else { Next::Close }
     }
 
-    /// Converts the blocks that are complete with this chunk. Returns whether more follow; `None` if the
-    /// snapshot is damaged.
-    fn convert(&mut self, chunk: &[u8], output: &mut Vec<u8>) -> Option<bool> {
+    /// Converts the blocks that are complete with this chunk. Returns `None` if the snapshot is damaged.
+    fn convert(&mut self, chunk: &[u8], output: &mut Vec<u8>) -> Option<Converted> {
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.push(chunk);
         } else {
+            // The first chunk. The file is announced with its end mark or its size.
             self.snapshot = Some(SnapshotStream::open(chunk.to_vec().into()).ok()?);
             match (self.pass, &self.end_mark) {
                 (Pass::Sending(_), Some(mark)) => output.extend(format!("$EOF:{mark}\r\n").as_bytes()),
@@ -181,33 +206,43 @@ impl RdbTransfer {
                 (Pass::Measuring(_), _) => {}
             }
         }
+
+        // The first pass only counts the bytes.
         let mut write = |bytes: &[u8]| match &mut self.pass {
             Pass::Measuring(size) => *size += bytes.len(),
             Pass::Sending(_) => output.extend(bytes),
         };
-        let (snapshot, writer, mut block) = (self.snapshot.as_mut()?, &mut self.writer, Vec::new());
+        let snapshot = self.snapshot.as_mut()?;
+        let writer = &mut self.writer;
+        let mut block = Vec::new();
+
         while snapshot.has_next_block() {
             if !snapshot.next_block(&mut block).ok()? {
-                return Some(false);
+                return Some(Converted::Complete);
             }
+            // The first block has the members of the cluster, which are no part of an RDB file.
             if !std::mem::replace(&mut self.has_skipped_members, true) {
                 continue;
             }
+
             let read = self.reader.read(&block, |database, keys, key, entry| {
                 let expires_at = entry.expires_at().map(|time| keys.wall_offset().wall(time).0);
                 if !self.omits_keys {
                     entry.with_value(|value| {
-                        let (database, name) = (database.number(), key.as_bytes());
+                        let database = database.number();
+                        let name = key.as_bytes();
                         writer.key(database, name, expires_at, |give| visit(keys, value, give), &mut write);
                     });
                 }
             });
             read.ok()?;
+
             for library in self.reader.take_scripts().iter().flat_map(|it| it.libraries().values()) {
                 writer.function(&library.code);
             }
         }
-        Some(true)
+
+        Some(Converted::NeedsNextChunk)
     }
 }
 

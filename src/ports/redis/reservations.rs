@@ -133,9 +133,14 @@ impl Reserved {
         beside_copies.max(supply.spare / 16).min(most)
     }
 
+    /// The limit with which a command is tried next, in bytes. `None` if it has to wait for memory.
     fn reply_limit(&self, size: ReplySize, supply: &Supply) -> Option<usize> {
-        let (part, longest) = (supply.spare / (2 * REPLY_COPIES * CLIENT_PERMITS_MAX), supply.reply_max);
+        // With short replies, all permitted commands together use at most half of the spare memory.
+        let part = supply.spare / (2 * REPLY_COPIES * CLIENT_PERMITS_MAX);
+        let longest = supply.reply_max;
         let short = part.min(if part < REPLY_BYTES_MAX { READ_REPLY_BYTES - 1 } else { longest });
+        // The command waits until it can have `least`, and gets at most `most`. A reply needs `REPLY_COPIES`
+        // times its size while it is encoded.
         let (least, most, is_allowed) = match size {
             ReplySize::Short => (short, short, supply.allows_short),
             // A string can exceed the limit, so only one reply at a time gets less than the longest.
@@ -144,10 +149,14 @@ impl Reserved {
             }
             _ => (longest, longest, supply.allows_long),
         };
+
+        // Waiting only makes sense if memory will be given back: by other replies, by clients that read, or
+        // by large requests that are still being received.
         let left = supply.bytes.saturating_sub(self.request_bytes).saturating_sub(self.reply_bytes);
         let can_get_more = self.replies > 0
             || supply.awaits_readers
             || self.request_bytes - self.waiting_bytes > supply.spare / 8;
+
         let fits = least <= left / REPLY_COPIES || !can_get_more;
         (fits && is_allowed && self.replies < CLIENT_PERMITS_MAX)
             .then(|| (left / REPLY_COPIES).min(supply.unpromised).clamp(least, most))
@@ -175,9 +184,13 @@ impl Reservations {
     pub(super) fn set(&mut self, ticket: Ticket, new: Reservation) {
         self.request_bytes -= self.holders.remove(&ticket).map_or(0, |old| old.request_bytes);
         self.request_bytes += new.request_bytes;
-        self.holders.extend((new.request_bytes > 0 || new.reply_bytes.is_some()).then_some((ticket, new)));
+        if new.request_bytes > 0 || new.reply_bytes.is_some() {
+            self.holders.insert(ticket, new);
+        }
         self.waiting.remove(&ticket);
-        self.waiting.extend(new.claim.map(|_| (ticket, new)));
+        if new.claim.is_some() {
+            self.waiting.insert(ticket, new);
+        }
         self.has_changed = true;
     }
 
@@ -211,14 +224,19 @@ impl Reservations {
         !self.would_fit(supply, |_, it| it.reply_bytes.is_none())
     }
 
-    /// Grants the claims that fit, and returns the changed reservations.
+    /// Grants the claims that fit, oldest first, and returns the changed reservations.
     pub(super) fn grant(&mut self, supply: &Supply) -> Vec<(Ticket, Reservation)> {
         let Some(first) = self.first_waiting() else { return Vec::new() };
-        let (mut reserved, mut granted) = (self.sum(|_, _| true), Vec::new());
+        let mut reserved = self.sum(|_, _| true);
+        let mut granted = Vec::new();
+
+        // If the oldest claim does not fit, later ones may pass it, unless they cause its wait: that is,
+        // unless it would fit without the later reservations, or without the later ones for replies.
         let is_waiting = reserved.grant(self.waiting[&first], supply).is_none();
         let stops_requests = is_waiting && self.would_fit(supply, |ticket, _| ticket <= first);
         let stops_replies =
             is_waiting && self.would_fit(supply, |ticket, it| ticket <= first || it.reply_bytes.is_none());
+
         let mut unpromised = supply.unpromised;
         for (ticket, old) in &self.waiting {
             // A request that has begun frees its memory only if it can continue.
@@ -227,18 +245,22 @@ impl Reservations {
                 _ => stops_replies,
             };
             if !is_stopped && let Some(new) = reserved.grant(*old, supply) {
+                // Memory that entries in the log may need is not granted.
                 match unpromised.saturating_sub(old.claimed_bytes(supply.reply_max)) {
                     // It may take long until this claim is the oldest, and counts in the pool.
                     0 if is_waiting => continue,
                     0 => break,
                     left => unpromised = left,
                 }
+
+                // The new reservation replaces the old one in the sum.
                 reserved.request_bytes -= old.request_bytes;
                 reserved.waiting_bytes -= old.request_bytes;
                 reserved = reserved.add(new);
                 granted.push((*ticket, new));
             }
         }
+
         granted.iter().for_each(|(ticket, new)| self.set(*ticket, *new));
         self.has_changed = false;
         granted
@@ -271,7 +293,8 @@ mod tests {
 
     #[test]
     fn what_fits_passes_an_upload_that_waits_for_older_ones() {
-        let (all, upload) = (&mut Reservations::default(), Some(Claim::Request(3 * MIB)));
+        let all = &mut Reservations::default();
+        let upload = Some(Claim::Request(3 * MIB));
         assert_eq!([0, 1, 2, 3].map(|number| change(all, number, upload).len()), [1, 1, 1, 0]);
         assert_eq!(change(all, 4, Some(Claim::Request(MIB))), [4]);
         assert_eq!(change(all, 5, Some(Claim::Reply(ReplySize::Long))), [5]);
@@ -297,7 +320,8 @@ mod tests {
 
     #[test]
     fn requests_that_grow_together_all_end_within_the_supply() {
-        let (all, mut steps) = (&mut Reservations::default(), [0; 100]);
+        let all = &mut Reservations::default();
+        let mut steps = [0; 100];
         let mut ready: std::collections::VecDeque<usize> = (0..steps.len()).collect();
         while let Some(number) = ready.pop_front() {
             steps[number] += 1;

@@ -47,12 +47,16 @@ impl KnownShard {
 
     /// Records the slots that have moved away. Returns whether messages of another shard may be missing.
     fn update(&mut self, now: Instant, store: &Store) -> bool {
+        // The store counts the gaps in the messages of other shards. Its digest changes with the shards.
         let has_gap = std::mem::replace(&mut self.relay_gaps, store.relay_gaps()) != store.relay_gaps();
         if std::mem::replace(&mut self.digest, store.shard_digest()) == store.shard_digest() {
             return has_gap;
         }
+
         let before = std::mem::replace(&mut self.shard, store.shard().cloned());
         let Some(shard) = store.shard() else { return has_gap };
+
+        // A cluster that has just become a shard had all slots before.
         let slots =
             before.as_ref().map_or_else(|| SlotSet::all().without(&shard.slots()), |it| lost(it, shard));
         if !slots.is_empty() {
@@ -60,6 +64,7 @@ impl KnownShard {
             let deadline = if before.is_some() { now + NOTICE_DELAY_MAX } else { now };
             self.moved.push_back(MovedSlots { slots, moves: shard.directory.moves(), deadline });
         }
+
         // A lost shard may have confirmed messages that it has not sent.
         let is_lost = |it: Arc<Shard>| {
             let is_gone =
@@ -94,7 +99,7 @@ impl RedisPort {
         let mut subscribers = self.clients.subscribers();
         // The messages of shard channels come from this shard.
         subscribers
-            .retain(|id| self.clients.get(*id).is_some_and(|it| it.state().has_global_subscriptions()));
+            .retain(|id| self.clients.get(*id).is_some_and(|it| it.settings().has_global_subscriptions()));
         self.disconnect_subscribers(&subscribers, cause, cluster);
     }
 
@@ -102,8 +107,8 @@ impl RedisPort {
     pub(super) fn end_moved_subscriptions(&mut self, now: Instant, changes: &Changes) {
         let is_due = |it: &mut MovedSlots| it.moves <= changes.announced_moves || it.deadline <= now;
         while let Some(moved) = self.known_shard.moved.pop_front_if(is_due) {
-            let (kept, subscriptions) =
-                (SlotSet::all().without(&moved.slots), Rc::clone(&self.clients.subscriptions));
+            let kept = SlotSet::all().without(&moved.slots);
+            let subscriptions = Rc::clone(&self.clients.subscriptions);
             for id in self.clients.subscribers() {
                 let Some(client) = self.clients.get_mut(id) else { continue };
                 let messages = client.session.keep_shard_channels(&kept, &mut subscriptions.borrow_mut());

@@ -75,7 +75,11 @@ impl SubscriberReports {
 }
 
 impl RedisPort {
-    /// Holds the replies to new subscriptions, and sends the next report.
+    /// Holds the replies to new subscriptions, and sends the next report about the numbers of subscribers
+    /// through the log. Scripts count them there.
+    ///
+    /// `current` has the new subscribers in the report in progress, and `later` those for the next one. While
+    /// the log takes no reports, they get their replies anyway, and are *uncounted*.
     pub(crate) fn report_subscribers(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let added = self.clients.subscriptions.borrow_mut().take_new_subscribers();
         self.reports.is_in_use |=
@@ -88,6 +92,8 @@ impl RedisPort {
             self.clients.hold(id);
             self.reports.later.held.push(id);
         }
+
+        // A report for which a client waits is sent even if no leader is reachable at present.
         let is_awaited = !self.reports.later.held.is_empty() || !self.reports.current.held.is_empty();
         self.reports.is_possible = cluster.store().version().has(Rule::SubscriberCounts)
             && cluster.may(Duty::Serve)
@@ -103,10 +109,13 @@ impl RedisPort {
                 state => self.reports.state = state,
             }
         }
+
+        // Clients do not wait for a log that takes no reports.
         let has_failed = matches!(self.reports.state, ReportState::Failed { .. } | ReportState::Repeated(_));
         if is_awaited && (has_failed || !self.reports.is_possible) {
             self.confirm_uncounted(cluster.time(now.monotonic));
         }
+
         let SubscriberReports { current, later, .. } = &self.reports;
         if later.held.is_empty() {
             self.clients.subscriptions.borrow_mut().begin_report();
@@ -145,17 +154,26 @@ impl RedisPort {
         }
     }
 
+    /// Submits the next report, if there is anything to report. Changes that do not fit into one report wait
+    /// in `rest`, and are sent before any newer ones.
+    ///
+    /// A report has the numbers of subscribers that have changed. Reports are numbered within a
+    /// *series*. `later` has the clients whose subscriptions are in no report yet, and `current` those in
+    /// this one; they are `held` until it is in the log, or were confirmed `uncounted`.
     fn send_next_report(&mut self, now: Now, cluster: &mut ClusterView<'_>) {
         let node = cluster.id().0;
         if self.reports.rest.is_empty() {
             self.check_series(cluster);
             let reports = &mut self.reports;
+            // The first report of a series also removes the numbers of an earlier process or series.
             let has_old_series = reports.next_number == 0
                 && cluster.store().subscribers().of_node(node).is_some_and(|it| !it.is_empty());
             let has_news = has_old_series || self.clients.subscriptions.borrow().has_unreported();
             if !has_news && reports.later.held.is_empty() && reports.later.uncounted.is_empty() {
                 return;
             }
+
+            // The clients that have subscribed so far wait for this report.
             reports.rest = self.clients.subscriptions.borrow_mut().take_unreported();
             reports.current = std::mem::take(&mut reports.later);
             if !has_news {
@@ -163,16 +181,19 @@ impl RedisPort {
                 return self.confirm_counted(None, cluster);
             }
         }
+
         let reports = &mut self.reports;
         let counts = take_counts(&mut reports.rest, SUBSCRIBER_REPORT_BYTES);
         let report = reporting(&Report { node, series: reports.series, number: reports.next_number, counts });
         cluster.submit(now, Requester::SubscriberReport, ClientBatch::new(report.clone()));
-        (reports.state, reports.next_number) = (ReportState::Sent(report), reports.next_number + 1);
+        reports.state = ReportState::Sent(report);
+        reports.next_number += 1;
     }
 
     /// Begins another series if the store has lost the present one, or can list all names again.
     fn check_series(&mut self, cluster: &mut ClusterView<'_>) {
-        let (store, SubscriberReports { series, logged_at, .. }) = (cluster.store(), &self.reports);
+        let store = cluster.store();
+        let SubscriberReports { series, logged_at, .. } = &self.reports;
         // A series replaces the previous one at once, so its first report must have all names.
         let fits_one_report = self.clients.subscriptions.borrow().size() <= SUBSCRIBER_REPORT_BYTES;
         match store.subscribers().of_node(cluster.id().0).filter(|it| it.series() == *series) {
@@ -191,7 +212,9 @@ impl RedisPort {
 
     fn begin_series(&mut self) {
         let reports = &mut self.reports;
-        (reports.series, reports.next_number, reports.logged_at) = (reports.series.wrapping_add(1), 0, None);
+        reports.series = reports.series.wrapping_add(1);
+        reports.next_number = 0;
+        reports.logged_at = None;
         reports.rest.clear();
         self.clients.subscriptions.borrow_mut().mark_all_unreported();
     }
@@ -201,8 +224,9 @@ impl RedisPort {
         let NewSubscribers { held, uncounted } = std::mem::take(&mut self.reports.current);
         held.into_iter().for_each(|id| self.clients.release(id));
         let missed = uncounted.into_iter().filter(|(_, since)| Some(*since) < counted_at).map(|(id, _)| id);
-        let missed: Vec<ConnectionId> =
-            missed.filter(|id| self.clients.get(*id).is_some_and(|it| it.state().is_subscriber())).collect();
+        let missed: Vec<ConnectionId> = missed
+            .filter(|id| self.clients.get(*id).is_some_and(|it| it.settings().is_subscriber()))
+            .collect();
         self.disconnect_subscribers(&missed, SubscriberLoss::Gap, cluster);
     }
 

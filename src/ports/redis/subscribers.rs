@@ -23,6 +23,8 @@ impl RedisPort {
     /// (`is_cut_off`).
     pub(super) fn deliver_messages(&mut self, changes: &Changes, cluster: &mut ClusterView<'_>) {
         let Changes { ref messages, has_gap, is_cut_off, .. } = *changes;
+
+        // A client that has lost its permission must not get the messages of this turn.
         let users = cluster.store().users();
         if users.revision() != self.clients.checked_users {
             self.clients.keep_default_user(users);
@@ -34,9 +36,12 @@ impl RedisPort {
             forbidden.dedup();
             self.disconnect_subscribers(&forbidden, SubscriberLoss::Permission, cluster);
         }
+
         if self.clients.subscriptions.borrow().is_empty() {
             return;
         }
+
+        // The first cause that applies is reported.
         let obstacle = cluster.obstacle(Duty::Serve);
         let causes = [
             (has_gap, SubscriberLoss::Gap),
@@ -48,6 +53,7 @@ impl RedisPort {
             let all = self.clients.subscribers();
             return self.disconnect_subscribers(&all, cause, cluster);
         }
+
         if !messages.is_empty() {
             // Only messages of earlier turns count: a subscriber that reads must not be disconnected because
             // there are many messages in this turn.
@@ -103,13 +109,14 @@ impl Clients {
     fn forbidden_subscribers(&mut self, users: &Users) -> Vec<ConnectionId> {
         self.checked_users = users.revision();
         let mut subscribers = self.subscribers();
-        let tracking = self.iter().filter(|(_, client)| client.state().is_tracking);
+        let tracking = self.iter().filter(|(_, client)| client.settings().is_tracking);
         subscribers.extend(tracking.map(|(connection, _)| connection));
         subscribers.sort_unstable();
         subscribers.dedup();
         subscribers.retain(|connection| {
             let Some(client) = self.get_mut(*connection) else { return false };
-            let (user, client) = (client.state().user.clone(), client.state().id);
+            let user = client.settings().user.clone();
+            let client = client.settings().id;
             let access = Access { users, user: user.as_ref().map(AuthenticatedUser::id) };
             !quorate_commands::allows_subscriptions(access, client, &self.subscriptions.borrow())
         });
@@ -126,6 +133,7 @@ impl Clients {
         if self.waiting.get() <= limit {
             return Vec::new();
         }
+
         let mut excess = self.waiting.get().saturating_sub(total_limit);
         let mut waiting: Vec<(usize, ConnectionId)> = Vec::new();
         for (connection, client) in self.iter() {
@@ -134,8 +142,10 @@ impl Clients {
                 waiting.push((bytes, connection));
             }
         }
+
         // The subscribers with the most unread messages come first.
         waiting.sort_unstable_by(|one, other| other.cmp(one));
+
         let mut slow = Vec::new();
         for (bytes, connection) in waiting {
             if bytes > limit || excess > 0 {
@@ -153,13 +163,16 @@ impl Clients {
     fn deliver(&mut self, message: &Message, wanted: impl Fn(&ClientState) -> bool) {
         let subscriptions = Rc::clone(&self.subscriptions);
         for (pattern, clients) in subscriptions.borrow().receivers_of(message) {
+            // Indexed by the protocol. Each pattern has its own frames, because the message names it.
             let mut frames = [None, None];
             for client in clients {
-                let state = self.get_mut(connection(*client)).map(|client| client.state());
+                let state = self.get_mut(connection(*client)).map(|client| client.settings());
                 let Some(protocol) = state.filter(|state| wanted(state)).map(|state| state.protocol) else {
                     continue;
                 };
+
                 let frame = frames[protocol as usize].get_or_insert_with(|| {
+                    // The 64 bytes are an estimate for the framing.
                     let mut bytes = Vec::with_capacity(message.payload.len() + message.channel.len() + 64);
                     quorate_commands::write_message(
                         message,
@@ -232,7 +245,8 @@ mod tests {
     }
 
     fn publish(clients: &mut Clients, channel: &str, payload: &str) {
-        let (channel, payload) = (channel.as_bytes().into(), payload.as_bytes().into());
+        let channel = channel.as_bytes().into();
+        let payload = payload.as_bytes().into();
         clients.deliver(&Message { is_sharded: false, channel, payload }, |_| true);
         clients.end_turn(&mut Vec::new());
     }
@@ -267,7 +281,8 @@ mod tests {
     #[test]
     fn only_subscribers_that_do_not_read_are_disconnected() {
         let mut clients = clients(&["SUBSCRIBE a", "SUBSCRIBE a", "SUBSCRIBE b"]);
-        let (long, none) = ("x".repeat(60_000), Vec::new());
+        let long = "x".repeat(60_000);
+        let none = Vec::new();
         for _ in 0..10 {
             publish(&mut clients, "a", &long);
         }

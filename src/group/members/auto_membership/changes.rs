@@ -8,7 +8,7 @@ use quorate_store::Rule;
 
 use super::message::{Answer, Formatted, Inquiry};
 use crate::Notice;
-use crate::members::roster::Roster;
+use crate::members::roster::{Demand, Roster};
 use crate::peers::Peers;
 use crate::peers::clock_check::WallClocks;
 
@@ -83,14 +83,22 @@ impl Changes<'_> {
         }
     }
 
-    /// The answer to a node that is no member.
+    /// The answer to a node that is no member. It is added in up to three inquiries: the first one reserves a
+    /// seat, the second one gets [`Answer::Join`], and the third one shows that the node has stored that
+    /// answer.
     fn add(&mut self, inquiry: &Inquiry) -> Answer {
-        let (node, mut roster) = (inquiry.from, Roster::of(self.replica.membership()));
+        let node = inquiry.from;
+        let mut roster = Roster::of(self.replica.membership());
+        // Only a committed membership proves that the node is no member.
         let Some(removed_at) = self.replica.removed_at(node) else { return Answer::InProgress };
-        let is_stranger = roster.wants(node).is_none() && *self.replaced != Some(node) && has_data(inquiry);
+
+        // A node with data that this cluster does not know was removed, and its seat is forgotten.
+        let is_stranger =
+            roster.demand(node) == Demand::Unknown && *self.replaced != Some(node) && has_data(inquiry);
         if is_stranger && self.has_roster() {
             return refused(REMOVED);
         }
+
         // The log may contain entries that have added an earlier directory with this id.
         if inquiry.directory.is_some_and(|directory| directory.first_entry > removed_at) {
             let change = Change::AddVoter { id: node, note: (&*inquiry.address).into(), replaces: None };
@@ -106,11 +114,13 @@ impl Changes<'_> {
             );
             return self.begin(&change, &roster, Some(Notice::Adding { node }));
         }
+
         let join = Answer::Join(self.peers.cluster(), removed_at.next());
         let voters = self.replica.membership().members().iter().filter(|it| it.role != MemberRole::Learner);
-        match (roster.wants(node), inquiry.directory) {
-            (Some(true), _) => join,
-            (Some(false), Some(_)) => refused(REMOVED),
+        // A node that was removed on purpose returns only with an empty directory.
+        match (roster.demand(node), inquiry.directory) {
+            (Demand::Wanted, _) => join,
+            (Demand::Removed, Some(_)) => refused(REMOVED),
             _ if is_stranger => refused(REMOVED),
             _ if voters.count() >= VOTERS_MAX => too_many_members(),
             _ if !self.has_roster() => join,
@@ -121,16 +131,19 @@ impl Changes<'_> {
         }
     }
 
-    /// The answer to a node with the id of a member: removes the member if it has another directory.
+    /// The answer to a node with the id of a member. If it has another directory, and the member is down, the
+    /// member is removed. The node is then added at one of its next inquiries.
     fn replace(&mut self, inquiry: &Inquiry, member: &Member) -> Answer {
         let node = member.id;
         let known = self.peers.identities.known(node).filter(|known| known.added_by == member.since);
+        // Whether the inquiry comes from the member itself, and not from another directory with its id.
         let is_member = match (known, inquiry.directory) {
             (Some(known), _) => known.incarnation == inquiry.incarnation,
             // Only a learner can lack the entry that has added it.
             (None, Some(directory)) => member.role.is_learner() || directory.added_by >= Some(member.since),
             (None, None) => false,
         };
+
         if is_member {
             Answer::InProgress
         } else if member.role == MemberRole::Learner {
@@ -142,6 +155,7 @@ impl Changes<'_> {
             refused("a member with its id is running, and has another data directory")
         } else {
             let mut roster = Roster::of(self.replica.membership());
+            // The seat remembers that the node is wanted, also if the leader changes.
             roster.reserve(node);
             *self.replaced = Some(node);
             self.begin(&removing(Some(node)), &roster, Some(Notice::Replacing { node }))
@@ -172,7 +186,10 @@ pub(crate) fn administrate(
     replica: &mut Replica,
 ) -> Option<Reply> {
     if let AdminRequest::Change(Change::PromoteAndRemove { promote, remove }) = &request {
-        let (mut roster, mut members) = (Roster::of(replica.membership()), remove.clone());
+        // A node that only has a seat is no member, so Raft could not remove it. It is taken out of the
+        // change, and its seat is given up in the same entry.
+        let mut roster = Roster::of(replica.membership());
+        let mut members = remove.clone();
         members.retain(|id| !roster.give_up(*id));
         if members.len() < remove.len() {
             let change = Change::PromoteAndRemove { promote: promote.clone(), remove: members };
@@ -189,6 +206,7 @@ pub(crate) fn administrate(
             return Some(Reply { reply_to, response });
         }
     }
+
     replica.on(now, Event::Admin(reply_to, request));
     None
 }

@@ -1,5 +1,10 @@
 //! Decides which node yields when two clusters meet: the one that comes later (R42).
 //!
+//! For example, a cluster is recovered from one node while the others are cut off. When these return, the
+//! same addresses have two clusters, and clients could write to both.
+//!
+//! Invariant: a node that yields deletes nothing, so the operator can undo the decision.
+//!
 //! A node sends a probe to the address of a member that rejects it, and learns which cluster runs there. A
 //! *successor* was recovered or restored from the data of this cluster. It counts only if it answers at the
 //! address of a present member, so a rehearsal at other addresses stops nothing.
@@ -162,7 +167,7 @@ impl Succession {
         self.searches.values().map(|search| search.next_probe(self.interval)).min()
     }
 
-    /// Returns the probes that are due, and forgets all other targets.
+    /// Returns the probes that are due for these targets, and forgets all other targets.
     fn ask(
         &mut self,
         now: Instant,
@@ -171,18 +176,22 @@ impl Succession {
         key: &ClusterKey,
     ) -> Vec<Question> {
         self.searches.retain(|known, _| targets.iter().any(|(target, _)| target == known));
+
         let mut questions = Vec::new();
         for (target, address) in targets {
             let last = self.searches.get(&target);
             if last.is_some_and(|search| now < search.next_probe(self.interval)) {
                 continue;
             }
+
+            // The last result remains valid, unless that probe got no answer in time.
             let is_foreign = last.is_some_and(|search| search.is_foreign && search.open.is_none());
             let purpose = match target {
                 Target::Replaced(_) => Purpose::Supersede,
                 Target::Missing(_) => Purpose::Invite,
                 Target::Member(_) | Target::Listed(_) => Purpose::Ask,
             };
+
             let nonce = self.prng.next_u64();
             let bytes = Probe { purpose, nonce, ..own.probe.clone() }.encode(key);
             let open = Some((nonce, address.clone()));
@@ -192,7 +201,8 @@ impl Succession {
         questions
     }
 
-    /// Handles the end of a connection that this node has opened. Returns whether it had carried a probe.
+    /// Handles the end of a connection that this node has opened, and yields if the answer shows a successor.
+    /// Returns whether the connection had carried a probe, and not an inquiry.
     fn receive_answer(
         &mut self,
         now: Instant,
@@ -200,18 +210,19 @@ impl Succession {
         answer: Option<Probe>,
         own: &OwnCluster<'_>,
     ) -> bool {
-        let mut searches = self.searches.iter_mut();
-        let Some(((_, address), target, search)) = searches.find_map(|(target, search)| {
-            Some((search.open.take_if(|(own, _)| *own == nonce)?, *target, search))
-        }) else {
-            return false;
-        };
+        let found = self.searches.iter_mut().find_map(|(target, search)| {
+            let (_, address) = search.open.take_if(|(sent, _)| *sent == nonce)?;
+            Some((address, *target, search))
+        });
+        let Some((address, target, search)) = found else { return false };
 
         let answer = answer.filter(|answer| (answer.purpose, answer.nonce) == (Purpose::Answer, nonce));
         search.is_first = false;
         search.is_foreign = answer.as_ref().is_some_and(|answer| answer.cluster != own.probe.cluster);
         let Some(answer) = answer else { return true };
 
+        // A successor counts only in the place of a present member. Unless the operator has declared it, this
+        // node yields only if it has had no leader since its start.
         if own.probe.is_restore_beside(&answer) {
             self.supersede(Successor::PeerOfRestore(answer.from));
         } else if let Target::Member(id) = target
@@ -280,7 +291,8 @@ impl Succession {
     fn resume(&mut self, membership: &Membership) -> bool {
         let Some(Successor::InPlaceOf(id, _)) = self.successor else { return false };
         if self.is_removal_reported(id, membership) {
-            (self.successor, self.store_at) = (None, Some(Instant(0)));
+            self.successor = None;
+            self.store_at = Some(Instant(0));
         }
         !self.is_superseded()
     }

@@ -53,8 +53,12 @@ impl Reports<'_> {
         })
     }
 
-    /// R32: the condition of this node. `own.confirmed` must be [`Reports::majority`].
+    /// The condition of this node (R32): diverged if a majority has another digest, disputed if a voter has
+    /// another one and no majority decides, and serving otherwise. `own.confirmed` must be
+    /// [`Reports::majority`].
     pub(super) fn compare(&self) -> Condition {
+        // The latest checkpoint of a majority is right. Another node may have seen a later one than this
+        // node.
         let relayed = self.others.states().filter_map(|(_, report)| report.confirmed);
         let comparable = relayed.filter(|checkpoint| self.own.digest_at(checkpoint.index).is_some());
         // Of several for the same entry, the last one counts.
@@ -65,13 +69,25 @@ impl Reports<'_> {
         if is_wrong(self.own) {
             return Condition::Diverged;
         }
+
+        // Now for the differences that no majority has decided.
         let mut condition = Condition::Serving;
         for other in self.voters().filter_map(|(node, report)| report.filter(|_| node != self.me)) {
-            let common = |it: &Checkpoint| Some((it.index, self.own.digest_at(it.index)? == it.digest));
-            let Some((index, false)) = other.checkpoints.iter().rev().find_map(common) else { continue };
+            // Only the latest checkpoint that both nodes have counts.
+            let digests = |it: &Checkpoint| Some((it.index, self.own.digest_at(it.index)?, it.digest));
+            let Some((index, own_digest, other_digest)) = other.checkpoints.iter().rev().find_map(digests)
+            else {
+                continue;
+            };
+            if own_digest == other_digest {
+                continue;
+            }
+            // The majority has decided against the other node, or has confirmed this one since.
             if is_wrong(other) || right.is_some_and(|right| right.index >= index) {
                 continue;
             }
+
+            // Only an administrator can decide, with `RAFT.TRUST` on one of the two.
             match (self.own.is_trusted, other.is_trusted) {
                 (true, false) => {}
                 (false, true) => return Condition::Diverged,
@@ -87,19 +103,28 @@ impl Reports<'_> {
         let reports = || self.voters().filter_map(|(_, report)| report);
         let failed = || reports().filter(|report| report.condition == Condition::Failed);
         let applied = failed().map(|report| report.applied).max().ok_or(NoSkip::NoFailure)?;
+        // An administrator has decided with `RAFT.SKIP`.
         let is_forced = failed().any(|report| report.applied == applied && report.may_skip);
+
         // Only a failure at this entry is final. Any other halted node may have been repaired since its
         // report.
-        let is_in_the_way = |report: &StateReport| match is_forced {
-            true => !report.condition.is_halted(),
-            false => (report.condition, report.applied) != (Condition::Failed, applied),
+        let is_in_the_way = |report: &StateReport| {
+            if is_forced {
+                !report.condition.is_halted()
+            } else {
+                (report.condition, report.applied) != (Condition::Failed, applied)
+            }
         };
         if let Some((node, _)) = self.voters().find(|(_, report)| report.is_some_and(is_in_the_way)) {
             return Err(NoSkip::MayExecute(node));
         }
+
+        // Voters without a report are not in the way, so a majority must have one.
         if !self.membership.has_quorum(|node| self.of(node).is_some()) {
             return Err(NoSkip::NoMajority);
         }
+
+        // A client may have got the reply from a node that has executed the entry.
         match self.possible_witness(applied) {
             Some(node) if !is_forced => Err(NoSkip::Unknown(node)),
             _ => Ok(applied.next()),
@@ -154,10 +179,14 @@ mod tests {
     fn ask(nodes: &[Option<StateReport>]) -> (Condition, Result<Index, NoSkip>) {
         let ids: Vec<NodeId> = (1..).map(NodeId).take(nodes.len()).collect();
         let reports = ids.iter().zip(nodes).skip(1).filter_map(|(id, report)| Some((*id, report.clone()?)));
-        let (mut own, mut others, membership) =
-            (nodes[0].clone().unwrap(), PeerRecords::default(), Membership::of_voters(&ids));
+        let mut own = nodes[0].clone().unwrap();
+        let mut others = PeerRecords::default();
+        let membership = Membership::of_voters(&ids);
         reports.for_each(|(id, report)| others.record(id, Report::State(Instant(0), report)));
-        let (me, others, membership, applied_membership) = (ids[0], &others, &membership, &membership);
+        let me = ids[0];
+        let others = &others;
+        let membership = &membership;
+        let applied_membership = membership;
         own.confirmed = Reports { me, own: &own, others, membership, applied_membership }.majority();
         let reports = Reports { me, own: &own, others, membership, applied_membership };
         (reports.compare(), reports.entry_to_skip())
@@ -169,7 +198,9 @@ mod tests {
 
     #[test]
     fn the_majority_decides_whose_state_is_right() {
-        let (right, wrong, other) = (serving(&[1, 2]), serving(&[1, 7]), serving(&[1, 8]));
+        let right = serving(&[1, 2]);
+        let wrong = serving(&[1, 7]);
+        let other = serving(&[1, 8]);
         assert_eq!(compare(&[right.clone(), right.clone(), wrong.clone()]), Condition::Serving);
         assert_eq!(compare(&[wrong.clone(), right.clone(), right.clone()]), Condition::Diverged);
         assert_eq!(compare(&[right.clone(), wrong.clone(), other]), Condition::Disputed);
@@ -194,9 +225,11 @@ mod tests {
 
     #[test]
     fn a_member_that_was_removed_after_the_entry_may_have_executed_it() {
-        let (me, own, others) = (NodeId(1), &halted(Condition::Failed, 4).unwrap(), &PeerRecords::default());
-        let (membership, applied_membership) =
-            (&Membership::of_voters(&[me]), &Membership::of_voters(&[me, NodeId(2)]));
+        let me = NodeId(1);
+        let own = &halted(Condition::Failed, 4).unwrap();
+        let others = &PeerRecords::default();
+        let membership = &Membership::of_voters(&[me]);
+        let applied_membership = &Membership::of_voters(&[me, NodeId(2)]);
         let reports = Reports { me, own, others, membership, applied_membership };
         assert_eq!(reports.entry_to_skip(), Err(NoSkip::Unknown(NodeId(2))));
         let without_founders = Reports { applied_membership: &Membership::default(), ..reports };
@@ -206,7 +239,8 @@ mod tests {
     #[test]
     fn an_entry_is_skipped_only_if_no_voter_can_have_executed_it() {
         let skip = |nodes: &[Option<StateReport>]| ask(nodes).1;
-        let (failed, diverged) = (|at| halted(Condition::Failed, at), |at| halted(Condition::Diverged, at));
+        let failed = |at| halted(Condition::Failed, at);
+        let diverged = |at| halted(Condition::Diverged, at);
         assert_eq!(skip(&[failed(4), failed(4), failed(4)]), Ok(Index(5)));
         assert_eq!(skip(&[failed(2), failed(4), failed(4)]), Err(NoSkip::MayExecute(NodeId(1))));
         assert_eq!(skip(&[failed(4), failed(4), serving(&[1])]), Err(NoSkip::MayExecute(NodeId(3))));

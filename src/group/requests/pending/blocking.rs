@@ -45,12 +45,19 @@ impl PendingRequests {
     pub(crate) fn unblock(&mut self, number: RequestNumber, end: End) {
         self.update(number, |pending| match pending.state {
             RequestState::Blocked => {
-                (pending.state, pending.timer) = (RequestState::Unblocking(end), AT_ONCE);
+                pending.state = RequestState::Unblocking(end);
+                pending.timer = AT_ONCE;
             }
             RequestState::Unblocking(_) | RequestState::Held(..) => {}
+            // The request cannot block, or was cancelled before.
             _ if pending.blocks_until.is_none() || pending.early_end.is_some() => {}
-            _ => (pending.early_end, pending.timer) = (Some(end), AT_ONCE.filter(|_| pending.is_sent())),
+            // It is not in the queue yet. If a replica has it, its removal is requested at once.
+            _ => {
+                pending.early_end = Some(end);
+                pending.timer = AT_ONCE.filter(|_| pending.is_sent());
+            }
         });
+
         // No replica has the command, so it is dropped. The port closes a blocked client that has left.
         if end == End::Shutdown && self.take_batch(number).is_some() {
             self.end(number, Outcome::Blocked);
@@ -82,7 +89,10 @@ impl PendingRequests {
     pub(crate) fn forget(&mut self, number: RequestNumber) {
         if self.requests().get(&number).is_some_and(|it| it.blocks_until.is_some() && it.is_sent()) {
             self.unblock(number, End::Shutdown);
-            self.update(number, |it| (it.client, it.early_end) = (Requester::Nobody, Some(End::Shutdown)));
+            self.update(number, |it| {
+                it.client = Requester::Nobody;
+                it.early_end = Some(End::Shutdown);
+            });
         } else {
             self.update(number, |pending| {
                 // So far, only the leader was asked for the removal.
@@ -98,7 +108,10 @@ impl PendingRequests {
     pub(super) fn give_up(&mut self, number: RequestNumber) {
         if self.indexes.blocked.contains(&number) {
             self.unblock(number, End::Timeout);
-            self.update(number, |pending| (pending.client, pending.deadline) = (Requester::Nobody, None));
+            self.update(number, |pending| {
+                pending.client = Requester::Nobody;
+                pending.deadline = None;
+            });
         } else {
             self.remove(number);
         }
@@ -161,11 +174,14 @@ impl PendingRequests {
             self.add(now, number, Requester::Nobody, &ClientBatch::default());
         }
         let client = self.update(number, |pending| {
-            (pending.state, pending.deadline, pending.is_idle) = (RequestState::Blocked, None, false);
+            pending.state = RequestState::Blocked;
+            pending.deadline = None;
+            pending.is_idle = false;
             pending.timer = pending.blocks_until.or(AT_ONCE).filter(|until| *until < Instant(u64::MAX));
             if let Some(end) = pending.early_end {
                 // The first removal may have been lost.
-                (pending.state, pending.timer) = (RequestState::Unblocking(end), AT_ONCE);
+                pending.state = RequestState::Unblocking(end);
+                pending.timer = AT_ONCE;
             }
             pending.client
         });
@@ -181,6 +197,8 @@ impl Group {
         if let Some(leader) = self.replica.status().leader {
             self.pending.set_leader(leader);
         }
+
+        // The numbers are sent in batches of the usual size.
         let due = self.pending.run_timers(now.monotonic);
         self.has_stale_caches |= due.has_stale_caches;
         for numbers in due.removals.chunks(CLIENT_BATCH_OPERATIONS_MAX) {
@@ -188,9 +206,13 @@ impl Group {
             let batch = ClientBatch::new(quorate_commands::unblocking(self.id().0, numbers));
             self.request(now, Requester::Nobody, batch, peers);
         }
+
+        // The rest is the work of a leader with blocked commands.
         if self.replica.store().blocked().is_empty() && self.pending.deferred.is_empty() || !self.leads() {
             return;
         }
+
+        // An element must not go to a client that has probably left with its node.
         let membership = self.replica.membership();
         let is_lost = |node: &NodeId| {
             let is_cut_off = !peers.is_connected(*node) || self.silence.is_silent(now.monotonic, *node);
@@ -215,7 +237,8 @@ impl Group {
         if !self.leads() {
             self.replica.record_cancellations(now, self.id(), &cancelled);
         }
-        let (message, leader) = (PeerMessage::Cancelled(cancelled), self.replica.status().leader);
+        let message = PeerMessage::Cancelled(cancelled);
+        let leader = self.replica.status().leader;
         for node in self.replica.peers().into_iter().filter(|node| Some(*node) != leader) {
             peers.send_if_supported(node, Rule::CancellationReports, &message);
         }

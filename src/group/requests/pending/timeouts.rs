@@ -108,34 +108,46 @@ impl PendingRequests {
 
     /// Lets the timeout of a request begin again.
     pub(crate) fn restart_timeout(&mut self, now: Instant, number: RequestNumber) {
-        let (time, timeout) = (self.time(now), self.timeout);
+        let time = self.time(now);
+        let timeout = self.timeout;
         self.update(number, |pending| {
-            (pending.since, pending.deadline) = (time, pending.deadline.map(|it| it.max(time + timeout)));
+            pending.since = time;
+            pending.deadline = pending.deadline.map(|it| it.max(time + timeout));
         });
     }
 
     /// Ends the waits whose time is over: those for an element, and those for an entry that the client can
     /// do without. The removal of a blocked command is requested again after each timeout.
     pub(super) fn run_timers(&mut self, now: Instant) -> Due {
-        let (mut due, time, timeout) = (Due::default(), self.time(now), self.timeout);
+        let mut due = Due::default();
+        let time = self.time(now);
+        let timeout = self.timeout;
+
         while let Some(&(_, number)) = self.indexes.timers.first().filter(|(at, _)| *at <= now) {
             let pending = &self.requests()[&number];
             if pending.is_blocked() || pending.is_idle {
+                // Its wait is over, or its removal is due again. The client gets the reply after the removal,
+                // which has a timeout of its own.
                 self.unblock(number, End::Timeout);
                 self.update(number, |pending| {
                     due.removals.push(number.0);
                     pending.timer = Some(now + timeout);
                     if pending.deadline.is_none() && (pending.client != Requester::Nobody || pending.is_idle)
                     {
-                        (pending.since, pending.deadline) = (time, Some(time + timeout));
+                        pending.since = time;
+                        pending.deadline = Some(time + timeout);
                     }
                 });
             } else if pending.early_end.is_some() && !matches!(pending.state, RequestState::Held(..)) {
+                // It was cancelled on its way to the queue. The removal follows it there.
                 due.removals.push(number.0);
                 self.update(number, |pending| pending.timer = None);
             } else if pending.catch_up.is_some() {
+                // A brief wait at the barrier gives up.
                 self.fail(number, pending.timeout_error());
             } else {
+                // A held reply is delivered although this node is still behind, so cached values may be
+                // outdated.
                 due.has_stale_caches = true;
                 self.end_held(number);
             }
@@ -199,18 +211,25 @@ impl Group {
         self.pending.clock.stop(now, now + self.pending.timeout.divided(STOPS_PER_TIMEOUT));
     }
 
-    /// Applies the rule for timeouts at the end of a turn.
+    /// At the end of a turn, gives up the requests that have waited for the timeout, unless this node is
+    /// still executing committed entries. Also tells other nodes why their requests are delayed here.
     pub(crate) fn check_timeouts(&mut self, now: Instant, peers: &mut Peers) {
-        // A replica whose turns are skipped waits for its disk.
+        // A backlog counts only if the replica had its turn: otherwise it waits for its disk, which may hang.
+        // `has_waited` makes `report_delays` tell the followers, so that their requests do not time out
+        // either.
         let has_backlog = self.has_flushed && self.replica.has_backlog();
         self.pending.has_waited |= has_backlog && self.leads();
         self.report_delays(now, peers);
+
         if self.is_disk_full && !self.pending.indexes.held.is_empty() {
-            // The entries for which they wait at the barrier cannot be stored.
+            // These requests wait until this node has executed an entry, which its full disk cannot store.
             let is_stuck = |it: &Pending| it.catch_up.is_some() && matches!(it.state, RequestState::Held(..));
             self.pending.find(is_stuck).into_iter().for_each(|number| self.pending.fail(number, BEHIND));
         }
+
         if has_backlog {
+            // This node still executes committed entries. The clock for requests stands still until the next
+            // turn.
             self.pending.backlog_at = Some(now);
         } else {
             self.pending.enforce_timeouts(now, self.log_state(peers));
@@ -219,12 +238,12 @@ impl Group {
 
     /// Checks whether it is worth waiting until this node has executed the confirmed writes.
     pub(crate) fn check_catch_up(&self, catch_up: CatchUp, peers: &Peers) -> Result<(), &'static str> {
-        match self.has_working_leader(peers) {
-            true if self.is_serving(self.id()) => Ok(()),
-            true => Err(BEHIND),
-            false if catch_up == CatchUp::Complete && self.log_state(peers) != LogState::Stuck => Ok(()),
-            false => Err(NO_LEADER),
+        if self.has_working_leader(peers) {
+            return if self.is_serving(self.id()) { Ok(()) } else { Err(BEHIND) };
         }
+
+        let can_await_leader = catch_up == CatchUp::Complete && self.log_state(peers) != LogState::Stuck;
+        if can_await_leader { Ok(()) } else { Err(NO_LEADER) }
     }
 
     /// Whether this node can send requests to a leader that answers them.
@@ -250,11 +269,15 @@ impl Group {
             return;
         }
         self.pending.next_notice = now + self.pending.timeout.divided(NOTICES_PER_TIMEOUT);
+
+        // Long commands delay all requests, so all nodes stop their clocks.
         if std::mem::take(&mut self.pending.has_waited) && self.leads() {
             for node in self.replica.peers() {
                 peers.send_if_supported(node, Rule::ExecutingNotices, &PeerMessage::Executing);
             }
         }
+
+        // Large commands and eviction delay only some requests. Each node gets one message with its own.
         let mut forwarded: BTreeMap<NodeId, Vec<RequestNumber>> = BTreeMap::new();
         for reply_to in self.replica.delayed_requests() {
             match *reply_to {

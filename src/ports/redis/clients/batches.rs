@@ -53,7 +53,12 @@ impl Clients {
         }
     }
 
-    /// Handles the requests of one connection. Returns whether they need other connections or other nodes.
+    /// Handles the requests of one connection, and submits its batch. Returns whether they need other
+    /// connections or other nodes. `node_for_tls` is `node` with the addresses for TLS, created on first use.
+    ///
+    /// A batch is not submitted if it must first get room for its reply. The connection is closed instead if
+    /// the batch could take an element for a client that has left, or if this node is cut off and the client
+    /// should try another one.
     #[inline]
     fn serve(
         &mut self,
@@ -65,11 +70,13 @@ impl Clients {
     ) -> bool {
         let Some(client) = self.connections.get_mut(&connection) else { return false };
         let node =
-            if client.state().is_tls { node_for_tls.get_or_insert_with(|| node.for_tls()) } else { node };
+            if client.settings().is_tls { node_for_tls.get_or_insert_with(|| node.for_tls()) } else { node };
         if client.has_left() {
             self.killed.push(connection);
             return false;
         }
+
+        // A closed connection with remaining commands gets only a limited part of a turn.
         if client.input.is_draining() && client.takes_requests() {
             if self.draining_served == DRAINING_PER_TURN {
                 return false;
@@ -84,6 +91,7 @@ impl Clients {
             return false;
         };
         if client.input.is_discarded() && !had_protocol_error {
+            // After a protocol error, the input is discarded for a limited time; see `resume`.
             self.paused.insert((now.monotonic + DISCARD_TIMEOUT, connection));
         }
 
@@ -124,7 +132,7 @@ impl Clients {
 
         if self.next_http_notice <= now {
             self.next_http_notice = now + HTTP_NOTICE_INTERVAL;
-            let address = self.connections[&connection].state().address.clone();
+            let address = self.connections[&connection].settings().address.clone();
             self.notices.push(Notice::HttpClient { address });
         }
     }
@@ -157,6 +165,7 @@ impl Clients {
         }
 
         match client.session.operation.take() {
+            // SYNC makes its next request after a pause.
             Some(Operation::Sync(transfer)) => {
                 let pause = client.continue_transfer(transfer, &outcome, &mut self.notices);
                 self.paused.extend(pause.map(|pause| (now.monotonic + pause, connection)));
@@ -170,6 +179,7 @@ impl Clients {
                 }
             },
             save => {
+                // SAVE is still deferred, and this is the outcome of the commands before it.
                 client.session.operation = save;
                 self.write_outcome(now, connection, outcome);
             }
@@ -182,6 +192,7 @@ impl Clients {
         let began = client.timing.began();
         let step = client.end_attempt(outcome);
 
+        // A success without a login proves that no password was needed when the batch began.
         if let NextStep::Reply(values) = &step
             && client.session.needed_no_password(values)
         {
@@ -200,16 +211,18 @@ impl Clients {
                 statistics.reject(Rejection::of(error));
             }
         }
-        if client.state().is_tracking {
+        if client.settings().is_tracking {
             // A key may have changed before this reply with its old value is sent. The client then gets
             // another invalidation message after the reply.
-            self.tracking.borrow_mut().reply_written(client.state().id, is_complete);
+            self.tracking.borrow_mut().reply_written(client.settings().id, is_complete);
         }
 
+        // Messages that are already queued must be sent before these replies.
         client.output.put_pushes_first();
         let output_before = client.output.unsent_bytes();
         client.take_step(step, &self.shared_replies);
 
+        // For HOTKEYS, which needs the size of the replies.
         if is_complete && client.session.has_samples() {
             let latency = began.map_or(Span(0), |began| now.monotonic - began);
             let reply_bytes = client.output.unsent_bytes().saturating_sub(output_before);

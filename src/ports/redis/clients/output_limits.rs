@@ -27,35 +27,44 @@ impl Clients {
         }
     }
 
-    /// Returns the connections to close, before the output of this turn is sent.
+    /// Returns the connections to close, before the output of this turn is sent: those at their hard limit,
+    /// and those that have been at their soft limit for too long.
     pub(crate) fn exceed_output_limits(&mut self, now: Instant) -> Vec<ConnectionId> {
         let limits = self.modes.output_limits.get();
+        // The hard limit for subscribers is applied where their messages are queued.
         let for_subscribers = OutputLimit { hard: 0, ..limits.subscribers.unwrap_or_default() };
         if limits.normal.hard == 0 && limits.normal.soft == 0 && for_subscribers.soft == 0 {
             self.soft_deadlines.clear();
             return Vec::new();
         }
+
+        // Only the output of busy connections can have grown.
         let mut exceeding = Vec::new();
         let due = self.soft_deadlines.iter().filter(|(_, deadline)| **deadline <= now).map(|(id, _)| id);
         let mut checked: Vec<ConnectionId> = self.busy.iter().chain(due).copied().collect();
         checked.sort_unstable();
         checked.dedup();
+
         for id in checked {
             let deadline = self.soft_deadlines.remove(&id);
             let Some(client) = self.connections.get(&id) else { continue };
+            // SYNC writes its next part only when the client has read most of the output.
             if let Some(Operation::Sync(_)) = client.session.operation {
                 continue;
             }
-            let limit = if client.state().is_subscriber() { for_subscribers } else { limits.normal };
+
+            // As in Redis, the soft limit must be exceeded for more than its whole seconds.
+            let limit = if client.settings().is_subscriber() { for_subscribers } else { limits.normal };
             let deadline = deadline.unwrap_or(now + Span::milliseconds((limit.soft_seconds + 1) * 1_000));
             let reaches = |limit| reaches(client.output.bytes(), limit);
             if reaches(limit.hard) || reaches(limit.soft) && deadline <= now {
-                self.notices.push(Notice::OutputLimit { address: client.state().address.clone() });
+                self.notices.push(Notice::OutputLimit { address: client.settings().address.clone() });
                 exceeding.push(id);
             } else if reaches(limit.soft) {
                 self.soft_deadlines.insert(id, deadline);
             }
         }
+
         exceeding
     }
 
@@ -65,7 +74,8 @@ impl Clients {
             && let Some(client) = self.connections.get(&id)
         {
             let limits = self.modes.output_limits.get();
-            let limit = if client.state().is_subscriber() { limits.subscribers } else { Some(limits.normal) };
+            let limit =
+                if client.settings().is_subscriber() { limits.subscribers } else { Some(limits.normal) };
             if !reaches(client.output.bytes(), limit.unwrap_or_default().soft) {
                 self.soft_deadlines.remove(&id);
             }

@@ -25,20 +25,31 @@ fn locate(id: u64, ids_of: Option<NodeId>) -> Option<(Option<NodeId>, u64)> {
 impl Clients {
     /// Executes the command of a client, and replies, unless other nodes have to be asked first. Also asks
     /// the questions that its commands of this turn have caused.
+    ///
+    /// This is a command about connections, such as CLIENT LIST or CLIENT KILL. At a listener with the role
+    /// `single`, it covers the clients of all nodes, so the result here waits for their answers. Without such
+    /// a command, the questions only hold back the client's output.
     pub(super) fn begin_request(&mut self, now: Now, caller: ConnectionId, node: &NodeInfo) {
         let Some(client) = self.get_mut(caller) else { return };
         let request = client.session.clients_request.take();
         let mut questions = std::mem::take(&mut client.session.questions);
 
-        let state = client.state();
-        let (ids_of, covers_cluster) = (state.node_in_ids, state.role.on(node) == ListenerRole::Single);
+        // `ids_of` is this node if the client uses the ids of a single server.
+        let state = client.settings();
+        let ids_of = state.node_in_ids;
+        let covers_cluster = state.role.on(node) == ListenerRole::Single;
         let mut purpose = Purpose::Confirmation;
+
         if let Some(request) = request {
             let mut result = match *request {
+                // This node adds its own lines when the others have answered.
                 ClientsRequest::List(_) if covers_cluster => ClientsAnswer::default(),
                 _ => self.execute_request(now, &request, Some(caller), ids_of),
             };
             let mut is_asked = covers_cluster && *request != ClientsRequest::Info;
+
+            // CLIENT TRACKING concerns another node only if its REDIRECT names a connection there.
+            // `result.count` says whether the target exists.
             if let ClientsRequest::Track(words) = &*request {
                 let words: Vec<&[u8]> = words.view().iter().collect();
                 match redirect_of(&words).and_then(|id| locate(id, ids_of)) {
@@ -47,15 +58,20 @@ impl Clients {
                     }
                     target => {
                         let is_open = target.is_some_and(|(at, it)| at.is_none() && self.find(it).is_some());
-                        (result.count, is_asked) = (is_open.into(), false);
+                        result.count = is_open.into();
+                        is_asked = false;
                     }
                 }
             }
-            match is_asked {
-                true => purpose = Purpose::Reply(*request, result),
-                false => self.write_result(caller, &request, &result),
+
+            if is_asked {
+                purpose = Purpose::Reply(*request, result);
+            } else {
+                self.write_result(caller, &request, &result);
             }
         }
+
+        // The output of the client is held until the other nodes have answered.
         let ending = std::mem::take(&mut self.ending);
         if !questions.is_empty() {
             self.hold(caller);
@@ -88,6 +104,7 @@ impl Clients {
         ids_of: Option<NodeId>,
     ) -> ClientsAnswer {
         let id_of = |connection: u64| ids_of.map_or(connection, |node| id_in_cluster(node, connection));
+
         let select = |filter: &Filter| {
             let all = self.connections.iter().filter(|(connection, client)| {
                 filter.matches(
@@ -98,15 +115,18 @@ impl Clients {
                 )
             });
             let mut found: Vec<ConnectionId> = all.map(|(connection, _)| *connection).collect();
+            // Connection ids give the list a stable order.
             found.sort_unstable();
             found
         };
+
         let describe = |connection: &ConnectionId| {
             let number = connection.0 as u64;
             let redirect = self.tracking.borrow().redirect(number);
             self.connections[connection].describe(now.monotonic, id_of(number), redirect)
         };
         let listing = |lines: String| ClientsAnswer { lines: lines.into(), ..ClientsAnswer::default() };
+
         let count = match request {
             ClientsRequest::Info => return listing(caller.iter().map(describe).collect()),
             ClientsRequest::List(filter) => return listing(select(filter).iter().map(describe).collect()),
@@ -117,7 +137,9 @@ impl Clients {
             }
             ClientsRequest::Unblock(id, end) => {
                 let own = locate(*id, ids_of).filter(|(node, _)| node.is_none());
-                own.and_then(|(_, it)| self.find(it)).is_some_and(|it| self.unblock(now, it, *end)).into()
+                let connection = own.and_then(|(_, number)| self.find(number));
+                let was_blocked = connection.is_some_and(|it| self.unblock(now, it, *end));
+                u64::from(was_blocked)
             }
             ClientsRequest::Track(_) => 0,
         };
@@ -144,9 +166,13 @@ impl Clients {
         request: &ClientsRequest,
         result: &ClientsAnswer,
     ) {
-        if let (ClientsRequest::Track(words), false) = (request, result.is_incomplete) {
+        // CLIENT TRACKING takes effect only now, when it is known whether the target of its REDIRECT exists.
+        if let ClientsRequest::Track(words) = request
+            && !result.is_incomplete
+        {
             return self.track(caller, words, result.count > 0);
         }
+
         let Some(client) = self.connections.get_mut(&caller) else { return };
         client.write(|reply| match request {
             _ if result.is_incomplete => reply.error(INCOMPLETE),
@@ -175,7 +201,7 @@ impl Clients {
 
     /// The connection to which a client has redirected its invalidations; see [`locate`].
     pub(crate) fn target_of(&self, reader: u64) -> Option<(Option<NodeId>, u64)> {
-        let ids_of = self.get(self.find(reader)?)?.state().node_in_ids;
+        let ids_of = self.get(self.find(reader)?)?.settings().node_in_ids;
         locate(self.tracking.borrow().redirect(reader)??, ids_of)
     }
 

@@ -66,9 +66,18 @@ impl RedisPort {
         }
     }
 
+    /// Sends the questions of a client to the other nodes, and records whose answers it waits for.
+    ///
+    /// A `Confirm` is for the nodes that count the clients of this one, and a `Redirect` for one node. A
+    /// command to execute goes to nodes that do not respond, too, but nobody waits for these.
     fn begin_round(&mut self, now: Instant, mut need: Need, cluster: &mut ClusterView<'_>) {
-        let (others, mut awaited) = (&mut self.others, Vec::new());
-        let (is_list, count) = (need.is_list(), need.questions.len());
+        let others = &mut self.others;
+        let mut awaited = Vec::new();
+        let is_list = need.is_list();
+        let count = need.questions.len();
+
+        // A node answers in order, so only the answers to the last question are awaited. If there are several
+        // questions, the last one therefore goes to all responding nodes.
         for (place, question) in std::mem::take(&mut need.questions).into_iter().enumerate() {
             others.last_round += 1;
             awaited.clear();
@@ -79,17 +88,22 @@ impl RedisPort {
                     ClientsQuestion::Redirect(only, _) => responds && (count > 1 || only == node),
                     // A frozen node executes it when it continues: it may have got CLIENT PAUSE before.
                     ClientsQuestion::Execute(_) => {
-                        responds || !(is_list && place + 1 == count || cluster.is_congested(node))
+                        let is_last_list = is_list && place + 1 == count;
+                        responds || !(is_last_list || cluster.is_congested(node))
                     }
                 };
+
                 let message = || ClientsMessage::Question(others.last_round, question.clone());
                 let is_sent = is_asked && cluster.send_about_clients(node, message());
-                awaited.extend((is_sent && responds).then_some(node));
+                if is_sent && responds {
+                    awaited.push(node);
+                }
                 if let Purpose::Reply(_, result) = &mut need.purpose {
                     result.is_incomplete |= is_asked && responds && !is_sent;
                 }
             }
         }
+
         let deadline = cluster.timeout_clock(now) + others.patience;
         others.rounds.insert(others.last_round, Round { need, awaited, deadline });
     }
@@ -108,7 +122,8 @@ impl RedisPort {
 
     /// Marks the nodes that have let a question time out, and asks them again regularly.
     pub(super) fn find_late_nodes(&mut self, now: Instant, cluster: &mut ClusterView<'_>) {
-        let (others, time) = (&mut self.others, cluster.timeout_clock(now));
+        let others = &mut self.others;
+        let time = cluster.timeout_clock(now);
         for round in others.rounds.values().take_while(|round| round.deadline <= time) {
             others.late.extend(round.awaited.iter().map(|node| (*node, now + others.patience)));
         }
@@ -121,16 +136,23 @@ impl RedisPort {
         });
     }
 
+    /// Ends the rounds that wait for nothing any more: writes their replies, and releases their clients.
     fn end_rounds(&mut self, now: Now, cluster: &ClusterView<'_>) {
-        let (others, time) = (&mut self.others, cluster.timeout_clock(now.monotonic));
+        let others = &mut self.others;
+        let time = cluster.timeout_clock(now.monotonic);
+
+        // A round does not wait for a node that has stopped responding, and only until its deadline for the
+        // blocked requests that its command has ended.
         let is_over = |_: &u64, round: &mut Round| {
             round.awaited.retain(|node| others.sources.contains_key(node));
             round.need.ending.retain(|number| cluster.is_pending(*number) && round.deadline > time);
             round.awaited.is_empty() && round.need.ending.is_empty()
         };
+
         for (_, Round { need, .. }) in others.rounds.extract_if(.., is_over) {
             if let Purpose::Reply(request, mut result) = need.purpose {
                 if let ClientsRequest::List(_) = request {
+                    // The other nodes have sent their lines; this node adds its own now.
                     result.add(&self.clients.execute_request(
                         now,
                         &request,

@@ -231,6 +231,7 @@ fn values(command: &Command, name: &str) -> &'static [&'static str] {
         ("json", "json-string") => &["\"s\"", "\"\\n\""],
         ("json", "number") => &["1", "-2", "0.5"],
         ("json", "format") => &["EXPAND", "EXPAND1"],
+        ("json", "input-format") => &["JSON"],
         ("json", "float-type") => &["FP16", "FP32"],
         ("stream", "id") if command.name == "xreadgroup" => &[">", ">", "0"],
         ("stream", "id" | "last-id") => &["0", "1-1", "2-0", "3-5", "7-0"],

@@ -109,7 +109,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "json.merge" -4 [WRITE DENYOOM COPIES_VALUES VERSION_10] [JSON] Keys::One(usage::RW_ACCESS_UPDATE),
         "json" "2.6.0" "O(N) with N bytes in the document"
         "Merges a patch into the values at a path."
-        syntax "key path json"
+        syntax "key path json [FORMAT input-format]"
         => Run::Write(set::merge),
         work: costs::of_path,
         script_work: ScriptWork::Search;

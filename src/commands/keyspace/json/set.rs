@@ -119,7 +119,7 @@ pub(super) fn set_many(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     Ok(Value::Okay)
 }
 
-/// `JSON.MERGE key path json`
+/// `JSON.MERGE key path json [FORMAT JSON]`
 pub(super) fn merge(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let options = Options::parse(args)?;
     if options.condition != Condition::Always || options.floats.is_some() {

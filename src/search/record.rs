@@ -1,0 +1,351 @@
+//! The record of a key: the attributes of its value, in the form in which queries compare them.
+//!
+//! A record is a sequence of *parts*, each with its length before it. The first is the key. If the value does
+//! not fit the definition, there is no other. Otherwise each attribute has a part, which is empty if the
+//! value lacks the attribute, or else has one byte and the following:
+//!
+//! | type | content |
+//! |---|---|
+//! | `TAG` | a part with the string for `SORTBY`, which is empty if it equals the first tag; a part for each tag |
+//! | `NUMERIC` | each number, as `f64` |
+//! | `TEXT` | for each word a part, and one for its stem if that differs; an empty word ends a string |
+//! | `VECTOR` | for each vector its norm, and its components unless a hash has them |
+
+use std::borrow::Cow;
+
+use quorate_json::{Budget, Document, Json, Kind as JsonKind, Path};
+
+use crate::arguments::parse_number;
+use crate::definition::{Attribute, Definition, KeyType, Kind};
+use crate::limits::RECORD_BYTES_MAX;
+use crate::text::{stem, words};
+use crate::vector::{COMPONENT_BYTES, Vector};
+
+/// The steps to find an attribute in a value, or to add a tag or a number.
+const ITEM_STEPS: usize = 10;
+
+/// The steps to add a word with its stem.
+const WORD_STEPS: usize = 50;
+
+/// One step is enough to copy or compare this many bytes.
+pub(crate) const BYTES_PER_STEP: usize = 16;
+
+/// The value of a key.
+#[derive(Clone, Copy)]
+pub enum Source<'a> {
+    /// A hash, as the function that finds the value of a field.
+    Hash(&'a dyn Fn(&[u8]) -> Option<&'a [u8]>),
+    /// A JSON document.
+    Json(&'a Document),
+}
+
+impl Source<'_> {
+    pub(crate) fn key_type(self) -> KeyType {
+        match self {
+            Source::Hash(_) => KeyType::Hash,
+            Source::Json(_) => KeyType::Json,
+        }
+    }
+}
+
+/// The name of a field in a hash, or a path in a document.
+#[derive(Clone, Debug)]
+pub struct Field {
+    /// As the user has written it.
+    pub identifier: Box<[u8]>,
+    pub(crate) path: Option<Path>,
+}
+
+/// A value in a hash or in a document.
+#[derive(Clone, Copy)]
+pub(crate) enum Item<'a> {
+    Bytes(&'a [u8]),
+    Json(Json<'a>),
+}
+
+impl Field {
+    /// What the field names in a value. `None` if the path needs too much work.
+    pub(crate) fn select<'a>(&self, source: Source<'a>, steps: &mut usize) -> Option<Vec<Item<'a>>> {
+        *steps += ITEM_STEPS;
+        match (source, &self.path) {
+            (Source::Hash(field), _) => Some(field(&self.identifier).map(Item::Bytes).into_iter().collect()),
+            (Source::Json(document), Some(path)) => {
+                let mut budget = Budget::for_input(document.text().len());
+                let matches = path.select(document.root(), &mut budget);
+                *steps += budget.steps();
+                Some(matches.ok()?.into_iter().map(Item::Json).collect())
+            }
+            (Source::Json(_), None) => Some(Vec::new()),
+        }
+    }
+}
+
+impl<'a> Item<'a> {
+    /// The elements of an array, or else the item itself. Nulls are left out.
+    pub(crate) fn flatten(self) -> impl Iterator<Item = Item<'a>> {
+        let array = match self {
+            Item::Json(json) if json.kind() == JsonKind::Array => Some(json),
+            _ => None,
+        };
+        let elements = array.into_iter().flat_map(Json::elements).map(Item::Json);
+        array.is_none().then_some(self).into_iter().chain(elements).filter(|item| !item.is_null())
+    }
+
+    pub(crate) fn is_null(self) -> bool {
+        matches!(self, Item::Json(json) if json.kind() == JsonKind::Null)
+    }
+
+    pub(crate) fn string(self) -> Option<Cow<'a, [u8]>> {
+        match self {
+            Item::Bytes(bytes) => Some(Cow::Borrowed(bytes)),
+            Item::Json(json) => Some(match json.as_str()? {
+                Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
+                Cow::Owned(text) => Cow::Owned(text.into_bytes()),
+            }),
+        }
+    }
+
+    fn tags(self) -> Option<Cow<'a, [u8]>> {
+        match self {
+            Item::Json(json) if json.kind() == JsonKind::Boolean => Some(json.text().as_bytes().into()),
+            _ => self.string(),
+        }
+    }
+
+    fn number(self) -> Option<f64> {
+        match self {
+            Item::Bytes(bytes) => parse_number(bytes),
+            Item::Json(json) => json.as_f64().map(|number| number + 0.0),
+        }
+    }
+}
+
+/// An encoded record.
+#[derive(Clone, Copy)]
+pub(crate) struct Record<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Record<'a> {
+    pub(crate) fn key(self) -> &'a [u8] {
+        Parts(self.0).next().unwrap_or_default()
+    }
+
+    /// Whether the value fits the definition. Otherwise no search finds the key.
+    pub(crate) fn is_valid(self) -> bool {
+        Parts(self.0).nth(1).is_some()
+    }
+
+    /// The content of the attribute at this position. `None` if the value lacks it.
+    pub(crate) fn attribute(self, position: usize) -> Option<&'a [u8]> {
+        Parts(self.0).nth(1 + position)?.get(1..)
+    }
+
+    /// The same for all attributes.
+    pub(crate) fn attributes(self) -> impl Iterator<Item = Option<&'a [u8]>> {
+        Parts(self.0).skip(1).map(|part| part.get(1..))
+    }
+}
+
+/// The tags in the content of an attribute.
+pub(crate) fn tags(content: &[u8]) -> impl Iterator<Item = &[u8]> {
+    Parts(content).skip(1)
+}
+
+/// The string by which an attribute with tags is sorted.
+pub(crate) fn sorted_tags(content: &[u8]) -> Option<&[u8]> {
+    let mut parts = Parts(content);
+    parts.next().filter(|text| !text.is_empty()).or_else(|| parts.next())
+}
+
+/// The numbers in the content of an attribute.
+pub(crate) fn numbers(content: &[u8]) -> impl Iterator<Item = f64> {
+    content.as_chunks().0.iter().copied().map(f64::from_le_bytes)
+}
+
+/// A word of a text.
+#[derive(Clone, Copy)]
+pub(crate) struct Token<'a> {
+    pub(crate) word: &'a [u8],
+    pub(crate) stem: &'a [u8],
+}
+
+/// The words in the content of an attribute.
+pub(crate) fn tokens(content: &[u8]) -> impl Iterator<Item = Token<'_>> + Clone {
+    let mut parts = Parts(content);
+    std::iter::from_fn(move || {
+        let word = parts.next()?;
+        Some(Token { word, stem: parts.next().filter(|stem| !stem.is_empty()).unwrap_or(word) })
+    })
+}
+
+/// The vectors in the content of an attribute. For a hash, their bytes are empty.
+pub(crate) fn vectors(content: &[u8], dimensions: usize) -> impl Iterator<Item = Vector<'_>> {
+    content.chunks((1 + dimensions) * COMPONENT_BYTES).filter_map(|chunk| {
+        let (norm, bytes) = chunk.split_first_chunk()?;
+        Some(Vector { bytes, norm: f32::from_le_bytes(*norm) })
+    })
+}
+
+/// Encodes the record of a key.
+pub(crate) fn encode(
+    definition: &Definition,
+    key: &[u8],
+    source: Source<'_>,
+    steps: &mut usize,
+) -> Box<[u8]> {
+    let mut record = Vec::new();
+    add_part(&mut record, key);
+    let key_bytes = record.len();
+
+    for attribute in &definition.attributes {
+        let mut writer = Writer { definition, attribute, content: Vec::new(), steps: 0 };
+        let is_valid =
+            attribute.field.select(source, steps).and_then(|items| writer.add_all(&items)).is_some();
+        *steps += writer.steps;
+        if !is_valid || record.len() + writer.content.len() > RECORD_BYTES_MAX {
+            record.truncate(key_bytes);
+            break;
+        }
+        add_part(&mut record, &writer.content);
+    }
+
+    // A copy has the size that is counted, which an allocation that shrinks may not.
+    record.as_slice().into()
+}
+
+/// Encodes one attribute. Its functions return `None` if a value has the wrong type, or is too large.
+struct Writer<'a> {
+    definition: &'a Definition,
+    attribute: &'a Attribute,
+    content: Vec<u8>,
+    steps: usize,
+}
+
+impl Writer<'_> {
+    fn add_all(&mut self, items: &[Item<'_>]) -> Option<()> {
+        if items.is_empty() {
+            return Some(());
+        }
+
+        self.content.push(1);
+        let mut scalars = items.iter().flat_map(|item| item.flatten());
+        match self.attribute.kind {
+            Kind::Tag { separator } => scalars.try_for_each(|item| self.add_tags(&item.tags()?, separator)),
+            Kind::Numeric => scalars.try_for_each(|item| self.add_bytes(&item.number()?.to_le_bytes())),
+            Kind::Text { .. } => scalars.try_for_each(|item| self.add_text(&item.string()?)),
+            Kind::Vector { dimensions, .. } => {
+                items.iter().try_for_each(|it| self.add_vectors(*it, dimensions))
+            }
+        }
+    }
+
+    fn add_tags(&mut self, text: &[u8], separator: Option<u8>) -> Option<()> {
+        self.count(text)?;
+        let attribute = self.attribute;
+        let tags = text.split(|byte| Some(*byte) == separator).map(<[u8]>::trim_ascii);
+        let tags = tags.filter(|tag| !tag.is_empty() || attribute.has("INDEXEMPTY"));
+        let mut tags = tags.map(|tag| attribute.normal_tag(tag.to_vec())).peekable();
+
+        let is_first = self.content.len() == 1;
+        if is_first {
+            let sorted = attribute.sorted_text(text.to_vec());
+            self.add_part(if tags.peek() == Some(&sorted) { &[] } else { &sorted })?;
+        }
+        tags.try_for_each(|tag| self.add_part(&tag))
+    }
+
+    fn add_text(&mut self, text: &[u8]) -> Option<()> {
+        self.count(text)?;
+        let has_stems = !self.attribute.has("NOSTEM");
+        for word in words(text) {
+            self.steps += WORD_STEPS;
+            if self.definition.is_stop_word(&word) {
+                continue;
+            }
+            let stem = if has_stems { stem(&word) } else { Cow::Borrowed(&*word) };
+            self.add_part(&word)?;
+            self.add_part(if *stem == *word { &[] } else { &stem })?;
+        }
+
+        // The "stem" of the end says whether the string was empty.
+        self.add_part(&[])?;
+        self.add_part(if text.is_empty() { &[] } else { b"." })
+    }
+
+    fn add_vectors(&mut self, item: Item<'_>, dimensions: usize) -> Option<()> {
+        match item {
+            Item::Bytes(bytes) => {
+                self.steps += dimensions * COMPONENT_BYTES / BYTES_PER_STEP;
+                self.add_bytes(&Vector::new(bytes, dimensions)?.norm.to_le_bytes())
+            }
+            _ if item.is_null() => Some(()),
+            Item::Json(json) if json.elements().next()?.kind() == JsonKind::Array => {
+                json.elements().try_for_each(|array| self.add_array(array, dimensions))
+            }
+            Item::Json(json) => self.add_array(json, dimensions),
+        }
+    }
+
+    #[expect(clippy::cast_possible_truncation, reason = "vectors are stored as FLOAT32")]
+    fn add_array(&mut self, array: Json<'_>, dimensions: usize) -> Option<()> {
+        let mut bytes = Vec::new();
+        for element in array.elements().take(dimensions + 1) {
+            self.steps += ITEM_STEPS;
+            bytes.extend((element.as_f64()? as f32).to_le_bytes());
+        }
+        self.add_bytes(&Vector::new(&bytes, dimensions)?.norm.to_le_bytes())?;
+        self.add_bytes(&bytes)
+    }
+
+    /// Counts a string before it is copied.
+    fn count(&mut self, text: &[u8]) -> Option<()> {
+        self.steps += ITEM_STEPS + text.len() / 2;
+        (text.len() <= RECORD_BYTES_MAX).then_some(())
+    }
+
+    fn add_part(&mut self, part: &[u8]) -> Option<()> {
+        add_length(&mut self.content, part.len());
+        self.add_bytes(part)
+    }
+
+    fn add_bytes(&mut self, bytes: &[u8]) -> Option<()> {
+        self.steps += ITEM_STEPS;
+        self.content.extend_from_slice(bytes);
+        (self.content.len() <= RECORD_BYTES_MAX).then_some(())
+    }
+}
+
+fn add_part(bytes: &mut Vec<u8>, part: &[u8]) {
+    add_length(bytes, part.len());
+    bytes.extend_from_slice(part);
+}
+
+/// Adds seven bits in each byte, beginning with the lowest. The eighth says that more follow.
+fn add_length(bytes: &mut Vec<u8>, mut length: usize) {
+    while length >= 0x80 {
+        bytes.push(length.to_le_bytes()[0] | 0x80);
+        length >>= 7;
+    }
+    bytes.push(length.to_le_bytes()[0]);
+}
+
+/// Reads parts.
+#[derive(Clone)]
+struct Parts<'a>(&'a [u8]);
+
+impl<'a> Iterator for Parts<'a> {
+    type Item = &'a [u8];
+
+    #[inline]
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let mut length = 0;
+        let mut shift = 0;
+        loop {
+            let byte = *self.0.split_off_first()?;
+            length |= usize::from(byte & 0x7F) << shift;
+            if byte < 0x80 {
+                return self.0.split_off(..length);
+            }
+            shift += 7;
+        }
+    }
+}

@@ -21,6 +21,7 @@ mod hostile {
     pub(crate) mod peer;
     mod pieces;
     mod probes;
+    pub(crate) mod queries;
     pub(crate) mod rdb_files;
     pub(crate) mod redis_conf;
     pub(crate) mod s3_replies;
@@ -43,7 +44,7 @@ mod hostile {
 }
 
 use hostile::{
-    answers, client, commands, course, http2, json, log_files, peer, rdb_files, redis_conf, s3_replies,
+    answers, client, commands, course, http2, json, log_files, peer, queries, rdb_files, redis_conf, s3_replies,
     scripts, snapshot_files, user_files,
 };
 
@@ -151,4 +152,9 @@ pub fn s3_replies(bytes: &[u8]) {
 /// JSON paths and documents.
 pub fn json_paths(bytes: &[u8]) {
     json::check(bytes);
+}
+
+/// Definitions of search indexes, and queries.
+pub fn queries(bytes: &[u8]) {
+    queries::check(bytes);
 }

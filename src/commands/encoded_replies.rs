@@ -24,7 +24,8 @@ impl Encoding {
     /// Lets one read of a batch encode its reply, if the batch accepts that.
     #[inline]
     pub fn begin(batch: &Batch, read: &Invocation<'_>) -> Encoding {
-        reply_room::set_protocol(batch.reply_protocol.filter(|_| matches!(read.command.run, Run::Read(_))));
+        let is_plain = |_: &Protocol| matches!(read.command.run, Run::Read(_) | Run::ReadGuarded(_));
+        reply_room::set_protocol(batch.reply_protocol.filter(is_plain));
         Encoding(())
     }
 }

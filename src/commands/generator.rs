@@ -45,6 +45,9 @@ const DOCUMENTS: [&str; 6] = [
     "null",
 ];
 
+const QUERIES: [&str; 8] =
+    ["*", "*", "@a:{1|text}", "-@b:{7}", "@b:[0 (7]|@n:[7 7]", "text|7", "(@c:{te*})|*ext", "@a:[$1 inf]"];
+
 /// The digest of the first script.
 const SCRIPT_DIGEST: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
 
@@ -194,7 +197,8 @@ impl Generator<'_> {
             _ if self.prng.chance(UNUSUAL) && !self.is_long => self.prng.pick(&EXTREMES).to_owned(),
             _ if KEY_NAMES.contains(&name) => self.key(),
             "payload" => return self.payload(),
-            "numkeys" | "numfields" | "numids" => self.repetitions.to_string(),
+            "nargs" => (2 * self.repetitions).to_string(),
+            "numkeys" | "numfields" | "numids" | "numprefixes" => self.repetitions.to_string(),
             "unix-seconds" => (wall / 1_000 + self.prng.below(4)).to_string(),
             "unix-milliseconds" => (wall + self.prng.below(3_000)).to_string(),
             _ => self.prng.pick(values(self.command, name)).to_owned(),
@@ -226,6 +230,14 @@ impl Generator<'_> {
 /// The usual values of an argument.
 fn values(command: &Command, name: &str) -> &'static [&'static str] {
     match (command.group, name) {
+        ("search", "index") => &["i", "j"],
+        ("search", "prefix") => &["", "", "h", "json1"],
+        // These are also the paths of the older kind.
+        ("search", "field") => &["a", "b", "c", "n", "s"],
+        ("search", "type") => &["tag", "numeric", "text"],
+        ("search", "query") => &QUERIES,
+        ("search", "offset") => &["0", "0", "1"],
+        ("search", "dialect") => &["1", "2", "3"],
         ("json", "path") => &PATHS,
         ("json", "json") => &DOCUMENTS,
         ("json", "json-string") => &["\"s\"", "\"\\n\""],

@@ -50,6 +50,8 @@ properties! {
     takes_lock: OfWords<bool>,
     /// About how many bytes it adds besides its arguments; see `growth`.
     growth: OfKeys<usize>,
+    /// Whether the search indexes have room for the keys that it moves into their database.
+    fits_indexes: fn(&Store, &[&[u8]]) -> bool,
     /// Its reply if it would not change its existing key, so that it needs no log entry.
     unchanged: OfKeys<Option<Value>>,
     /// Whether it is worthwhile to ask `unchanged`. Without this property, it always is.

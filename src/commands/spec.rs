@@ -395,7 +395,7 @@ impl Flags {
 pub struct Categories(u32);
 
 /// The categories in the order in which Redis lists them.
-pub(super) const CATEGORY_NAMES: [(Categories, &str); 22] = [
+pub(super) const CATEGORY_NAMES: [(Categories, &str); 23] = [
     (Categories::KEYSPACE, "keyspace"),
     (Categories::READ, "read"),
     (Categories::WRITE, "write"),
@@ -418,6 +418,7 @@ pub(super) const CATEGORY_NAMES: [(Categories, &str); 22] = [
     (Categories::TRANSACTION, "transaction"),
     (Categories::SCRIPTING, "scripting"),
     (Categories::JSON, "json"),
+    (Categories::SEARCH, "search"),
 ];
 
 impl Categories {
@@ -467,10 +468,16 @@ impl Categories {
     pub const SCRIPTING: Categories = Categories(1 << 20);
     /// JSON documents.
     pub const JSON: Categories = Categories(1 << 21);
+    /// Search indexes.
+    pub const SEARCH: Categories = Categories(1 << 22);
 
     /// Whether the rules of a user can name this category in a cluster with this version.
     pub(super) fn exists_in(self, version: ClusterVersion) -> bool {
-        self != Categories::JSON || version.has(Rule::JsonDocuments)
+        match self {
+            Categories::JSON => version.has(Rule::JsonDocuments),
+            Categories::SEARCH => version.has(Rule::SearchIndexes),
+            _ => true,
+        }
     }
 
     /// All categories of both.

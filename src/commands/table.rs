@@ -5,7 +5,7 @@
 
 use super::arguments::Arguments;
 use super::error::CommandError;
-use super::keyspace::{blocking, json, lists, streams, transactions};
+use super::keyspace::{blocking, json, lists, search, streams, transactions};
 use super::spec::{Command, Flags};
 use super::{acl, scripts};
 use crate::admin::{cluster_settings, monitoring, server};
@@ -48,6 +48,7 @@ const FAMILIES: &[&[Command]] = &[
     streams::COMMANDS,
     geo::COMMANDS,
     json::COMMANDS,
+    search::COMMANDS,
     keys::COMMANDS,
     objects::COMMANDS,
     payloads::COMMANDS,

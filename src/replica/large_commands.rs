@@ -23,7 +23,7 @@ use std::mem;
 use quorate_base::contain::contain;
 use quorate_base::limits::UNAPPLIED_BYTES_MAX;
 use quorate_base::time::{Now, Span};
-use quorate_commands::{Batch, Commands, KeyListing, large};
+use quorate_commands::{Batch, Commands, Encoding, KeyListing, large};
 use quorate_raft::Index;
 use quorate_store::{Database, Key, Precomputed, Store, Value};
 
@@ -52,6 +52,7 @@ struct EntryResults {
 struct LargeRead {
     reply_to: ReplyTo,
     batch: Batch,
+    reply_bytes_max: usize,
     /// The last entry that was applied when the permissions were checked and the keys were copied.
     index: Index,
     work: ReadWork,
@@ -165,9 +166,14 @@ impl LargeCommands {
 
     /// Begins the job for the first read, or does a step of its listing.
     fn continue_read(&mut self, store: &Store) {
-        let Some(LargeRead { batch, work, .. }) = self.reads.front_mut() else { return };
+        let Some(LargeRead { batch, work, reply_bytes_max, .. }) = self.reads.front_mut() else { return };
         if let ReadWork::Listing(listing) = work {
-            if let Some(value) = listing.step(store, &batch.commands().next().expect("it has a command")) {
+            let mut first = batch.commands().next().expect("it has a command");
+            first.limit_reply(*reply_bytes_max);
+            let _encoding = Encoding::begin(batch, &first);
+            let value = listing.step(store, &first);
+            drop(first);
+            if let Some(value) = value {
                 self.end_read(value);
             }
         } else if let ReadWork::Waiting(job) = mem::replace(work, ReadWork::Running) {
@@ -218,7 +224,7 @@ impl Replica {
         };
         drop(first);
         let index = self.raft.status().applied;
-        self.large.reads.push_back(LargeRead { reply_to, batch, index, work });
+        self.large.reads.push_back(LargeRead { reply_to, batch, reply_bytes_max, index, work });
     }
 
     /// Keeps a write whose first command is large, until a job has computed its result.

@@ -15,11 +15,12 @@ const POSTINGS_MAX: usize = 2_048;
 /// The term under which a record is a candidate for every value. No number has it.
 const ANY: Term = Term(u64::MAX);
 
-/// The memory of a record in the tree, beside its bytes.
-const RECORD_BYTES: usize = 48;
+/// The memory of a record in a tree whose nodes are half full, beside its bytes. That is the worst case, so
+/// an index needs no more when it is loaded from a snapshot.
+const RECORD_BYTES: usize = 64;
 
-/// The memory of a posting in a tree whose nodes are about half full, in bytes.
-const POSTING_BYTES: usize = 32;
+/// The memory of a posting in such a tree, in bytes.
+const POSTING_BYTES: usize = 40;
 
 /// The steps to add or remove a record or a posting.
 const TREE_STEPS: usize = 30;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_json::Path;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::arguments::{Arguments, bad_value, option_name, unknown};
 use crate::error::{SearchError, check_limit, quote};
@@ -20,6 +21,7 @@ const BYTES_PER_BYTE: usize = 32;
 pub struct Definition {
     /// The arguments of `FT.CREATE`, beginning with the name.
     arguments: Vec<Box<[u8]>>,
+    digest: u64,
     /// The type of its keys.
     pub key_type: KeyType,
     /// Each of its keys begins with one of these. There is at least one, which can be empty.
@@ -48,7 +50,7 @@ pub struct Attribute {
     pub name: Box<[u8]>,
     /// How it is compared.
     pub kind: Kind,
-    /// Its options without a value, in capitals, in the order of [`FLAGS`].
+    /// Its options without a value, in capitals, in a fixed order.
     pub flags: Vec<&'static str>,
 }
 
@@ -106,6 +108,7 @@ impl Definition {
 
         let mut definition = Definition {
             arguments: words.iter().map(|word| (*word).into()).collect(),
+            digest: words.iter().fold(0, |digest, word| xxh3_64_with_seed(word, digest)),
             key_type: KeyType::Hash,
             prefixes: Vec::new(),
             stop_words: None,
@@ -153,7 +156,7 @@ impl Definition {
             }
             "LANGUAGE" => arguments.language()?,
             // These only concern the ranking, or the memory of RediSearch.
-            "SCORE" => drop(arguments.number("SCORE")?),
+            "SCORE" => _ = arguments.number("SCORE")?,
             "MAXTEXTFIELDS" | "NOFREQS" | "NOHL" => {}
             name @ ("FILTER" | "LANGUAGE_FIELD" | "SCORE_FIELD" | "PAYLOAD_FIELD" | "TEMPORARY"
             | "NOOFFSETS" | "NOFIELDS" | "SKIPINITIALSCAN" | "INDEXALL") => {
@@ -172,6 +175,11 @@ impl Definition {
     /// The arguments of the `FT.CREATE` that creates this index.
     pub fn arguments(&self) -> &[Box<[u8]>] {
         &self.arguments
+    }
+
+    /// A hash of the arguments.
+    pub fn digest(&self) -> u64 {
+        self.digest
     }
 
     /// Whether a key has one of the prefixes.
@@ -313,7 +321,7 @@ fn parse_vector(arguments: &mut Arguments<'_>) -> Result<Kind, SearchError> {
             ("EF_CONSTRUCTION", Some([_, width])) => *width = options.count("EF_CONSTRUCTION")?,
             // The search is exact, so these have nothing to tune.
             (name @ ("INITIAL_CAP" | "BLOCK_SIZE" | "EF_RUNTIME" | "EPSILON"), _) => {
-                drop(options.number(name)?)
+                _ = options.number(name)?;
             }
             _ => return Err(unknown(word)),
         }

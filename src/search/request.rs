@@ -194,7 +194,7 @@ impl<'a> Options<'a> {
             }
             "LANGUAGE" => arguments.language()?,
             // A search is never cut short, and its total is always exact.
-            "TIMEOUT" => drop(arguments.count("TIMEOUT")?),
+            "TIMEOUT" => _ = arguments.count("TIMEOUT")?,
             "WITHCOUNT" | "WITHOUTCOUNT" => {}
             name @ ("WITHSCORES" | "SCORER" | "EXPLAINSCORE" | "WITHPAYLOADS" | "PAYLOAD"
             | "WITHSORTKEYS" | "SUMMARIZE" | "HIGHLIGHT" | "SLOP" | "INORDER" | "EXPANDER"

@@ -10,6 +10,7 @@
 //! * [`etcd`] adds revisions, leases and a history to the keys of one database, for the etcd API.
 //! * An [`Object`] is the value of a key: a string, list, hash, set or sorted set.
 //! * Small entries are packed into bytes. So commands read them as an [`EntryRef`] with an [`ObjectRef`].
+//! * [`indexes`] follow the hashes and JSON documents of database 0, for searches.
 //! * [`Settings`] apply to the whole cluster, such as the memory limit.
 //! * A [`Room`] says how much memory a log entry may use.
 //! * [`Users`] are the users and their permissions.
@@ -70,7 +71,7 @@ pub use keys::databases::Databases;
 pub use keys::entry::{Entry, EntryRef, Revision};
 pub use keys::excerpt::{Excerpt, Precomputed};
 pub use keys::key::{Key, KeyRef};
-pub use keys::keyspace::{Expiry, Keyspace};
+pub use keys::keyspace::{Expiry, Keyspace, indexes};
 pub use memory::access_times::Usage;
 pub use memory::defragmentation::Defragmentation;
 pub use memory::eviction::Victims;

@@ -308,5 +308,7 @@ rules! {
         NewestScriptsStay,
         /// Keys can hold JSON documents, which RESTORE accepts, and ACL rules can name `@json`.
         JsonDocuments,
+        /// Database 0 can have search indexes, and ACL rules can name `@search`.
+        SearchIndexes,
     }
 }

@@ -17,6 +17,7 @@ use crate::clients::blocked::BlockedClients;
 use crate::clients::session::ClientSessions;
 use crate::clients::subscribers::{Subscribers, SubscribersSnapshot};
 use crate::clients::tokens::{Chunk, Tokens};
+use crate::indexes::IndexState;
 use crate::keys::databases::Databases;
 use crate::keys::entry::Revision;
 use crate::keys::excerpt::Precomputed;
@@ -81,6 +82,7 @@ struct SnapshotInProgress {
     /// The scripts and functions, encoded.
     scripts: Option<Vec<u8>>,
     script_time: ScriptTime,
+    indexes: VecDeque<IndexState>,
     shard: Option<Arc<Shard>>,
     /// What the shard has exchanged with others, encoded.
     sharing: Option<Vec<u8>>,
@@ -105,6 +107,7 @@ enum NextPart {
     Subscribers,
     Scripts,
     ScriptTime,
+    Indexes,
     /// The block of the shard with this number.
     Shard(usize),
     Sharing,
@@ -552,6 +555,7 @@ impl Store {
             subscribers: self.subscribers.snapshot(),
             scripts,
             script_time: self.script_time,
+            indexes: self.databases.spaces[0].index_states().into(),
             shard,
             sharing,
             tokens,
@@ -578,6 +582,7 @@ impl Store {
                 NextPart::Subscribers => Block::of_subscribers(&mut snapshot.subscribers, snapshot.bytes),
                 NextPart::Scripts => snapshot.scripts.take(),
                 NextPart::ScriptTime => Block::of_script_time(snapshot.script_time),
+                NextPart::Indexes => snapshot.indexes.pop_front().as_ref().map(Block::of_index),
                 NextPart::Shard(number) => snapshot.shard.as_ref().and_then(|it| Block::of_shard(it, number)),
                 NextPart::Sharing => snapshot.sharing.take(),
                 NextPart::Keys => self.databases.next_snapshot_block(),
@@ -600,7 +605,8 @@ impl Store {
                 }
                 (NextPart::Subscribers, None) => snapshot.next = NextPart::Scripts,
                 (NextPart::Scripts, _) => snapshot.next = NextPart::ScriptTime,
-                (NextPart::ScriptTime, _) => snapshot.next = NextPart::Shard(0),
+                (NextPart::ScriptTime, _) | (NextPart::Indexes, Some(_)) => snapshot.next = NextPart::Indexes,
+                (NextPart::Indexes, None) => snapshot.next = NextPart::Shard(0),
                 (NextPart::Shard(number), Some(_)) => snapshot.next = NextPart::Shard(number + 1),
                 (NextPart::Shard(_), None) => snapshot.next = NextPart::Sharing,
                 (NextPart::Sharing, _) => snapshot.next = NextPart::Keys,

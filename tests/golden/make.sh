@@ -26,6 +26,8 @@ ask script load "return redis.call('get', KEYS[1])"
 ask function load "#!lua name=golden
 redis.register_function('answer', function() return 42 end)"
 ask acl setuser chooser on '>secret' '+get' '~a*' '(+set ~b*)'
+ask ft.create books prefix 1 book: schema title text year numeric genre tag
+ask hset book:1 title "Old memories" year 1990 genre novel
 ask xadd events 1-1 kind first
 ask xadd events 1-2 kind second
 ask xgroup create events workers 0

@@ -38,6 +38,7 @@ mod mutator;
 mod peer;
 mod pieces;
 mod probes;
+mod queries;
 mod rdb_files;
 mod redis_conf;
 mod rot;

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 
 use super::{
-    answers, client, commands, course, http2, json, log_files, peer, rdb_files, redis_conf, s3_replies,
-    scripts, snapshot_files, user_files,
+    answers, client, commands, course, http2, json, log_files, peer, queries, rdb_files, redis_conf,
+    s3_replies, scripts, snapshot_files, user_files,
 };
 
 #[test]
@@ -36,6 +36,7 @@ fn write_seeds() {
         ("rdb_records", rdb.records),
         ("lua_compiler", scripts::corpus()),
         ("lua_scripts", scripts::corpus()),
+        ("queries", queries::corpus()),
         ("redis_conf", redis_conf::corpus()),
         ("user_files", user_files::corpus()),
         ("json_paths", json::corpus()),

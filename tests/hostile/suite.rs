@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::mutator::Mutator;
 use super::verdict::Verdict;
 use super::{
-    answers, client, commands, course, http2, json, log_files, peer, rdb_files, redis_conf, s3_replies,
-    scripts, snapshot_files, user_files,
+    answers, client, commands, course, http2, json, log_files, peer, queries, rdb_files, redis_conf,
+    s3_replies, scripts, snapshot_files, user_files,
 };
 
 /// Number of malformed inputs for each port in an ordinary run.
@@ -249,6 +249,12 @@ fn rdb_files() {
     let rdb_files::Corpus { files, records } = rdb_files::corpus();
     let (bodies, check) = (Some((records, rdb_files::sealed as Seal)), plain(rdb_files::check));
     Target { name: "rdb_files", share: 5, valid: files, bodies, check }.run_inputs();
+}
+
+#[test]
+fn queries() {
+    let (valid, check) = (queries::corpus(), plain(queries::check));
+    Target { name: "queries", share: 100, valid, bodies: None, check }.run_inputs();
 }
 
 #[test]

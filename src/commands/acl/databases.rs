@@ -59,6 +59,7 @@ pub(super) fn are_allowed(
         None => {
             let uses_keys = command.keys != Keys::None
                 || command.categories().has(Categories::KEYSPACE)
+                || command.categories().has(Categories::SEARCH)
                 || matches!(command.run, Run::Read(_) | Run::Write(_));
             allows_selected || !uses_keys
         }

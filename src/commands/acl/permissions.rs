@@ -84,7 +84,7 @@ impl Denial {
     }
 
     /// The error for this user from cluster version 6 on.
-    fn into_error(self, user: Option<UserId<'_>>, is_in_script: bool) -> CommandError {
+    pub(crate) fn into_error(self, user: Option<UserId<'_>>, is_in_script: bool) -> CommandError {
         let text = self.describe(user.map_or(DEFAULT_USER, |user| user.name));
         match &self {
             Denial::NotAuthenticated => self.into(),
@@ -322,7 +322,7 @@ pub(crate) fn allows_command(permissions: &Permissions, command: &Command) -> bo
 }
 
 /// Whether the rules permit a command with this first argument. As in Redis, the last rule about it decides.
-fn allows_call(permissions: &Permissions, command: &Command, argument: Option<&[u8]>) -> bool {
+pub(crate) fn allows_call(permissions: &Permissions, command: &Command, argument: Option<&[u8]>) -> bool {
     let names_argument = |subject: &str| {
         let named = subject.strip_prefix(command.name).and_then(|rest| rest.strip_prefix('|'));
         named.zip(argument).is_some_and(|(named, argument)| named.as_bytes().eq_ignore_ascii_case(argument))

@@ -53,7 +53,7 @@ use super::acl::{UserRules, remember_user};
 use super::arguments::Arguments;
 use super::error::CommandError;
 use super::invocation::Invocation;
-use super::spec::{Command, Keys, Outcome, Run, commands};
+use super::spec::{Command, Flags, Keys, Outcome, Run, commands};
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "_etcd" 2 [WRITE INTERNAL VERSION_4] [] Keys::None,
@@ -156,6 +156,7 @@ fn may_grow(invocation: &Invocation<'_>) -> bool {
 /// Whether a command is a request of the etcd API that creates a lease.
 pub(crate) fn grants_lease(invocation: &Invocation<'_>) -> bool {
     matches!(invocation.command.run, Run::WriteGuarded(..))
+        && invocation.command.flags.has(Flags::INTERNAL)
         && matches!(decode(invocation), Ok(EtcdRequest::Grant(..)))
 }
 

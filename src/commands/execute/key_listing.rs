@@ -1,4 +1,4 @@
-//! KEYS for a large database, in steps between which the node executes other commands.
+//! KEYS for a large database, and large searches, in steps between which the node executes other commands.
 //!
 //! The listing visits the keys in their order. When a key that it has visited changes, it looks at this key
 //! again. So after the last key it has exactly the keys of that moment, and the reply is linearizable.
@@ -15,8 +15,9 @@ use super::{check, reply};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::generic::scan::check_key_count;
+use crate::keyspace::search::SteppedSearch;
 use crate::limits::reply_room;
-use crate::spec::{Flags, Outcome};
+use crate::spec::{Categories, Flags, Outcome};
 
 /// After this many restarts, a listing visits all keys in one step. Otherwise it might never end.
 const RESTARTS_MAX: usize = 3;
@@ -24,9 +25,19 @@ const RESTARTS_MAX: usize = 3;
 /// Each byte of a key may be compared with each byte of the pattern. This many comparisons count as one key.
 const COMPARISONS_PER_KEY: usize = 512;
 
+/// KEYS or FT.SEARCH in progress.
+#[derive(Debug)]
+pub struct KeyListing(Listing);
+
+#[derive(Debug)]
+enum Listing {
+    Names(NameListing),
+    Search(Box<SteppedSearch>),
+}
+
 /// KEYS in progress.
 #[derive(Debug)]
-pub struct KeyListing {
+struct NameListing {
     database: Database,
     pattern: Box<[u8]>,
     phase: Phase,
@@ -52,9 +63,38 @@ fn reply_bytes(key: &Key) -> usize {
 }
 
 impl KeyListing {
-    /// The listing for a command. `None` if it is not KEYS.
+    /// The listing for a command. `None` if it is neither KEYS nor FT.SEARCH.
     pub fn of(invocation: &Invocation<'_>) -> Option<KeyListing> {
-        (invocation.command.flags.has(Flags::LISTS_KEYS)).then(|| KeyListing {
+        let command = invocation.command;
+        command.flags.has(Flags::LISTS_KEYS).then(|| match command.categories().has(Categories::SEARCH) {
+            true => KeyListing(Listing::Search(Box::default())),
+            false => KeyListing(Listing::Names(NameListing::of(invocation))),
+        })
+    }
+
+    /// Must be called for each key that changes, in any database. `None`: all keys have changed.
+    pub fn note_change(&mut self, store: &Store, key: Option<&Key>) {
+        match &mut self.0 {
+            Listing::Names(listing) => listing.note_change(store, key),
+            Listing::Search(search) => search.note_change(key),
+        }
+    }
+
+    /// Does a part of the work. Returns the reply after the last part.
+    pub fn step(&mut self, store: &Store, invocation: &Invocation<'_>) -> Option<Value> {
+        match &mut self.0 {
+            Listing::Names(listing) => listing.step(store, invocation),
+            Listing::Search(search) => {
+                // The permissions may have changed since the last step.
+                check(store, invocation).and_then(|()| search.step(store, invocation)).transpose().map(reply)
+            }
+        }
+    }
+}
+
+impl NameListing {
+    fn of(invocation: &Invocation<'_>) -> NameListing {
+        NameListing {
             database: invocation.database,
             pattern: invocation.arguments()[0].into(),
             phase: Phase::Visiting(None),
@@ -62,11 +102,10 @@ impl KeyListing {
             bytes: 0,
             bytes_max: invocation.reply_bytes_max,
             restarts: 0,
-        })
+        }
     }
 
-    /// Must be called for each key that changes, in any database. `None`: all keys have changed.
-    pub fn note_change(&mut self, store: &Store, key: Option<&Key>) {
+    fn note_change(&mut self, store: &Store, key: Option<&Key>) {
         let Phase::Visiting(Some(last)) = &self.phase else { return };
         match key {
             Some(key) if key <= last => {
@@ -82,8 +121,7 @@ impl KeyListing {
         }
     }
 
-    /// Does a part of the work. Returns the reply after the last part.
-    pub fn step(&mut self, store: &Store, invocation: &Invocation<'_>) -> Option<Value> {
+    fn step(&mut self, store: &Store, invocation: &Invocation<'_>) -> Option<Value> {
         let count = lower_limits::for_work(LISTED_KEYS_PER_TURN).max(1);
         let outcome = match &mut self.phase {
             Phase::Visiting(last) => {

@@ -65,5 +65,6 @@ pub fn leading_reads(batch: &Batch) -> usize {
 
 /// Whether a command only reads keys, and does not stand for a write that the leader has rejected.
 pub(super) fn is_read_of_client(invocation: &Invocation<'_>) -> bool {
-    matches!(invocation.command.run, Run::Read(_)) && !invocation.command.flags.has(Flags::INTERNAL)
+    matches!(invocation.command.run, Run::Read(_) | Run::ReadGuarded(_))
+        && !invocation.command.flags.has(Flags::INTERNAL)
 }

@@ -14,7 +14,7 @@
 //! | `scripts` | runs scripts and functions |
 //! | `blocked_clients` | the queue of the clients that wait for an element |
 //! | [`large`] | commands that another thread executes |
-//! | `key_listing` | KEYS for a large database, in steps |
+//! | `key_listing` | KEYS for a large database, and large searches, in steps |
 //! | `lookups` | counts how many keys reads have found |
 //! | `notifications` | messages about changed keys |
 //! | `unchanged` | writes that would change nothing, which need no log entry |
@@ -65,7 +65,7 @@ pub use unchanged::{change_nothing, known_replies, may_only_read, replies_withou
 use super::batch::{Commands, Update};
 use super::error::CommandError;
 use super::invocation::Invocation;
-use super::keyspace::work;
+use super::keyspace::{search, work};
 use super::spec::{Categories, Flags, Outcome, Run};
 
 /// Applies an update to the store. Returns a reply for each command that was executed: all commands, unless
@@ -214,13 +214,15 @@ fn execute_some<'a>(
 }
 
 /// Executes a command of a log entry. `None` if it had no effect and must be sent again, because its reply
-/// has more room at the start of an entry, with a permit, or as a read.
+/// has more room at the start of an entry, with a permit, or as a read. FT.CREATE is sent again, too, until
+/// its index is complete.
 #[inline]
 fn execute_or_postpone(store: &mut Store, invocation: &mut Invocation<'_>, is_first: bool) -> Option<Value> {
     let can_get_room = permits::limit_reply(store, invocation) || !is_first;
     let reply = reply(execute(store, invocation));
     let rule = || if invocation.command.is_write() { Rule::ReplyRoomChecks } else { Rule::WholeTransactions };
     let is_postponed = can_get_room && is_too_long(&reply) && store.version().has(rule())
+        || search::is_unfinished(invocation, &reply)
         || permits::is_needed_for_read(store, invocation, &reply)
         || limits::must_be_read_alone(store, invocation, &reply);
     (!is_postponed).then_some(reply)

@@ -5,12 +5,12 @@
 
 use quorate_base::budget::Shares;
 use quorate_base::limits::{REPLY_BYTES_MAX, RESTORED_BYTES_MAX};
-use quorate_store::{Database, Rule, Store};
+use quorate_store::{Database, Rule, Store, indexes};
 
 use super::temporary;
 use crate::error::{CommandError, DISCARDED};
 use crate::invocation::Invocation;
-use crate::keyspace::{copies, work};
+use crate::keyspace::{copies, search, work};
 use crate::limits::allowance::{self, Allowance, REPLY_COPIES};
 use crate::limits::growth::padded_length;
 use crate::limits::memory_limit::does_not_fit;
@@ -154,7 +154,9 @@ fn argument_bytes(invocation: &Invocation<'_>) -> usize {
 
 /// Whether it is only known afterwards if a command or a transaction fits, and it can be undone.
 fn must_be_attempted(store: &Store, invocation: &Invocation<'_>) -> bool {
-    let Some(commands) = invocation.transaction() else { return invocation.command.builds_value() };
+    let Some(commands) = invocation.transaction() else {
+        return invocation.command.builds_value() || may_fill_indexes(store, invocation);
+    };
     if store.version().has(Rule::WholeTransactions) {
         // The transaction makes its own attempt.
         return false;
@@ -171,9 +173,18 @@ fn must_be_attempted(store: &Store, invocation: &Invocation<'_>) -> bool {
         && commands.clone().all(can_be_undone)
 }
 
+/// Whether a write has so much data that the search indexes may need several times its size.
+fn may_fill_indexes(store: &Store, invocation: &Invocation<'_>) -> bool {
+    indexes::exist(store)
+        && argument_bytes(invocation) > UNCHECKED_BYTES_MAX
+        && search::covering_indexes(store, invocation) > 0
+}
+
 /// Whether there is room for what a command is known to need.
 pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
-    if !temporary::fits(store, invocation) {
+    let fits_indexes = invocation.command.properties.fits_indexes;
+    if !temporary::fits(store, invocation) || fits_indexes.is_some_and(|fits| !fits(store, &invocation.words))
+    {
         return false;
     }
     let (command, space) = (invocation.command, store.databases().get(invocation.database));

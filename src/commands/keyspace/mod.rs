@@ -17,6 +17,7 @@ pub(crate) mod generic;
 pub(crate) mod hash;
 pub(super) mod json;
 pub(super) mod lists;
+pub(crate) mod search;
 pub(crate) mod searches;
 pub(crate) mod set;
 pub(crate) mod sorted_set;

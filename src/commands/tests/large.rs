@@ -200,7 +200,7 @@ fn jobs_have_the_same_effects_as_the_thread_of_the_node() {
     let shell = filled();
     let unrelated = parse("set other 1").expect("valid");
     // `replica::large_tests` has the test for KEYS.
-    let mut tested = vec!["keys"];
+    let mut tested = vec!["keys", "ft.search"];
     for command in LARGE {
         let batch = parse(command).expect("valid");
         assert!(is_large(&shell.store, &batch), "{command}");

@@ -30,6 +30,7 @@ mod script_costs;
 mod script_isolation;
 mod script_order;
 mod scripts;
+mod search;
 mod sharing;
 mod snapshots;
 mod sort;

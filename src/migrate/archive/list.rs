@@ -194,7 +194,7 @@ fn changes(invocation: &Invocation<'_>) -> Vec<Change> {
     if !command.is_write() || command.flags.has(Flags::ROUTINE) {
         return Vec::new();
     }
-    if let Run::WriteGuarded(..) = command.run {
+    if matches!(command.run, Run::WriteGuarded(..)) && command.flags.has(Flags::INTERNAL) {
         return arguments.first().and_then(|it| codec::decode(it).ok()).map_or(Vec::new(), of_etcd);
     }
     let keys = command.keys_among(&arguments).unwrap_or_default().into_iter();

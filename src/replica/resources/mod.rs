@@ -33,7 +33,7 @@ use quorate_base::time::{Instant, Span};
 use quorate_base::triggers::TriggeredStep;
 use quorate_commands::{Batch, Growth};
 use quorate_raft::{MemoryLimits, NodeId};
-use quorate_store::{MemoryLimit, Room, Rule, Store};
+use quorate_store::{MemoryLimit, Room, Rule, Store, indexes};
 pub use replication_limits::ReplicationLimits;
 pub use reports::{MemoryReport, NodeReport};
 
@@ -44,6 +44,10 @@ use self::queue::WriteQueue;
 use self::reports::Bounds;
 use self::write_window::WriteWindow;
 use crate::{Replica, Request};
+
+/// Larger writes are undone if they do not fit into the search indexes, which can need several times their
+/// size. In bytes.
+const INDEXED_BYTES_MIN: usize = 16 << 10;
 
 /// What waits on a node while one of its tasks frees memory. No result depends on it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
@@ -333,6 +337,7 @@ impl Replica {
     pub(crate) fn room_for(&self, batch: &Batch, request: &Request, growth: Growth) -> Option<Room> {
         // Only an entry with a room shortens the history.
         let needs_room = batch.needs_room() || self.resources.drops_history;
+        let needs_room = needs_room || batch.size() > INDEXED_BYTES_MIN && indexes::exist(&self.store);
         let needs_room = needs_room && self.version().has(Rule::EntryRooms);
 
         // Two kinds of writes may add data even if no memory is free: those that wake a blocked client, and

@@ -16,7 +16,7 @@ use quorate_node::DiskSpace;
 use quorate_rdb::LosslessWriter;
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
 use quorate_store::scripts::Scripts;
-use quorate_store::{Database, EntryRef, KeyReader, Keyspace, Store};
+use quorate_store::{Database, EntryRef, KeyReader, Keyspace, Store, indexes};
 
 use super::volume::{ReplacedServer, Volume};
 use crate::data_directory::space;
@@ -54,6 +54,9 @@ impl Target {
     pub(super) fn write_store(&self, store: &Store) -> io::Result<&'static str> {
         self.write(|output| {
             output.functions(store.scripts());
+            for index in indexes::all(store.databases().get(Database::default())) {
+                report_missing_index(index.definition().name());
+            }
             Database::all().try_for_each(|database| {
                 let keys = store.databases().get(database);
                 let mut all = keys.walk(Bound::Unbounded);
@@ -104,6 +107,9 @@ impl Target {
                 // Blocks of strings can stand between the pieces of a collection.
                 value_bytes = value_bytes.saturating_sub(if has_strings { block.len() } else { 0 });
                 reader.take_scripts().iter().for_each(|scripts| output.functions(scripts));
+                for name in reader.take_index_names() {
+                    report_missing_index(&name);
+                }
             }
             Ok(())
         })
@@ -168,6 +174,10 @@ impl LimitedFile<'_> {
         }
         Ok(())
     }
+}
+
+fn report_missing_index(name: &[u8]) {
+    warn!("the RDB file lacks the search index \"{}\"; only the data directory has it", name.escape_ascii());
 }
 
 /// Gives a file a second name, or copies it: the file system may lack hard links, or another user own it.

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_commands::{Batch, Invocation, Update, read};
-use quorate_store::{DEFAULT_USER, Store, UserId, Value};
+use quorate_store::{DEFAULT_USER, Store, UserId, Value, indexes};
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::violation::{Checked, Violation, fail};
@@ -99,6 +99,9 @@ impl GeneratedReplies {
             // A read is in the log if its pipeline has a write.
             let reads = self.reads.values_mut().filter(|read| is_same(&invocation, &read.invocation()));
             reads.for_each(|read| read.allow(reply));
+        }
+        if indexes::exist(store) && !indexes::match_the_keys(store) {
+            return fail("C1", format!("a search index differs from a scan of the keys after {update:?}"));
         }
         self.reads.values_mut().for_each(|read| read.allow_state(store));
         Ok(())

@@ -52,8 +52,14 @@ impl GeneratedRequest {
 impl CommandMix {
     pub(crate) fn new(seed: u64) -> CommandMix {
         let all = generator::commands_without_shards(SupportedVersions::default().latest);
-        let group = Prng::new(seed).pick(&all).group;
-        CommandMix { family: all.iter().copied().filter(|it| it.group == group).collect(), all }
+        // Search has few commands, but much state.
+        let mut prng = Prng::new(seed);
+        let group = prng.pick(&all).group;
+        let group = if prng.chance(150) { "search" } else { group };
+        // A search needs keys, and changes of them.
+        let is_indexed = |it: &Command| ["hset", "hdel", "hpexpire", "json.set", "rename"].contains(&it.name);
+        let belongs = |it: &&Command| it.group == group || group == "search" && is_indexed(it);
+        CommandMix { family: all.iter().copied().filter(belongs).collect(), all }
     }
 
     /// Leaves out the commands that can change the keys of the etcd port, if the run has its clients.

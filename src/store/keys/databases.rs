@@ -189,7 +189,11 @@ impl Databases {
         } else if self.spaces[0].old_entries.is_recording() {
             self.swaps.push((one, other));
         }
+        // The search indexes stay in database 0.
+        let replaces_first = one != other && one.min(other) == Database::default();
+        let indexes = replaces_first.then(|| self.detach_indexes()).flatten();
         self.spaces.swap(index_of(one), index_of(other));
+        self.attach_indexes(indexes);
         let revision = Revision(self.revision().0 + 1);
         self.spaces.iter_mut().for_each(|space| space.set_revision(revision));
         [one, other].iter().for_each(|swapped| self.spaces[index_of(*swapped)].mark_all_deleted());
@@ -237,6 +241,7 @@ impl Databases {
             self.forget_old_entries();
             return false;
         }
+        let indexes = self.detach_indexes_for_undo();
         for (one, other) in std::mem::take(&mut self.swaps).into_iter().rev() {
             self.spaces.swap(index_of(one), index_of(other));
         }
@@ -248,6 +253,7 @@ impl Databases {
                 self.change(database, |space| space.put_back(key, entry));
             }
         }
+        self.attach_indexes(indexes);
         true
     }
 
@@ -332,6 +338,7 @@ impl Databases {
     /// the etcd API. If too many fields have expired, the next log entries delete the rest.
     pub(crate) fn advance(&mut self, stamp: ClusterTime) {
         self.spaces.iter_mut().for_each(|space| space.advance(stamp));
+        self.spaces[0].drop_abandoned_indexes();
         let mut count_max = lower_limits::for_expired_fields(EXPIRED_FIELDS_PER_COMMAND_MAX);
         for database in Database::all().take(self.spaces.len()) {
             if self.get(database).has_expired_fields() {

@@ -11,6 +11,7 @@
 //! ([`Keyspace::expire_fields`]).
 
 mod flushed;
+pub mod indexes;
 mod old_values;
 
 use std::collections::BTreeSet;
@@ -94,7 +95,7 @@ pub struct Keyspace {
     expired: u64,
     /// The same for fields of hashes.
     expired_fields: u64,
-    /// The sum of the sizes of all entries.
+    /// The sum of the sizes of all entries and search indexes.
     sizes: Sizes,
     /// The memory of deleted entries that is not free yet.
     garbage: Garbage,
@@ -113,6 +114,8 @@ pub struct Keyspace {
     pub(crate) writes: Option<Vec<Write>>,
     /// What another API knows about the keys. `None` until one of its clients has used this database.
     pub(crate) extension: Option<Box<dyn Extension>>,
+    /// `None` except in database 0, and until that has an index.
+    indexes: Option<Box<indexes::Indexes>>,
     /// See [`Keyspace::is_hidden`].
     pub(crate) hidden: Option<SlotSet>,
     pub(crate) paused_expiry: PausedExpiry,
@@ -305,10 +308,11 @@ impl Keyspace {
         mem::take(&mut self.changes.list)
     }
 
-    /// The sum of the digests of all entries, of the deleted keys, and of the extension.
+    /// The sum of the digests of all entries, of the deleted keys, of the extension, and of the indexes.
     pub(crate) fn digest(&self) -> u64 {
         let extension = self.extension.as_ref().map_or(0, |extension| extension.digest());
-        self.digest_of_entries().wrapping_add(self.deleted.digest()).wrapping_add(extension)
+        let others = self.deleted.digest().wrapping_add(extension).wrapping_add(self.digest_of_indexes());
+        self.digest_of_entries().wrapping_add(others)
     }
 
     /// The sum of the digests of all entries.
@@ -628,7 +632,7 @@ impl Keyspace {
         self.entries.scan(from)
     }
 
-    /// When the next key, field of a hash, or part of the extension expires.
+    /// When the next key, field of a hash, part of the extension, or unfinished index expires.
     pub(crate) fn next_expiry(&self) -> Option<ClusterTime> {
         let (key, field) = match self.paused_expiry.is_active() {
             true => {
@@ -636,7 +640,7 @@ impl Keyspace {
             }
             false => (self.expirations.first_time(), self.field_expirations.first().map(|it| it.0)),
         };
-        [key, field, self.extension_expiry()].into_iter().flatten().min()
+        [key, field, self.extension_expiry(), self.build_deadline()].into_iter().flatten().min()
     }
 
     /// Like [`Keyspace::expirations`], without the first keys whose expiry is paused.
@@ -822,6 +826,7 @@ impl Keyspace {
             self.entries.insert(&key, entry);
         }
         self.expirations.update(&key, old_expiry, expires_at, &self.entries);
+        self.update_indexes(&key);
     }
 
     /// Gives a key the entry that it had before a script that is undone.
@@ -906,6 +911,8 @@ impl Keyspace {
         }
         if is_empty {
             self.take(key);
+        } else if self.revision == revision {
+            self.update_indexes(key);
         }
         result
     }
@@ -1028,9 +1035,12 @@ impl Keyspace {
         self.old_entries.set_paused(true);
         // Uses `remove`, because `take` would record a deletion for WATCH, although the key continues to
         // exist.
+        // The value stays the same, so the search indexes need not follow.
+        let indexes = self.indexes.take();
         if let Some(entry) = self.remove(&key) {
             self.put(key, entry.into_value(), expiry);
         }
+        self.indexes = indexes;
         self.old_entries.set_paused(false);
     }
 
@@ -1075,6 +1085,7 @@ impl Keyspace {
         let has_expired = entry.is_expired(self.clock);
         self.expired += u64::from(has_expired);
         self.changes.add(key, if has_expired { Effect::Expired } else { Effect::Deleted });
+        self.update_indexes(key);
         Some(removed)
     }
 
@@ -1086,8 +1097,9 @@ impl Keyspace {
         keys.len()
     }
 
-    /// Deletes all keys.
+    /// Deletes all keys and search indexes.
     pub fn clear(&mut self) {
+        self.drop_indexes();
         // For WATCH, only keys that exist are deleted. But if there are very many, this would take too long.
         let marks_each =
             self.version.has(Rule::FlushMarksEachKey) && self.entries.len() <= SEPARATELY_MARKED_KEYS_MAX;
@@ -1140,6 +1152,7 @@ impl Keyspace {
     /// last copy.
     pub(crate) fn forget_old_entries(&mut self) {
         self.complete_flush();
+        self.forget_old_indexes();
         self.old_entries.forget(|entry| self.garbage.add_value(entry.view()));
     }
 
@@ -1156,6 +1169,7 @@ impl Keyspace {
         replaced.cancel_snapshot();
         self.expired += replaced.expired;
         self.expired_fields += replaced.expired_fields;
+        replaced.drop_indexes();
         replaced.discard_entries();
         self.garbage.append(mem::take(&mut replaced.garbage));
     }
@@ -1252,6 +1266,7 @@ impl Keyspace {
         self.sizes += entry.view().sizes(key.view());
         self.entries.insert(key, entry);
         self.expirations.update(key, None, expires_at, &self.entries);
+        self.update_indexes(key);
         Some(())
     }
 }
@@ -1278,6 +1293,7 @@ impl PartialEq for Keyspace {
             && (revision, deleted) == (&other.revision, &other.deleted)
             && self.digest_of_entries() == other.digest_of_entries()
             && (sizes, extension) == (&other.sizes, &other.extension)
+            && self.has_same_indexes(other)
     }
 }
 

@@ -8,6 +8,8 @@
 //!
 //! * The metadata of the etcd API are still freed at once.
 
+use quorate_search::Content;
+
 use crate::expiry::expirations::Expirations;
 use crate::hash_table::record::StoredValue;
 use crate::hash_table::table::Table;
@@ -21,6 +23,9 @@ pub(crate) const FREED_PER_TURN: usize = 256;
 /// leaves. So both take about as long.
 const BUCKETS_PER_NODE: usize = 8;
 
+/// The number of records and postings of a search index that are freed together with one bucket.
+const RECORDS_PER_BUCKET: usize = 8;
+
 /// A bucket with its entries, or the leaves that are freed with it, usually need more memory than this.
 const BUCKET_BYTES_MIN: usize = 256;
 
@@ -31,6 +36,8 @@ pub(crate) struct Garbage {
     tables: Vec<Table>,
     /// Indexes of expiry times.
     expirations: Vec<Expirations>,
+    /// Search indexes.
+    indexes: Vec<Content>,
     /// The elements of large collections.
     elements: Removed,
     /// The size of the last collection that was stored as a whole since there was no garbage, in bytes.
@@ -39,7 +46,10 @@ pub(crate) struct Garbage {
 
 impl Garbage {
     pub(crate) fn is_empty(&self) -> bool {
-        self.tables.is_empty() && self.expirations.is_empty() && self.elements.is_free()
+        self.tables.is_empty()
+            && self.expirations.is_empty()
+            && self.indexes.is_empty()
+            && self.elements.is_free()
     }
 
     /// Adds a table. A small one is freed at once.
@@ -54,6 +64,18 @@ impl Garbage {
         if expirations.len() > FREED_PER_TURN {
             self.expirations.push(expirations);
         }
+    }
+
+    /// Adds a search index. A small one is freed at once.
+    pub(crate) fn add_index(&mut self, mut content: Content) {
+        if !content.free_some(RECORDS_PER_BUCKET * FREED_PER_TURN) {
+            self.indexes.push(content);
+        }
+    }
+
+    /// Frees all search indexes at once.
+    pub(crate) fn free_indexes(&mut self) {
+        self.indexes.clear();
     }
 
     /// Adds elements of a collection.
@@ -92,6 +114,7 @@ impl Garbage {
     pub(crate) fn append(&mut self, mut other: Garbage) {
         self.tables.append(&mut other.tables);
         self.expirations.append(&mut other.expirations);
+        self.indexes.append(&mut other.indexes);
         self.elements.append(other.elements);
     }
 
@@ -110,6 +133,7 @@ impl Garbage {
             expirations.free(count);
         }
         self.expirations.pop_if(|expirations| expirations.len() == 0);
+        self.indexes.pop_if(|content| content.free_some(RECORDS_PER_BUCKET * count));
         self.elements.free(count.div_ceil(BUCKETS_PER_NODE));
         if self.is_empty() {
             self.stored_bytes = 0;

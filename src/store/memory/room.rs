@@ -358,6 +358,12 @@ impl Store {
         }
     }
 
+    /// By how many bytes search indexes may grow. Unlike a key, an index may not exceed `maxmemory`.
+    pub(crate) fn index_growth_bytes(&self) -> usize {
+        let allowed = self.room().keys_allowed.bytes().saturating_sub(self.charged_bytes());
+        to_usize(self.growth_bytes().min(allowed)).min(self.free_bytes().unwrap_or(usize::MAX))
+    }
+
     /// The size that the keys may reach beside the present sessions, in bytes.
     fn keys_max(&self) -> u64 {
         let bytes = self.room().keys_max();

@@ -512,6 +512,10 @@ impl Interpreter {
         self.transaction.store(NO_TRANSACTION, Ordering::Relaxed);
     }
 
+    pub(crate) fn is_in_transaction(&self) -> bool {
+        self.transaction.load(Ordering::Relaxed) != NO_TRANSACTION
+    }
+
     /// The steps of the scripts in the present transaction; 0 outside of a transaction.
     pub(crate) fn steps_of_transaction(&self) -> usize {
         match self.transaction.load(Ordering::Relaxed) {

@@ -9,6 +9,7 @@ use quorate_base::limits::LIST_DEPTH_MAX;
 use crate::clients::blocked::BlockedClients;
 use crate::clients::session::Placement;
 use crate::clients::subscribers::SubscribersSnapshot;
+use crate::indexes::IndexState;
 use crate::keys::entry::{Entry, EntryRef, Revision};
 use crate::keys::extension::ExtensionSnapshot;
 use crate::keys::key::{Key, KeyRef};
@@ -53,6 +54,7 @@ pub(crate) const KIND_ANNEX: u8 = 24;
 const KIND_SUBSCRIBERS: u8 = 25;
 const KIND_BACKUPS: u8 = 26;
 const KIND_SCRIPT_TIME: u8 = 27;
+const KIND_INDEX: u8 = 30;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -204,6 +206,11 @@ impl Block {
     /// Encodes the time of the last script as one block. `None` before the first one.
     pub(crate) fn of_script_time(time: ScriptTime) -> Option<Vec<u8>> {
         (time != ScriptTime::default()).then(|| [&[KIND_SCRIPT_TIME][..], &time.0.to_le_bytes()].concat())
+    }
+
+    /// Encodes a search index without its content.
+    pub(crate) fn of_index(index: &IndexState) -> Vec<u8> {
+        [vec![KIND_INDEX], index.encode()].concat()
     }
 
     /// The block of a shard with this number: first its state, then each piece that has arrived, and then
@@ -434,6 +441,7 @@ pub(super) enum Content<'a> {
     RecentDeletions(&'a [u8]),
     Scripts(Scripts),
     ScriptTime(ScriptTime),
+    Index(IndexState),
     Shard(Box<Shard>),
     Piece(&'a [u8]),
     ShardAdditions((Recovery, Option<ClusterTime>)),
@@ -485,6 +493,7 @@ impl<'a> Content<'a> {
             KIND_SUBSCRIBERS => Ok(Content::Subscribers(rest)),
             KIND_SCRIPTS => Scripts::decode(rest).map(Content::Scripts),
             KIND_SCRIPT_TIME => ScriptTime::decode(rest).map(Content::ScriptTime).ok_or(DecodeError),
+            KIND_INDEX => IndexState::decode(rest).map(Content::Index),
             KIND_SHARD => codec::decode(rest).map(Content::Shard),
             KIND_SHARD_ADDITIONS => codec::decode(rest).map(Content::ShardAdditions),
             KIND_SHARING => codec::decode(rest).map(Content::Sharing),

@@ -61,6 +61,8 @@
 //! * 25, after type 9: numbers of subscribers, in the encoding of `util::codec`; see `store::subscribers`.
 //! * 26, after type 22: the [`BackupState`](crate::BackupState), in the same encoding; omitted if empty.
 //! * 27, after type 12: the [`ScriptTime`](crate::ScriptTime) (u64); omitted if it is 0.
+//! * 30, after type 27: a search index, in the encoding of `util::codec`: the arguments of `FT.CREATE`, and
+//!   for an unfinished one its last key and its deadline. Its content is built while the keys are loaded.
 //!
 //! Keys are in any order, each once. Replies are sorted by sequence number. A [`Restorer`] checks all lengths
 //! and counts, and compares the digest of the result.

@@ -6,6 +6,7 @@ use quorate_base::codec::DecodeError;
 use quorate_base::time::WallClock;
 
 use super::block::{Content, DecodedPiece, Header, Reader};
+use crate::Rule;
 use crate::clients::blocked::BlockedClients;
 use crate::clients::session::ClientSessions;
 use crate::clients::subscribers::Subscribers;
@@ -131,6 +132,9 @@ impl Restorer {
             (Content::Scripts(scripts), Some(_)) if self.scripts.is_none() => {
                 self.scripts = Some(scripts);
                 Ok(())
+            }
+            (Content::Index(index), Some(_)) if self.version.has(Rule::SearchIndexes) => {
+                self.databases.spaces[0].restore_index(index).ok_or(DecodeError)
             }
             (Content::Shard(shard), Some(_)) if self.shard.is_none() => {
                 self.shard = Some(shard);
@@ -267,6 +271,8 @@ mod tests {
 #[derive(Debug, Default)]
 pub struct KeyReader {
     restorer: Restorer,
+    /// The names of the search indexes that were not taken yet.
+    index_names: Vec<Vec<u8>>,
 }
 
 impl KeyReader {
@@ -280,14 +286,18 @@ impl KeyReader {
         block: &[u8],
         mut give: impl FnMut(Database, &Keyspace, KeyRef<'_>, EntryRef<'_>),
     ) -> Result<(), DecodeError> {
-        if let Content::Extension(_)
-        | Content::Deleted(..)
-        | Content::RecentDeletions(_)
-        | Content::Replies(_)
-        | Content::Tokens(..)
-        | Content::Piece(_) = Content::of(block)?
-        {
-            return Ok(());
+        match Content::of(block)? {
+            Content::Extension(_)
+            | Content::Deleted(..)
+            | Content::RecentDeletions(_)
+            | Content::Replies(_)
+            | Content::Tokens(..)
+            | Content::Piece(_) => return Ok(()),
+            Content::Index(index) => {
+                self.index_names.extend(index.name().map(<[u8]>::to_vec));
+                return Ok(());
+            }
+            _ => {}
         }
         self.restorer.add_block(block)?;
         let hidden = self.shard().and_then(Shard::hidden);
@@ -308,6 +318,12 @@ impl KeyReader {
     /// The scripts and functions, after their block was read.
     pub fn take_scripts(&mut self) -> Option<Scripts> {
         self.restorer.scripts.take()
+    }
+
+    /// The names of the search indexes whose blocks were read since the last call.
+    #[doc(hidden)]
+    pub fn take_index_names(&mut self) -> Vec<Vec<u8>> {
+        std::mem::take(&mut self.index_names)
     }
 
     /// The state of the shard, after its block was read. That precedes the keys.

@@ -18,5 +18,6 @@ mod long_commands;
 mod long_scripts;
 mod once;
 mod scripts;
+mod search;
 pub(crate) mod subscriber_counts;
 mod subscribers;

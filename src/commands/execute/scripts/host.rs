@@ -6,7 +6,7 @@ use quorate_base::hexadecimal;
 use quorate_base::limits::COMMAND_BYTES_MAX;
 use quorate_lua as lua;
 use quorate_lua::{Arguments, Error, Host, LimitError, Machine, Name, format_general};
-use quorate_store::{ClusterVersion, Database, Rule, ScriptTime, Store, Value};
+use quorate_store::{ClusterVersion, Database, Rule, ScriptTime, Store, Value, indexes};
 use quorate_wire::resp::number::format_double;
 use smallvec::SmallVec;
 
@@ -296,10 +296,11 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             (Access::Write(store), None) => {
                 let before = store.databases().counted_bytes();
                 store.change_room_usage(|usage| usage.ignores_maxmemory = self.allows_oom);
+                indexes::take_steps(store);
                 let outcome = execute::execute(store, invocation);
                 let steps =
                     work::of_memory_change(store.version(), before, store.databases().counted_bytes());
-                self.work = self.work.saturating_add(steps);
+                self.work = self.work.saturating_add(steps).saturating_add(indexes::take_steps(store));
                 outcome
             }
             (Access::Read(store), None) => match execute::read(store, invocation) {

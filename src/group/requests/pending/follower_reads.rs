@@ -102,7 +102,11 @@ fn can_follower_execute(batch: &ClientBatch) -> bool {
     let is_read = |run| {
         matches!(
             run,
-            Run::Read(_) | Run::ReadUsers(_) | Run::ReadStore(_) | Run::Script { is_readonly: true }
+            Run::Read(_)
+                | Run::ReadGuarded(_)
+                | Run::ReadUsers(_)
+                | Run::ReadStore(_)
+                | Run::Script { is_readonly: true }
         )
     };
     batch.only_reads()

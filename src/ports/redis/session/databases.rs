@@ -52,7 +52,9 @@ impl Session {
 pub(super) fn check_without_database(command: &Command) -> Result<(), CommandError> {
     match command.run {
         Run::Read(_)
+        | Run::ReadGuarded(_)
         | Run::Write(_)
+        | Run::WriteGuarded(..)
         | Run::WriteDatabases(_)
         | Run::Script { .. }
         | Run::Special(Special::Expect | Special::Migrate | Special::Once | Special::Watch) => {

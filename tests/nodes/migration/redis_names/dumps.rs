@@ -75,6 +75,19 @@ fn a_save_for_an_unknown_server_names_the_keys_that_depend_on_it() {
 }
 
 #[test]
+fn a_save_names_a_search_index_and_a_restart_keeps_it() {
+    let volume = Volume::new("redis-search");
+    let (server, mut client) = volume.start("");
+    succeed(&mut client, &["FT.CREATE books SCHEMA year NUMERIC", "HSET book year 1990", "SAVE"]);
+    assert!(volume.log().contains("lacks the search index \"books\""), "{}", volume.log());
+    assert_eq!(stop(&volume, server, "save"), Some(0));
+
+    let (_server, mut client) = volume.start("");
+    let found = run(&mut client, "FT.SEARCH books @year:[1990] NOCONTENT");
+    assert_eq!(found, Reply::Array(vec![Reply::Integer(1), Reply::bulk("book")]));
+}
+
+#[test]
 fn the_file_is_written_when_redis_writes_it() {
     let volume = Volume::new("redis-saves");
     let (server, mut client) = volume.start("--dbfilename a.rdb --save 900 1 --save 800 2");

@@ -1,0 +1,94 @@
+//! Search indexes on real nodes.
+
+use crate::backups::backup::{program, succeed};
+use crate::client::{Client, Reply, command};
+use crate::helpers::control_group::ControlGroup;
+use crate::nodes::Nodes;
+
+fn ask(client: &mut Client, line: &str) -> String {
+    format!("{:?}", client.run(&line.split(' ').collect::<Vec<_>>()))
+}
+
+/// Writes hashes with a text of this many words in a pipeline. Returns the replies.
+fn write_hashes(client: &mut Client, numbers: std::ops::Range<usize>, words: usize) -> Vec<Reply> {
+    let write = |number: usize| {
+        let text: Vec<String> = (0..words).map(|word| format!("w{}", (number + word) % 5_000)).collect();
+        command(&["HSET", &format!("k:{number}"), "n", &number.to_string(), "t", &text.join(" ")])
+    };
+    client.send(&numbers.clone().flat_map(write).collect::<Vec<u8>>()).expect("the node runs");
+    numbers.map(|_| client.read_reply().expect("the node runs")).collect()
+}
+
+#[test]
+fn every_node_finds_confirmed_writes_also_after_a_failover() {
+    let mut nodes = Nodes::new("search", 3).started();
+    let (leader, followers) = nodes.roles();
+    let mut client = nodes.client(followers[0]);
+
+    // The index needs several log entries, and the search several turns.
+    (0..8).for_each(|part| drop(write_hashes(&mut client, part * 1_000..(part + 1) * 1_000, 5)));
+    assert_eq!(ask(&mut client, "FT.CREATE i PREFIX 1 k: SCHEMA n NUMERIC t TEXT"), "OK");
+    let large = format!("FT.SEARCH i {} NOCONTENT SORTBY n DESC LIMIT 0 1", ["*w49"; 20].join("|"));
+    assert_eq!(ask(&mut client, &large), r#"[10, "k:5049"]"#);
+
+    for number in 0..30_u16 {
+        assert_eq!(
+            ask(&mut client, &format!("HSET k:new n -{number}.5")),
+            if number == 0 { "1" } else { "0" }
+        );
+        let found =
+            ask(&mut nodes.client(1 + number % 3), &format!("FT.SEARCH i @n:[-{number}.5] NOCONTENT"));
+        assert_eq!(found, r#"[1, "k:new"]"#);
+    }
+
+    nodes.kill(leader);
+    assert_eq!(ask(&mut client, "FT.SEARCH i * LIMIT 0 0"), "[8001]");
+    nodes.restart(leader);
+    let mut restarted = nodes.client(leader);
+    restarted.run(&["HELLO", "3"]);
+    assert!(
+        ask(&mut restarted, &large).contains(r#"total_results, 10, format, STRING, results, [{id, "k:5049""#)
+    );
+}
+
+#[test]
+fn a_backup_has_the_definitions_and_an_export_names_them() {
+    let nodes = Nodes::new("search-export", 1).started();
+    assert_eq!(ask(&mut nodes.client(1), "FT.CREATE products SCHEMA n NUMERIC"), "OK");
+    succeed(&nodes, &["backup", "copy", "--connect", "unix:c1"]);
+
+    let (code, text) = program(&nodes, &["export", "dump.rdb", "--backup", "copy"]);
+    assert!(code == Some(1) && text.contains("the search index \"products\""), "{code:?}: {text}");
+}
+
+#[test]
+fn a_node_of_128_mib_survives_being_filled_with_indexed_documents() {
+    let Some(group) = ControlGroup::new("search", 128 << 20) else { return };
+    let mut nodes = Nodes::new("search-memory", 1).in_group(&group.processes()).started();
+    let mut client = nodes.client(1);
+    assert_eq!(ask(&mut client, "FT.CREATE i SCHEMA n NUMERIC t TEXT NOSTEM"), "OK");
+
+    // The index needs seven times the memory of these keys.
+    let mut written = 0;
+    let refusal = loop {
+        let replies = write_hashes(&mut client, written..written + 50, 300);
+        written += replies.iter().filter(|reply| matches!(reply, Reply::Integer(_))).count();
+        if let Some(refusal) = replies.into_iter().find(|reply| matches!(reply, Reply::Error(_))) {
+            break refusal;
+        }
+    };
+    assert!(refusal.is_error("OOM") && written > 2_000, "{refusal:?} after {written} keys");
+
+    let count = ask(&mut client, "DBSIZE");
+    assert!(ask(&mut client, "FT.CREATE j SCHEMA t TEXT").contains("OOM"));
+    for _ in 0..2 {
+        assert_eq!(ask(&mut nodes.client(1), "FT.SEARCH i * LIMIT 0 0"), format!("[{count}]"));
+        nodes.kill(1);
+        nodes.restart(1);
+    }
+
+    let mut client = nodes.client(1);
+    assert_eq!(ask(&mut client, "FT._LIST"), "[i]");
+    assert_eq!(ask(&mut client, "FT.DROPINDEX i"), "OK");
+    assert_eq!(ask(&mut client, "FT.CREATE small SCHEMA n NUMERIC"), "OK");
+}

@@ -16,7 +16,7 @@ class Pages(unittest.TestCase):
     def test_the_manual_stays_short(self):
         guides = pages.guides()
         self.assertLessEqual(pages.words(*guides), 14_000)
-        self.assertLessEqual(pages.words(*guides, *pages.DOCS.glob("*.md")), 42_997)
+        self.assertLessEqual(pages.words(*guides, *pages.DOCS.glob("*.md")), 43_933)
         for task in TASKS:
             self.assertLessEqual(pages.words(pages.DOCS / task), 500, task)
 

@@ -22,7 +22,7 @@ from .usage import cpu_seconds
 SIZES = {"1 kB": 1_000, "100 kB": 100_000}
 KEYS = 16
 TIMEOUT = 60.0
-WORDS = "the agent calls a tool and \"reads\" its result\nbefore it answers".split(" ")
+WORDS = ["the", "agent", "calls", "a", "tool", "and", '"reads"', "its", "result\n", "first"]
 
 
 def document(size: int) -> str:
@@ -82,15 +82,15 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=2.0, help="the CPU time of a measurement")
     options = parser.parse_args()
 
-    with tempfile.TemporaryDirectory() as root:
-        with Demo(options.program, os.path.join(root, "nodes"), ["--nodes", "3"]) as demo:
-            demo.start()
-            leader = demo.nodes[demo.leader()]
-            print("| command | CPU time, µs | as a string | parsing | ratio to parsing |")
-            print("|---|---:|---:|---:|---:|")
-            with Connection(leader.client_socket, TIMEOUT) as client:
-                for size in SIZES:
-                    print_rows(client, leader.pid, size, options.seconds)
+    with (tempfile.TemporaryDirectory() as root,
+          Demo(options.program, os.path.join(root, "nodes"), ["--nodes", "3"]) as demo):
+        demo.start()
+        leader = demo.nodes[demo.leader()]
+        print("| command | CPU time, µs | as a string | parsing | ratio to parsing |")
+        print("|---|---:|---:|---:|---:|")
+        with Connection(leader.client_socket, TIMEOUT) as client:
+            for size in SIZES:
+                print_rows(client, leader.pid, size, options.seconds)
 
 
 if __name__ == "__main__":

@@ -324,23 +324,7 @@ impl<'a> ObjectBuilder<'a> {
 
     /// `None` if the part is not valid, such as a member that the set already has.
     fn try_add(&mut self, part: &Part<'_>) -> Option<()> {
-        let size = |parts: &[&[u8]]| parts.iter().map(|part| part.len()).sum::<usize>();
-        self.bytes += match part {
-            Part::String(bytes) | Part::Element(bytes) | Part::Member(bytes) => size(&[bytes]),
-            Part::ScoredMember(member, _) => size(&[member]),
-            Part::Field(field, value, _) => size(&[field, value]),
-            Part::Entry(entry) => entry.fields.iter().map(Vec::len).sum(),
-            Part::Stream(_) => 0,
-            Part::Document(document) => document.text().len(),
-            Part::Producers(producers) => producers.bytes(),
-            Part::Group(group) => {
-                let consumer = |consumer: &quorate_rdb::Consumer| {
-                    consumer.name.len()
-                        + consumer.pending.len() * const { counted_size::<quorate_rdb::PendingEntry>(32) }
-                };
-                group.name.len() + group.consumers.iter().map(consumer).sum::<usize>()
-            }
-        };
+        self.bytes += bytes_of_part(part);
         if crate::limits::allowance::exceeds(self.bytes, RESTORED_BYTES_MAX) {
             return None;
         }
@@ -436,6 +420,27 @@ impl<'a> ObjectBuilder<'a> {
     /// created another type.
     fn collection<T: Collection>(&mut self) -> Option<&mut T> {
         T::of_mut(self.object.get_or_insert_with(|| T::default().into_object()))
+    }
+}
+
+/// The size of a part for the limit of a payload, in bytes.
+fn bytes_of_part(part: &Part<'_>) -> usize {
+    let size = |parts: &[&[u8]]| parts.iter().map(|part| part.len()).sum::<usize>();
+    match part {
+        Part::String(bytes) | Part::Element(bytes) | Part::Member(bytes) => size(&[bytes]),
+        Part::ScoredMember(member, _) => size(&[member]),
+        Part::Field(field, value, _) => size(&[field, value]),
+        Part::Entry(entry) => entry.fields.iter().map(Vec::len).sum(),
+        Part::Stream(_) => 0,
+        Part::Document(document) => document.text().len(),
+        Part::Producers(producers) => producers.bytes(),
+        Part::Group(group) => {
+            let consumer = |consumer: &quorate_rdb::Consumer| {
+                consumer.name.len()
+                    + consumer.pending.len() * const { counted_size::<quorate_rdb::PendingEntry>(32) }
+            };
+            group.name.len() + group.consumers.iter().map(consumer).sum::<usize>()
+        }
     }
 }
 

@@ -44,8 +44,8 @@ mod hostile {
 }
 
 use hostile::{
-    answers, client, commands, course, http2, json, log_files, peer, queries, rdb_files, redis_conf, s3_replies,
-    scripts, snapshot_files, user_files,
+    answers, client, commands, course, http2, json, log_files, peer, queries, rdb_files, redis_conf,
+    s3_replies, scripts, snapshot_files, user_files,
 };
 
 /// Streams on the peer port.

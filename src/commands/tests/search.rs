@@ -233,7 +233,7 @@ fn a_large_search_has_the_reply_of_its_last_step() {
     let command = "ft.search i -@n:[5] sortby n desc return 1 n";
     let batch = of_words(&["ft.search", "i", "-@n:[5]", "sortby", "n", "desc", "return", "1", "n"]);
     let invocation = batch.commands().next().unwrap();
-    assert!(large::is_large(large::steps(&shell.store, &invocation)));
+    assert!(crate::large::is_large(crate::large::steps(&shell.store, &invocation)));
 
     let mut listing = KeyListing::of(&invocation).unwrap();
     for step in 0.. {
@@ -244,11 +244,10 @@ fn a_large_search_has_the_reply_of_its_last_step() {
         shell.execute(&format!("del k{}", 99 - step));
         shell.execute(&format!("hincrby k{step} n 200"));
         if step == 3 {
-            shell.ask_all(&[
-                ("ft.dropindex i", "OK"),
-                ("ft.create i prefix 1 k1 schema g tag n numeric", "OK"),
-            ]);
+            // The new index has its attributes in other positions.
+            lower_limits::set(None, None);
             shell.ask_all(&[("ft.dropindex i", "OK"), ("ft.create i schema g tag n numeric", "OK")]);
+            lower_limits::set(None, Some(100));
         }
         for outdated in shell.store.take_outdated() {
             listing.note_change(&shell.store, outdated.key.as_ref());

@@ -73,13 +73,11 @@ impl Replica {
         self.read_or_write(now, reply_to, request, waited);
     }
 
-    /// Decides what becomes of a valid request on a leader. It is handled as a read if it needs no log entry,
-    /// which also holds for writes that are refused or change nothing. Otherwise it waits in a queue, or is
+    /// Decides what becomes of a valid request on a leader: it is handled as a read, waits in a queue, or is
     /// proposed. If it comes out of that queue, `waited` says what it has waited for.
     ///
-    /// `admit` checks a request against the limits of memory and disks, and replaces the commands that do not
-    /// fit by errors. `once` is the client's id for a request that must be executed only once. `known`
-    /// receives the replies of writes that change nothing.
+    /// A write that is refused or changes nothing also counts as a read, unless it has an id (`once`) with
+    /// which the client asks that it is executed only once.
     fn read_or_write(
         &mut self,
         now: Now,
@@ -87,6 +85,7 @@ impl Replica {
         mut request: Request,
         waited: Option<WaitReason>,
     ) {
+        // `admit` checks the limits of memory and disks, and replaces the commands that do not fit by errors.
         let is_write = !request.batch.is_read_only();
         let admission = is_write.then(|| self.admit(&mut request.batch, waited));
 
@@ -102,6 +101,7 @@ impl Replica {
         }
 
         let Request { once, batch, .. } = &request;
+        // The replies, if `changes_nothing` has already produced them.
         let mut known = None;
         // With a request id, a write goes through the log even if the memory limit has turned it into an
         // error: if an earlier attempt is in the log, the client must get the reply to that attempt.
@@ -122,24 +122,28 @@ impl Replica {
         let is_stale =
             is_read && self.leader_states.iter().any(|state| state.is_stale_for(&self.store, time, batch));
 
-        // An empty batch asks for the read index. A read that needs an entry is admitted only now.
+        // An empty batch asks for the read index.
         if batch.is_empty() || is_read && !is_stale {
             let id = self.add_read(reply_to.without_entry(), request);
             self.pending_reads.back_mut().expect("it was just added").known = known;
             self.raft.read(id);
-        } else if let Admission::Wait(reason) =
-            admission.unwrap_or_else(|| self.admit(&mut request.batch, waited))
-        {
-            self.wait(now, reason, reply_to, request);
-        } else if self.can_propose_writes(now) {
-            // Replies are stored under the request id only for writes. A read can be executed again.
-            if !is_write {
-                request.once = None;
-            }
-            self.write_or_prepare(now, reply_to, request);
-        } else {
-            self.reply(reply_to, Response::NotLeader(request));
+            return;
         }
+
+        // The request needs a log entry. A write was admitted above, and a read is admitted only now.
+        let admission = admission.unwrap_or_else(|| self.admit(&mut request.batch, waited));
+        if let Admission::Wait(reason) = admission {
+            return self.wait(now, reason, reply_to, request);
+        }
+        if !self.can_propose_writes(now) {
+            return self.reply(reply_to, Response::NotLeader(request));
+        }
+
+        // Replies are stored under the request id only for writes. A read can be executed again.
+        if !is_write {
+            request.once = None;
+        }
+        self.write_or_prepare(now, reply_to, request);
     }
 
     /// Whether a batch of writes can be answered like a read, without a log entry: its scripts only read, or

@@ -135,12 +135,12 @@ impl Archives {
     /// snapshot (B7).
     ///
     /// The report of a new snapshot contains `keep_after`, the position up to which the log will be deleted.
-    /// This function replaces that position by an earlier one, or by `None` to delete nothing. With
-    /// `is_disk_full`, the deletion cannot wait, so nothing is postponed.
+    /// If those entries are needed, that position is replaced by an earlier one, or by `None` to delete
+    /// nothing. `must_delete` forbids that: the disk is short of space, or damaged entries have to go.
     pub(crate) fn keep_needed_entries(
         &mut self,
         now: Instant,
-        is_disk_full: bool,
+        must_delete: bool,
         report: &mut SnapshotReport,
     ) {
         match report {
@@ -151,11 +151,7 @@ impl Archives {
                 self.postponed.clear();
             }
             SnapshotReport::Taken(_, keep_after @ Some(_)) => {
-                // `needed` is the first entry that an active client or a follower still needs. `self.needed`
-                // is the entry that a client has requested last, and the time of that request.
-                let by_client = self.needed.filter(|(_, at)| now < *at + IDLE_MAX).map(|(index, _)| index);
-                let needed =
-                    by_client.into_iter().chain(self.needed_by_follower).min().filter(|_| !is_disk_full);
+                let needed = if must_delete { None } else { self.first_needed(now) };
 
                 // This deletion joins the queue of postponed ones. The oldest deletions are done now if
                 // nobody needs their entries, or if the queue is too long. The last of these includes the
@@ -170,12 +166,18 @@ impl Archives {
             _ => {}
         }
     }
+
+    /// The first entry that a follower still needs, or an archiving client that has asked recently.
+    fn first_needed(&self, now: Instant) -> Option<Index> {
+        let by_client = self.needed.filter(|(_, at)| now < *at + IDLE_MAX).map(|(index, _)| index);
+        by_client.into_iter().chain(self.needed_by_follower).min()
+    }
 }
 
 impl PendingRead {
     /// Builds the reply to a client that archives the log: the cluster id, the last applied index, the term,
     /// the wall-clock offset, and the encoded entries. `entries` were read from the log, and begin at
-    /// `self.first`. The reply includes them up to `self.last`, the last applied one.
+    /// `self.first`. The reply includes them up to `self.last`, the last that is applied and durable.
     ///
     /// Each entry is encoded as its length in four bytes, and its commands. An entry that a restore must not
     /// execute keeps its place, with a length of 0.

@@ -281,7 +281,7 @@ fn redirect_to_tls(shard: &Shard, reply: &mut Value) {
 
 impl Port for RedisPort {
     /// Admits a new client, or closes its connection with an error: because of `protected-mode`, or because
-    /// there are too many clients.
+    /// there are too many clients or too little memory.
     fn accept(&mut self, now: Instant, id: ConnectionId, caller: Caller<'_>, cluster: &mut ClusterView<'_>) {
         // `awaits_password`: the settings have a first password, but it is not replicated yet.
         // `needs_protection`: `protected-mode` admits this remote client only if there is a password.
@@ -293,10 +293,12 @@ impl Port for RedisPort {
             // of the password yet. It tells the client to try again.
             let is_early = cluster.status().leader.is_none();
             cluster.count_rejection(Rejection::ProtectedMode);
-            let reply = match (is_early, cluster.lacks_users()) {
-                (true, _) => NO_LEADER_YET.to_vec(),
-                (false, true) => format!("-{LACKS_USERS}\r\n").into_bytes(),
-                (false, false) => PROTECTED.to_vec(),
+            let reply = if is_early {
+                NO_LEADER_YET.to_vec()
+            } else if cluster.lacks_users() {
+                format!("-{LACKS_USERS}\r\n").into_bytes()
+            } else {
+                PROTECTED.to_vec()
             };
             cluster.close(id, reply);
         } else if !self.clients.accept(now, id, caller.address) {

@@ -365,6 +365,8 @@ impl Session {
     /// itself, a `Special` one needs the session's own code, and the others are added to `batch` for the
     /// store. Inside MULTI, most kinds are only queued, and `LOCAL_REPLY_BYTES` is the assumed size of a
     /// local reply. After [`Handled::Deferred`], the caller passes the same request again later.
+    ///
+    /// The first arm that matches applies, so the exceptions for a kind precede its usual case.
     #[inline]
     fn dispatch(
         &mut self,
@@ -393,6 +395,7 @@ impl Session {
             }
             Run::Subscription(run) => return self.subscribe((command, run), words, node, output),
             Run::Special(special) => return self.handle_special(special, request, batch, node, output),
+            // `CONFIG SET requirepass password` changes the default user, which is in the store.
             Run::Local(_) if sets_password(command, words) => {
                 self.set_password(words[3], node, batch, output);
             }
@@ -421,6 +424,7 @@ impl Session {
             _ if self.transaction.is_none() && commands::may_wait(command, command.arguments(words)) => {
                 return self.block(command, command.arguments(words), node, batch, output);
             }
+            // All other commands for the store. Inside MULTI, these include ACL SETUSER, PUBLISH and BLPOP.
             _ => {
                 // For a script, the mark says that this client may cache the result.
                 let mark = self.caching_mark(command, node);
@@ -883,24 +887,29 @@ impl Session {
     ) {
         let user = self.state.user.as_ref().map(commands::AuthenticatedUser::id);
         let access = commands::Access { users: &node.users, user };
-        // `add` marks the batch as complete, so that no command follows this one. That is undone below if it
-        // is not necessary.
-        let was_complete = batch.is_complete;
         let is_allowed = commands::allows_request(access, self.state.database, command, words);
+        let arguments = command.arguments(words);
 
         // A client without permission must get the store's denial, and not an error about the rules.
-        match commands::check_rules(&node.users, node.version, command.arguments(words)) {
-            Err(error) if is_allowed => self.reject(&error, output),
-            _ => self.add(None, command, command.arguments(words), node, batch, output),
+        if let Err(error) = commands::check_rules(&node.users, node.version, arguments)
+            && is_allowed
+        {
+            return self.reject(&error, output);
         }
+        if let Err(error) = self.add_to_batch(None, command, arguments, node, batch) {
+            return self.reject(&error, output);
+        }
+        self.await_value();
 
-        // `words[2]` is the changed user. A change of another user does not affect the next commands of this
-        // client, so one log entry can create many users. With shards, each change is a request of its own.
-        let is_other = |name: &str| name.as_bytes() != words[2];
-        if node.shard.is_none() && is_other(DEFAULT_USER) && is_other(self.state.user_name()) {
-            // The client's next batch must still find the change on this node.
-            batch.changes_users |= batch.is_complete;
-            batch.is_complete = was_complete;
+        // A change of the client's own user, or of the default user, can affect the client's next commands,
+        // so it ends the batch. With shards, each change is a request of its own.
+        let is_changed = |name: &str| name.as_bytes() == words[2];
+        if node.shard.is_some() || is_changed(DEFAULT_USER) || is_changed(self.state.user_name()) {
+            batch.is_complete = true;
+        } else {
+            // More commands may follow, so one log entry can create many users. The client's next batch must
+            // still find the change on this node.
+            batch.changes_users = true;
         }
     }
 
@@ -941,9 +950,8 @@ impl Session {
             return Handled::Deferred;
         }
 
-        // `certain` other nodes have every confirmed write, because a majority has stored it. Before cluster
-        // version 4, the leader cannot say how many more have it. `true` tells WAITAOF that the writes are
-        // confirmed.
+        // `certain` other nodes have every confirmed write, because a majority has stored it. `true` tells
+        // WAITAOF that the writes are confirmed.
         let certain = certain_replicas(node);
         // Before cluster version 4, the leader cannot say how many more nodes have the writes.
         if wait.replicas <= certain || !node.version.has(Rule::ReplicaCounts) {

@@ -208,9 +208,15 @@ impl Replica {
             self.limit_execution();
         }
 
-        // The log is closed under pressure, and while entries wait for a snapshot to release its values. With
-        // a limit of 0, a leader appends no writes, and a follower delays its acknowledgements (R37). A
-        // halted replica keeps its log open, because its snapshot may never continue.
+        self.limit_log(pressure);
+    }
+
+    /// Sets how much memory the log may use. The log is *closed* while a task frees memory (`pressure`), and
+    /// while entries wait for memory because a snapshot shares their values. A leader then appends no writes,
+    /// and a follower delays its acknowledgements (R37).
+    ///
+    /// A halted replica keeps its log open, because its snapshot may never continue.
+    fn limit_log(&mut self, pressure: Pressure) {
         let ReplicationLimits { log_bytes, inflight_bytes, .. } = self.replication_limits();
         let awaits_snapshot = self.keeps_too_many_old_values() || self.lacks_memory_for_copies();
         let is_closed = (pressure > Pressure::None || awaits_snapshot) && self.is_serving();
@@ -384,9 +390,9 @@ impl Replica {
     /// The memory limits (the *room*) for executing a request of `request_bytes`. The request may add at
     /// least `growth_min` bytes to the data, even if less is free.
     ///
-    /// All nodes must apply these limits alike. So limits for the keys are converted from this node's real
-    /// size (`keys`) to sizes that every node computes equally (`charged_bytes`, `counted_bytes`): the equal
-    /// size is added, and the real one subtracted.
+    /// Nodes measure the same keys differently, but must apply these limits alike. So a limit for the keys is
+    /// converted: the distance from this node's measurement (`keys`) to the limit is added to a size that all
+    /// nodes compute equally (`charged_bytes` or `counted_bytes`).
     fn room(&self, request_bytes: usize, growth_min: usize) -> Room {
         let Resources { bounds, limits, .. } = &self.resources;
         let databases = self.store.databases();

@@ -83,11 +83,14 @@ impl Changes<'_> {
         }
     }
 
-    /// On the leader: answers a node that is no member and asks to become one, and begins the next step for
-    /// it. The node repeats its inquiry, and is added in up to three steps. The first inquiry reserves a
-    /// seat: a note in the roster, which is kept in the log, that the node is wanted. The second one gets
-    /// [`Answer::Join`], which names the first log entry that may add the node. The third one shows that the
-    /// node has stored that index, and the leader proposes to add it.
+    /// On the leader: answers a node that is no member and asks to become one. The node repeats its inquiry,
+    /// and each one takes it a step further:
+    ///
+    /// 1. The leader reserves a seat: it notes in the log (in the roster) that the node is wanted.
+    /// 2. The node gets [`Answer::Join`], which names the first log entry that may add it.
+    /// 3. The inquiry shows that the node has stored that index, and the leader proposes to add it.
+    ///
+    /// The code looks for the latest step first.
     fn add(&mut self, inquiry: &Inquiry) -> Answer {
         let node = inquiry.from;
         let mut roster = Roster::of(self.replica.membership());
@@ -105,19 +108,7 @@ impl Changes<'_> {
         // The third step. The node now ignores all entries up to `removed_at`, which may have added an
         // earlier data directory with the same id.
         if inquiry.directory.is_some_and(|directory| directory.first_entry > removed_at) {
-            let change = Change::AddVoter { id: node, note: (&*inquiry.address).into(), replaces: None };
-            self.replaced.take_if(|replaced| *replaced == node);
-            // The node calls no member before it has the log, and the settings may have an earlier address.
-            self.peers.record_announced_address(node, &inquiry.address);
-            // The new entry names the directory (`incarnation`). Another directory with this id may have
-            // asked earlier, and could otherwise take the entry for its own.
-            let added_by = self.replica.status().last.index.next();
-            roster.name_new_member(
-                node,
-                MemberIdentity { added_by, incarnation: inquiry.incarnation },
-                self.wall(),
-            );
-            return self.begin(&change, &roster, Some(Notice::Adding { node }));
+            return self.propose_addition(inquiry, roster);
         }
 
         let join = Answer::Join(self.peers.cluster(), removed_at.next());
@@ -136,6 +127,22 @@ impl Changes<'_> {
                 self.begin(&removing(None), &roster, None)
             }
         }
+    }
+
+    /// The last step of [`Changes::add`]: proposes the log entry that adds the asking node.
+    fn propose_addition(&mut self, inquiry: &Inquiry, mut roster: Roster) -> Answer {
+        let node = inquiry.from;
+        let change = Change::AddVoter { id: node, note: (&*inquiry.address).into(), replaces: None };
+        self.replaced.take_if(|replaced| *replaced == node);
+        // The node calls no member before it has the log, and the settings may have an earlier address.
+        self.peers.record_announced_address(node, &inquiry.address);
+
+        // The new entry names the directory (`incarnation`). Another directory with this id may have asked
+        // earlier, and could otherwise take the entry for its own.
+        let added_by = self.replica.status().last.index.next();
+        let identity = MemberIdentity { added_by, incarnation: inquiry.incarnation };
+        roster.name_new_member(node, identity, self.wall());
+        self.begin(&change, &roster, Some(Notice::Adding { node }))
     }
 
     /// On the leader: answers a node that asks to become a member, although `member` already has its id. If
@@ -160,8 +167,8 @@ impl Changes<'_> {
         } else if member.role == MemberRole::Learner {
             refused("a learner has its id; remove the learner, or start this node with the setting join")
         } else if has_data(inquiry) && !member.note.is_empty() && *member.note != *inquiry.address {
-            // The `note` of a member is its address. Without its data, the asking node would take the id back
-            // as soon as its replacement is down.
+            // The `note` of a member is its address. The text does not advise emptying the asking node: it
+            // would then pass this check, and take the id back as soon as its replacement is down.
             refused("it was replaced by a node at another address. Stop it, and keep it off")
         } else if !self.replica.has_stopped_replying(self.now.monotonic, node) {
             refused("a member with its id is running, and has another data directory")

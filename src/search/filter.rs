@@ -67,7 +67,7 @@ pub(crate) struct Target {
     pub(crate) attribute: usize,
     pub(crate) metric: Metric,
     pub(crate) bytes: Box<[u8]>,
-    pub(crate) norm: f32,
+    pub(crate) squares: f32,
 }
 
 /// What a condition needs beside the record, and the steps so far.
@@ -256,7 +256,7 @@ impl Target {
         in_hash: Option<&[u8]>,
         context: &mut Context<'_>,
     ) -> Option<f32> {
-        let own = Vector { bytes: &self.bytes, norm: self.norm };
+        let own = Vector { bytes: &self.bytes, squares: self.squares };
         let vectors = record::vectors(record.attribute(self.attribute)?, self.bytes.len() / COMPONENT_BYTES);
         let vectors = vectors.map(|vector| Vector { bytes: in_hash.unwrap_or(vector.bytes), ..vector });
         let vectors = vectors.take_while(|_| context.spend(self.steps()));

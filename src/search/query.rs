@@ -454,7 +454,7 @@ impl Parser<'_> {
         self.expect("$")?;
         let bytes = self.parameter()?;
         let expected = dimensions * COMPONENT_BYTES;
-        let norm = Vector::new(&bytes, dimensions).map(|vector| vector.norm).ok_or_else(|| {
+        let squares = Vector::new(&bytes, dimensions).map(|vector| vector.squares).ok_or_else(|| {
             SearchError::Invalid(match bytes.len() {
                 size if size == expected => "the query vector has a number that is not finite".into(),
                 size => format!(
@@ -462,7 +462,7 @@ impl Parser<'_> {
                 ),
             })
         })?;
-        Ok(Target { attribute, metric, bytes: bytes.into(), norm })
+        Ok(Target { attribute, metric, bytes: bytes.into(), squares })
     }
 
     fn add_distance(&mut self, name: Vec<u8>, target: &Target) -> Parsed<()> {

@@ -9,7 +9,7 @@
 //! | `TAG` | a part with the string for `SORTBY`, which is empty if it equals the first tag; a part for each tag |
 //! | `NUMERIC` | each number, as `f64` |
 //! | `TEXT` | for each word a part, and one for its stem if that differs; an empty word ends a string |
-//! | `VECTOR` | for each vector its norm, and its components unless a hash has them |
+//! | `VECTOR` | for each vector the sum of its squares, and its components unless a hash has them |
 
 use std::borrow::Cow;
 
@@ -180,8 +180,8 @@ pub(crate) fn tokens(content: &[u8]) -> impl Iterator<Item = Token<'_>> + Clone 
 /// The vectors in the content of an attribute. For a hash, their bytes are empty.
 pub(crate) fn vectors(content: &[u8], dimensions: usize) -> impl Iterator<Item = Vector<'_>> {
     content.chunks((1 + dimensions) * COMPONENT_BYTES).filter_map(|chunk| {
-        let (norm, bytes) = chunk.split_first_chunk()?;
-        Some(Vector { bytes, norm: f32::from_le_bytes(*norm) })
+        let (squares, bytes) = chunk.split_first_chunk()?;
+        Some(Vector { bytes, squares: f32::from_le_bytes(*squares) })
     })
 }
 
@@ -275,7 +275,7 @@ impl Writer<'_> {
         match item {
             Item::Bytes(bytes) => {
                 self.steps += dimensions * COMPONENT_BYTES / BYTES_PER_STEP;
-                self.add_bytes(&Vector::new(bytes, dimensions)?.norm.to_le_bytes())
+                self.add_bytes(&Vector::new(bytes, dimensions)?.squares.to_le_bytes())
             }
             _ if item.is_null() => Some(()),
             Item::Json(json) if json.elements().next()?.kind() == JsonKind::Array => {
@@ -292,7 +292,7 @@ impl Writer<'_> {
             self.steps += ITEM_STEPS;
             bytes.extend((element.as_f64()? as f32).to_le_bytes());
         }
-        self.add_bytes(&Vector::new(&bytes, dimensions)?.norm.to_le_bytes())?;
+        self.add_bytes(&Vector::new(&bytes, dimensions)?.squares.to_le_bytes())?;
         self.add_bytes(&bytes)
     }
 

@@ -423,6 +423,16 @@ fn distances_have_the_digits_of_redisearch() {
 }
 
 #[test]
+fn equal_vectors_have_the_cosine_distance_0() {
+    let mut prng = Prng::new(1);
+    for _ in 0..200 {
+        let bytes = vector(&[(); 21].map(|()| f32::from(small(&mut prng)) / 7.0));
+        let vector = crate::vector::Vector::new(&bytes, 21).unwrap();
+        assert_eq!(vector.distance(vector, crate::Metric::Cosine), 0.0);
+    }
+}
+
+#[test]
 fn documents_return_their_fields() {
     let mut index = Index::new("i ON JSON SCHEMA $.a[*].b AS b TAG");
     index.set_json("k", r#"{"a":[{"b":"x\"y"},{"b":true},{"b":null}],"n":null}"#);

@@ -32,11 +32,11 @@ impl Metric {
     }
 }
 
-/// Finite components in little-endian order, with their Euclidean norm.
+/// Finite components in little-endian order, with the sum of their squares.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Vector<'a> {
     pub(crate) bytes: &'a [u8],
-    pub(crate) norm: f32,
+    pub(crate) squares: f32,
 }
 
 impl<'a> Vector<'a> {
@@ -45,13 +45,15 @@ impl<'a> Vector<'a> {
         let is_finite = |component: &[u8; COMPONENT_BYTES]| f32::from_le_bytes(*component).is_finite();
         let is_valid =
             bytes.len() == dimensions * COMPONENT_BYTES && bytes.as_chunks().0.iter().all(is_finite);
-        is_valid.then(|| Vector { bytes, norm: sum(bytes, bytes, |one, other| one * other).sqrt() })
+        is_valid.then(|| Vector { bytes, squares: sum(bytes, bytes, |one, other| one * other) })
     }
 
     /// The distance to a vector of the same length. It is infinite if a sum overflows.
     pub(crate) fn distance(self, other: Vector<'_>, metric: Metric) -> f32 {
         let product = || sum(self.bytes, other.bytes, |one, other| one * other);
-        let norms = self.norm * other.norm;
+        // With more digits, the root of a square is exact. So equal vectors have the distance 0.
+        #[expect(clippy::cast_possible_truncation, reason = "it lies between the two sums")]
+        let norms = (f64::from(self.squares) * f64::from(other.squares)).sqrt() as f32;
         let distance = match metric {
             Metric::L2 => sum(self.bytes, other.bytes, |one, other| (one - other) * (one - other)),
             Metric::InnerProduct => 1.0 - product(),

@@ -40,5 +40,5 @@ pub use error::SearchError;
 pub use record::{Field, Source};
 pub use request::Request;
 pub use results::{Found, Results};
-pub use search::{KeyState, Search, Values};
+pub use search::{FieldVisitor, KeyState, Search, Values};
 pub use vector::Metric;

@@ -216,7 +216,7 @@ impl Loader<'_> {
         for (name, returned) in returned {
             match returned {
                 Returned::Distance(position) => {
-                    self.add_distance(&mut found, name, *position, record, context)?
+                    self.add_distance(&mut found, name, *position, record, context)?;
                 }
                 Returned::Field(field) => self.add_field(&mut found, name, field, context)?,
             }

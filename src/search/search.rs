@@ -41,6 +41,9 @@ const CACHE_LINE_BYTES: usize = 64;
 /// The matches may always use this much memory while they are sorted, in bytes.
 const HIT_BYTES_MIN: usize = 4 << 20;
 
+/// A function that gets the name and the value of a field.
+pub type FieldVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), SearchError> + 'a;
+
 /// The values of the keys, as commands see them now: without expired keys and fields.
 pub trait Values {
     /// The value of a field, if the key has a hash.
@@ -51,11 +54,7 @@ pub trait Values {
     /// # Errors
     ///
     /// The first error of `visit`.
-    fn visit_fields(
-        &self,
-        key: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Result<(), SearchError>,
-    ) -> Result<(), SearchError>;
+    fn visit_fields(&self, key: &[u8], visit: &mut FieldVisitor<'_>) -> Result<(), SearchError>;
 
     /// The document of a key, if it has one.
     fn document(&self, key: &[u8]) -> Option<&Document>;

@@ -7,7 +7,9 @@ use quorate_base::prng::Prng;
 use quorate_json::Document;
 
 use crate::content::Group;
-use crate::{Content, Definition, KeyState, Request, Results, Search, SearchError, Source, Values};
+use crate::{
+    Content, Definition, FieldVisitor, KeyState, Request, Results, Search, SearchError, Source, Values,
+};
 
 /// The values of some keys.
 #[derive(Default)]
@@ -22,11 +24,7 @@ impl Values for Keys {
         self.hashes.get(key)?.get(name).map(Vec::as_slice)
     }
 
-    fn visit_fields(
-        &self,
-        key: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Result<(), SearchError>,
-    ) -> Result<(), SearchError> {
+    fn visit_fields(&self, key: &[u8], visit: &mut FieldVisitor<'_>) -> Result<(), SearchError> {
         self.hashes.get(key).into_iter().flatten().try_for_each(|(name, value)| visit(name, value))
     }
 

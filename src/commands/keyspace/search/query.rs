@@ -2,7 +2,7 @@
 
 use quorate_base::limits::LARGE_COMMAND_STEPS;
 use quorate_base::lower_limits;
-use quorate_search::{Content, Found, KeyState, Request, Results, Search, SearchError, Values};
+use quorate_search::{Content, FieldVisitor, Found, KeyState, Request, Results, Search, SearchError, Values};
 use quorate_store::{Document, Hash, Key, Keyspace, Store, Value, indexes};
 use quorate_wire::resp::Protocol;
 
@@ -122,11 +122,7 @@ impl Values for LiveKeys<'_> {
         value.filter(|_| !hidden.is_some_and(|hash| hash.has_expired(name, self.space.clock())))
     }
 
-    fn visit_fields(
-        &self,
-        key: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Result<(), SearchError>,
-    ) -> Result<(), SearchError> {
+    fn visit_fields(&self, key: &[u8], visit: &mut FieldVisitor<'_>) -> Result<(), SearchError> {
         let Some(entry) = self.space.peek(&Key::new(key)) else { return Ok(()) };
         let hidden = self.space.with_hidden_fields(entry);
         let fields = entry.collection::<Hash>().into_iter().flat_map(|hash| hash.iter());

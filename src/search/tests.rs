@@ -7,7 +7,9 @@ use quorate_base::prng::Prng;
 use quorate_json::Document;
 
 use crate::content::Group;
-use crate::{Content, Definition, KeyState, Request, Results, Search, SearchError, Source, Values};
+use crate::{
+    Content, Definition, FieldVisitor, KeyState, Request, Results, Search, SearchError, Source, Values,
+};
 
 /// The values of some keys.
 #[derive(Default)]
@@ -22,11 +24,7 @@ impl Values for Keys {
         self.hashes.get(key)?.get(name).map(Vec::as_slice)
     }
 
-    fn visit_fields(
-        &self,
-        key: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Result<(), SearchError>,
-    ) -> Result<(), SearchError> {
+    fn visit_fields(&self, key: &[u8], visit: &mut FieldVisitor<'_>) -> Result<(), SearchError> {
         self.hashes.get(key).into_iter().flatten().try_for_each(|(name, value)| visit(name, value))
     }
 
@@ -419,6 +417,16 @@ fn distances_have_the_digits_of_redisearch() {
         }
         assert_eq!(index.find("*=>[KNN 9 @v $q EF_RUNTIME 5 AS d]", "RETURN 1 d"), expected);
         assert_eq!(index.content.failure_count(), 2);
+    }
+}
+
+#[test]
+fn equal_vectors_have_the_cosine_distance_0() {
+    let mut prng = Prng::new(1);
+    for _ in 0..200 {
+        let bytes = vector(&[(); 21].map(|()| f32::from(small(&mut prng)) / 7.0));
+        let vector = crate::vector::Vector::new(&bytes, 21).unwrap();
+        assert_eq!(vector.distance(vector, crate::Metric::Cosine), 0.0);
     }
 }
 

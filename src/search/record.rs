@@ -6,7 +6,7 @@
 //!
 //! | type | content |
 //! |---|---|
-//! | `TAG` | a part with the string for `SORTBY`, which is empty if it equals the first tag; a part for each tag |
+//! | `TAG` | a part with the string for `SORTBY`, empty if it equals the first tag; a part for each tag |
 //! | `NUMERIC` | each number, as `f64` |
 //! | `TEXT` | for each word a part, and one for its stem if that differs; an empty word ends a string |
 //! | `VECTOR` | for each vector the sum of its squares, and its components unless a hash has them |

@@ -86,7 +86,8 @@ fn resp3_has_maps() {
     let mut ask = |command| format_reply(&in_protocol(&shell.execute(command), true)).replace('"', "");
     assert_eq!(
         ask("ft.search i *"),
-        "{attributes [] total_results 1 format STRING results [{id k extra_attributes {g x} values []}] warning []}"
+        "{attributes [] total_results 1 format STRING results [{id k extra_attributes {g x} values []}] \
+         warning []}"
     );
     assert!(
         ask("ft.info i")
@@ -153,7 +154,7 @@ fn an_index_equals_a_scan_after_any_commands_and_undos() {
 
             let mut batch = Batch::default();
             (0..6).for_each(|_| {
-                batch.append(&generator::accepted(&commands, &shell.store, "", &mut prng).batch)
+                batch.append(&generator::accepted(&commands, &shell.store, "", &mut prng).batch);
             });
             let is_undone = prng.chance(300);
             if is_undone {

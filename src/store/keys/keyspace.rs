@@ -12,7 +12,7 @@
 
 mod copies;
 mod flushed;
-pub mod indexes;
+pub(crate) mod indexes;
 mod old_values;
 
 use std::collections::BTreeSet;

@@ -115,10 +115,7 @@ impl Restorer {
             (Content::RecentDeletions(rows), Some(header)) => {
                 self.databases.recent_deletions.restore(rows, header.revision)
             }
-            (Content::Users(users), Some(_)) if self.users.is_none() => {
-                self.users = Some(users);
-                Ok(())
-            }
+            (Content::Users(users), Some(_)) => set_once(&mut self.users, users),
             (Content::Blocked(blocked), Some(_)) if self.blocked.is_empty() => {
                 self.blocked = blocked;
                 Ok(())

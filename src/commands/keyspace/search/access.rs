@@ -52,7 +52,8 @@ pub(super) fn check_prefixes(
 
 /// The main rules and the selectors of the user that allow this command in its database.
 fn permissions_for<'a>(store: &'a Store, invocation: &Invocation<'_>) -> Vec<&'a Permissions> {
-    let sets = find_user(store.users(), invocation.user).into_iter().flat_map(|user| user.all_permissions());
+    let sets =
+        find_user(store.users(), invocation.user).into_iter().flat_map(quorate_store::User::all_permissions);
     let name = invocation.words.first().copied();
     sets.filter(|it| allows_call(it, invocation.command, name) && it.allows_database(invocation.database))
         .collect()

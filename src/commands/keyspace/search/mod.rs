@@ -41,7 +41,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
     "ft.create" -5 [WRITE DENYOOM UNKNOWN_GROWTH WAKES_NO_CLIENTS VERSION_10] [SEARCH] Keys::None,
         "search" "8.0.0" "O(N) with N keys in the database"
         "Creates an index on the hashes or JSON documents whose keys have a prefix."
-        syntax "index [ON <HASH | JSON>] [PREFIX numprefixes prefix [prefix ...]] SCHEMA field type [field type ...]"
+        syntax "index [ON <HASH | JSON>] [PREFIX numprefixes prefix [prefix ...]] \
+                SCHEMA field type [field type ...]"
         => Run::WriteGuarded(create, |_| true),
         shard_refusal: |_| Some(NOT_IN_SHARDS);
     "ft.dropindex" -2 [WRITE VERSION_10] [SEARCH DANGEROUS] Keys::None,

@@ -125,7 +125,7 @@ impl Values for LiveKeys<'_> {
     fn visit_fields(&self, key: &[u8], visit: &mut FieldVisitor<'_>) -> Result<(), SearchError> {
         let Some(entry) = self.space.peek(&Key::new(key)) else { return Ok(()) };
         let hidden = self.space.with_hidden_fields(entry);
-        let fields = entry.collection::<Hash>().into_iter().flat_map(|hash| hash.iter());
+        let fields = entry.collection::<Hash>().into_iter().flat_map(quorate_store::MapRef::iter);
         let mut live =
             fields.filter(|(name, _)| !hidden.is_some_and(|it| it.has_expired(name, self.space.clock())));
         live.try_for_each(|(name, value)| visit(&name, value))

@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::Keyspace;
 use crate::memory::sizes::Sizes;
-use crate::{Bytes, ClusterTime, Database, Databases, Document, EntryRef, Hash, Key, Store};
+use crate::{Bytes, ClusterTime, Databases, Document, EntryRef, Hash, Key};
 
 /// An unfinished index is dropped if no log entry continues it for this long, in milliseconds.
 const BUILD_TIMEOUT: u64 = 30_000;
@@ -38,7 +38,7 @@ pub(crate) struct Indexes {
     all: Vec<Index>,
     /// The indexes before the present script or transaction, once it has changed them.
     before_attempt: Option<Vec<IndexState>>,
-    /// See [`take_steps`].
+    /// See [`take_steps_of`].
     steps: usize,
 }
 
@@ -64,7 +64,7 @@ pub(crate) struct IndexState {
     build: Option<Build>,
 }
 
-/// The result of [`create`].
+/// The result of [`create`](crate::indexes::create).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Creation {
     /// The index is complete.
@@ -89,28 +89,14 @@ pub fn find<'a>(space: &'a Keyspace, name: &[u8]) -> Option<&'a Content> {
     all(space).find(|content| content.definition().name() == name)
 }
 
-/// Whether the store has an index, even an unfinished one.
 #[inline]
-pub fn exist(store: &Store) -> bool {
-    !store.databases().spaces[0].index_list().is_empty()
+pub(crate) fn exist_in(space: &Keyspace) -> bool {
+    !space.index_list().is_empty()
 }
 
 /// How many indexes cover a key, including unfinished ones.
 pub fn count_covering(space: &Keyspace, key: &[u8]) -> usize {
     space.index_list().iter().filter(|index| index.content.definition().covers(key)).count()
-}
-
-/// Whether a transaction is being executed, so that [`create`] must finish at once.
-pub fn is_in_transaction(store: &Store) -> bool {
-    store.interpreter().is_in_transaction()
-}
-
-/// Begins or continues an index, for about `steps_max` steps. If that fails, nothing of it remains.
-pub fn create(store: &mut Store, definition: Definition, steps_max: usize) -> Creation {
-    let bytes_max = store.index_growth_bytes();
-    store
-        .databases_mut()
-        .change(Database::default(), |space| space.create_index(definition, steps_max, bytes_max))
 }
 
 /// Drops a complete index, and with `deletes_keys` the keys that it can find. Returns whether it existed.
@@ -129,21 +115,20 @@ pub fn remove(space: &mut Keyspace, name: &[u8], deletes_keys: bool) -> bool {
     true
 }
 
-/// The steps that indexes have taken to follow the keys since the last call. Scripts pay for them.
-pub fn take_steps(store: &mut Store) -> usize {
-    let indexes = store.databases_mut().spaces[0].indexes.as_mut();
+pub(crate) fn take_steps_of(space: &mut Keyspace) -> usize {
+    let indexes = space.indexes.as_mut();
     indexes.map_or(0, |indexes| mem::take(&mut indexes.steps))
 }
 
-/// Whether the indexes would fit into the room of the log entry if database 0 had the keys of another one.
-pub fn fit_keys_of(store: &Store, database: Database) -> bool {
-    let indexes = store.databases().spaces[0].index_list();
+/// Whether the indexes of `space` would grow by at most this much if it had the keys of `other`.
+pub(crate) fn fit(space: &Keyspace, other: &Keyspace, growth_bytes: usize) -> bool {
+    let indexes = space.index_list();
     let freed: usize = indexes.iter().map(|index| index.content.bytes()).sum();
-    let mut bytes_left = store.index_growth_bytes().saturating_add(freed);
+    let mut bytes_left = growth_bytes.saturating_add(freed);
 
     indexes.iter().all(|index| {
         let mut scratch = Content::new(Arc::clone(index.content.definition()));
-        let entries = store.databases().get(database).scan(Bound::Unbounded);
+        let entries = other.scan(Bound::Unbounded);
         entries.filter(|(key, _)| index.content.definition().covers(key.as_bytes())).all(|(key, entry)| {
             update(&mut scratch, key.as_bytes(), Some(entry));
             let rest = bytes_left.checked_sub(scratch.bytes());
@@ -162,9 +147,7 @@ pub fn visit_expired(space: &Keyspace, visit: &mut dyn FnMut(&[u8])) {
     }
 }
 
-/// Whether each index is equal to a new one for the present keys. For tests, because it visits all keys.
-pub fn match_the_keys(store: &Store) -> bool {
-    let spaces = &store.databases().spaces;
+pub(crate) fn are_current(spaces: &[Keyspace]) -> bool {
     let mut sizes = Sizes::default();
     for (key, entry) in spaces[0].entries.iter() {
         sizes += entry.sizes(key);
@@ -259,7 +242,12 @@ impl Keyspace {
         }
     }
 
-    fn create_index(&mut self, definition: Definition, steps_max: usize, bytes_max: usize) -> Creation {
+    pub(crate) fn create_index(
+        &mut self,
+        definition: Definition,
+        steps_max: usize,
+        bytes_max: usize,
+    ) -> Creation {
         let is_begun = |index: &Index| index.build.is_some() && **index.content.definition() == definition;
         let position = self.index_list().iter().position(is_begun);
         if find(self, definition.name()).is_some() {

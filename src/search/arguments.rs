@@ -63,8 +63,9 @@ pub(crate) fn unknown(word: &[u8]) -> SearchError {
     SearchError::Invalid(format!("Unknown argument `{}`", quote(word)))
 }
 
+/// A number that is not negative, and fits into a reply.
 pub(crate) fn parse_count(word: &[u8]) -> Option<usize> {
-    std::str::from_utf8(word).ok()?.parse().ok()
+    std::str::from_utf8(word).ok()?.parse::<i64>().ok()?.try_into().ok()
 }
 
 /// A number, which can be infinite. Zero has no sign.

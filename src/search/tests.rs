@@ -396,7 +396,8 @@ fn queries_have_the_meaning_of_redisearch() {
         (&"-".repeat(9_000), "", "ERR nothing was done: more than 128 levels in a query"),
         (&"@t:".repeat(9_000), "", "ERR nothing was done: more than 128 levels in a query"),
         (&"cat ".repeat(9_000), "", "ERR nothing was done: more than 4096 conditions in a query"),
-        ("*", "LIMIT 1 18446744073709551615", "ERR nothing was done: more than 1000000 results"),
+        ("*", "LIMIT 1 9223372036854775807", "ERR nothing was done: more than 1000000 results"),
+        ("*", "TIMEOUT 9223372036854775808", "ERR Bad arguments for TIMEOUT"),
     ] {
         assert_eq!(index.find(query, &format!("NOCONTENT {options}")), expected, "{query} {options}");
     }

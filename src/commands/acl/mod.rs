@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `rules` | what ACL SETUSER changes, and how ACL LIST shows it |
 //! | `permissions` | whether a user may execute a command |
+//! | `matching`, `denial` | whether rules match a command or a key; the errors if they do not |
 //! | `declared` | a password and users from the files of the nodes |
 //! | `repetition` | an ACL SETUSER that a client sends to all shards |
 //! | `missing` | names of Redis commands that rules may contain although they do not exist here |
@@ -21,6 +22,8 @@
 
 mod databases;
 pub(crate) mod declared;
+pub(crate) mod denial;
+pub(crate) mod matching;
 pub(crate) mod missing;
 pub(crate) mod permissions;
 pub(crate) mod repetition;

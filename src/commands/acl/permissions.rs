@@ -3,119 +3,23 @@
 //! The state machine calls [`check`] when it executes a command. A node calls [`check_local`] for commands
 //! that it executes without the store.
 
-use std::fmt;
-
 use quorate_base::limits::KEY_BYTES_MAX;
 use quorate_store::{
-    Bytes, ClusterVersion, DEFAULT_USER, Database, KeyPattern, Permissions, Rule, Store, SupportedVersions,
-    User, UserId, Users,
+    Bytes, ClusterVersion, Database, Permissions, Rule, Store, SupportedVersions, User, UserId, Users,
 };
 use quorate_wire::resp::number::matches;
 
 use super::databases;
+pub(crate) use super::denial::Denial;
+use super::matching::allows_call;
+pub(crate) use super::matching::{Needs, allows_key, find_user, used_as};
 use crate::connections::pubsub;
 use crate::context::subscriptions::{Kind, Subscriptions};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::keyspace::generic::sort;
-use crate::spec::{CATEGORY_NAMES, Command, Flags, KeyUse};
+use crate::spec::{Command, Flags, KeyUse};
 use crate::table::find_name;
-
-/// Why a command is not executed.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Denial {
-    /// The client has not authenticated, or its user was deleted or disabled.
-    NotAuthenticated,
-    /// The command uses a database that the user may not use.
-    Database,
-    /// The user may not use this command.
-    Command(&'static str),
-    /// The command reads or writes this key, and the user has no permission for that.
-    Key(Vec<u8>),
-    /// SORT has a pattern after this option, and the user may not read all keys.
-    SortPattern { option: &'static str, pattern: Vec<u8> },
-    /// The user may not use this channel, or subscribe to this pattern.
-    Channel(Vec<u8>),
-}
-
-/// The texts of Redis 7.0, which log entries get before cluster version 6.
-impl fmt::Display for Denial {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Denial::NotAuthenticated => formatter.write_str("Authentication required."),
-            Denial::Database => formatter.write_str("No permissions to access database"),
-            Denial::Command(name) => {
-                write!(formatter, "this user has no permissions to run the '{name}' command")
-            }
-            Denial::Key(_) | Denial::SortPattern { .. } => formatter
-                .write_str("this user has no permissions to access one of the keys used as arguments"),
-            Denial::Channel(_) => formatter
-                .write_str("this user has no permissions to access one of the channels used as arguments"),
-        }
-    }
-}
-
-impl From<Denial> for CommandError {
-    fn from(denial: Denial) -> CommandError {
-        CommandError(match &denial {
-            Denial::NotAuthenticated => format!("NOAUTH {denial}").into(),
-            Denial::Command(_) | Denial::Database => format!("NOPERM {denial}").into(),
-            // The client gets only the first line. The second, for ACL LOG, is the name of the key or
-            // channel.
-            Denial::Key(name) | Denial::SortPattern { pattern: name, .. } | Denial::Channel(name) => {
-                format!("NOPERM {denial}\n{}", quote(name)).into()
-            }
-        })
-    }
-}
-
-impl Denial {
-    /// The text of Redis 7.2 and later, for the user with this name.
-    fn describe(&self, user: &str) -> String {
-        match self {
-            Denial::NotAuthenticated | Denial::Database => self.to_string(),
-            Denial::Command(name) => format!("User {user} has no permissions to run the '{name}' command"),
-            Denial::Key(_) => "No permissions to access a key".to_owned(),
-            Denial::SortPattern { option, .. } => {
-                format!("{option} option of SORT denied due to insufficient ACL permissions.")
-            }
-            Denial::Channel(_) => "No permissions to access a channel".to_owned(),
-        }
-    }
-
-    /// The error for this user from cluster version 6 on.
-    pub(crate) fn into_error(self, user: Option<UserId<'_>>, is_in_script: bool) -> CommandError {
-        let text = self.describe(user.map_or(DEFAULT_USER, |user| user.name));
-        match &self {
-            Denial::NotAuthenticated => self.into(),
-            Denial::SortPattern { .. } => CommandError::new(&text),
-            _ if is_in_script => CommandError::new(&format!("ACL failure in script: {text}")),
-            Denial::Command(_) | Denial::Database => CommandError(format!("NOPERM {text}").into()),
-            Denial::Key(name) | Denial::Channel(name) => {
-                CommandError(format!("NOPERM {text}\n{}", quote(name)).into())
-            }
-        }
-    }
-
-    /// The error for a command of a script in cluster version 5.
-    fn in_script(self) -> CommandError {
-        let denied = match self {
-            Denial::NotAuthenticated | Denial::Database => return self.into(),
-            Denial::Command(_) => "run this command or subcommand",
-            Denial::Key(_) | Denial::SortPattern { .. } => {
-                "access at least one of the keys mentioned in the command arguments"
-            }
-            Denial::Channel(_) => "publish to the channel mentioned in the command",
-        };
-        CommandError::new(&format!("The user executing the script can't {denied}"))
-    }
-}
-
-/// The start of the name of a key or channel. Without line breaks, because it is one line of an error.
-fn quote(name: &[u8]) -> String {
-    const BYTES_MAX: usize = 128;
-    String::from_utf8_lossy(&name[..name.len().min(BYTES_MAX)]).replace('\n', " ")
-}
 
 /// Checks that the user of a command may execute it. The state machine calls this before it executes the
 /// command.
@@ -149,16 +53,6 @@ fn find_denial(store: &Store, invocation: &Invocation<'_>) -> Result<(), Denial>
         check_user(user, command, &invocation.arguments(), Some(invocation.database), store.version())?;
     }
     Ok(())
-}
-
-/// The user as which a client sends commands: without authentication, the default user if it needs no
-/// password. `None` if the user was disabled or deleted, even if there is a new user with the same name.
-pub(crate) fn find_user<'a>(users: &'a Users, id: Option<UserId<'_>>) -> Option<&'a User> {
-    let user = match id {
-        None => Some(users.default_user()).filter(|user| user.needs_no_password),
-        Some(UserId { name, created }) => users.get(name).filter(|user| user.created == created),
-    };
-    user.filter(|user| user.is_enabled)
 }
 
 /// The data with which a node checks the permissions of a client.
@@ -321,56 +215,6 @@ pub(crate) fn allows_command(permissions: &Permissions, command: &Command) -> bo
     allows_call(permissions, command, None)
 }
 
-/// Whether the rules permit a command with this first argument. As in Redis, the last rule about it decides.
-pub(crate) fn allows_call(permissions: &Permissions, command: &Command, argument: Option<&[u8]>) -> bool {
-    let names_argument = |subject: &str| {
-        let named = subject.strip_prefix(command.name).and_then(|rest| rest.strip_prefix('|'));
-        named.zip(argument).is_some_and(|(named, argument)| named.as_bytes().eq_ignore_ascii_case(argument))
-    };
-    let mut rules = permissions.commands.iter().rev();
-    let rule = rules.find(|rule| concerns(&rule.subject, command) || names_argument(&rule.subject));
-    rule.map_or(permissions.allows_other_commands, |rule| rule.allows)
-}
-
-/// Whether a rule with this subject applies to a command. The subject is a category, or the name of the
-/// command or of its container.
-fn concerns(subject: &str, command: &Command) -> bool {
-    if let Some(name) = subject.strip_prefix('@') {
-        let category = CATEGORY_NAMES.iter().find(|(_, category)| *category == name);
-        return category.is_some_and(|(category, _)| command.categories().has(*category));
-    }
-    let rest = command.name.strip_prefix(subject);
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
-}
-
-/// Which access to a key a command needs.
-#[derive(Clone, Copy)]
-pub(crate) struct Needs {
-    pub(crate) read: bool,
-    pub(crate) write: bool,
-}
-
-impl Needs {
-    /// `usage` contains the flags of the key specification, such as `access`. If they name no access to the
-    /// value, as for EXISTS, any rule whose pattern matches the key is enough.
-    fn of(command: &Command, usage: KeyUse, arguments: &[&[u8]]) -> Needs {
-        let usage = used_as(command, usage, arguments);
-        let write = ["insert", "update", "delete"].iter().any(|flag| usage.contains(flag));
-        Needs { read: usage.contains(&"access"), write }
-    }
-
-    /// Whether a rule about keys permits this access.
-    pub(crate) fn are_met_by(self, keys: &KeyPattern) -> bool {
-        (keys.is_readable || !self.read) && (keys.is_writable || !self.write)
-    }
-}
-
-/// How a request uses a key for which the row of its command has `usage`. For SET and BITFIELD, this depends
-/// on the other arguments.
-pub(crate) fn used_as(command: &Command, usage: KeyUse, arguments: &[&[u8]]) -> KeyUse {
-    command.properties.key_use.map_or(usage, |key_use| key_use(arguments))
-}
-
 /// Whether the rules permit a channel, or a subscription to a pattern. As in Redis, a pattern must be equal
 /// to one in the rules, unless they permit all channels.
 fn allows_channel(permissions: &Permissions, channel: &[u8], is_pattern: bool) -> bool {
@@ -396,8 +240,4 @@ pub fn allows_subscriptions(access: Access<'_>, client: u64, subscriptions: &Sub
             |name| user.all_permissions().any(|permissions| allows_channel(permissions, name, is_pattern));
         names.iter().all(|name| is_allowed(name))
     })
-}
-
-pub(crate) fn allows_key(permissions: &Permissions, key: &[u8], needs: Needs) -> bool {
-    permissions.keys.iter().any(|keys| needs.are_met_by(keys) && matches(&keys.pattern, key))
 }

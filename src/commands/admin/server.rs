@@ -151,7 +151,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Exchanges the keys of two databases."
         syntax "index1 index2"
         => Run::WriteDatabases(swap),
-        fits_indexes: crate::keyspace::search::fits_swap,
+        fits_indexes: crate::keyspace::search::memory::fits_swap,
         shard_refusal: |_| Some("SWAPDB is not allowed in cluster mode"),
         databases: DatabaseUse::Named;
 };

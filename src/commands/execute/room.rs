@@ -10,7 +10,8 @@ use quorate_store::{Database, Rule, Store, indexes};
 use super::temporary;
 use crate::error::{CommandError, DISCARDED};
 use crate::invocation::Invocation;
-use crate::keyspace::{copies, search, work};
+use crate::keyspace::search::memory as index_memory;
+use crate::keyspace::{copies, work};
 use crate::limits::allowance::{self, Allowance, REPLY_COPIES};
 use crate::limits::growth::padded_length;
 use crate::limits::memory_limit::does_not_fit;
@@ -177,7 +178,7 @@ fn must_be_attempted(store: &Store, invocation: &Invocation<'_>) -> bool {
 fn may_fill_indexes(store: &Store, invocation: &Invocation<'_>) -> bool {
     indexes::exist(store)
         && argument_bytes(invocation) > UNCHECKED_BYTES_MAX
-        && search::covering_indexes(store, invocation) > 0
+        && index_memory::covering_indexes(store, invocation) > 0
 }
 
 /// Whether there is room for what a command is known to need.

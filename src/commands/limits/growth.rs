@@ -9,7 +9,8 @@ use quorate_store::{Store, indexes};
 
 use crate::batch::{Batch, Commands};
 use crate::invocation::Invocation;
-use crate::keyspace::{copies, search, work};
+use crate::keyspace::search::memory as index_memory;
+use crate::keyspace::{copies, work};
 use crate::spec::{Flags, Run};
 
 /// The memory for a key or an element in addition to its bytes, for each argument of a command.
@@ -72,7 +73,8 @@ fn of_command(store: &Store, invocation: &Invocation<'_>) -> Growth {
     } else {
         (padded_length(invocation).map_or(0, padding), false)
     };
-    let index_bytes = if indexes::exist(store) { search::growth(store, invocation, own_bytes) } else { 0 };
+    let index_bytes =
+        if indexes::exist(store) { index_memory::growth(store, invocation, own_bytes) } else { 0 };
     Growth { bytes: own_bytes + more_bytes + index_bytes, unpredictable: usize::from(is_unpredictable) }
 }
 

@@ -4,7 +4,8 @@ use quorate_search::Definition;
 use quorate_store::{KeyPattern, Permissions, Store};
 use quorate_wire::resp::number::matches;
 
-use crate::acl::permissions::{Denial, Needs, allows_call, allows_key, find_user};
+use crate::acl::denial::Denial;
+use crate::acl::matching::{Needs, allows_call, allows_key, find_user};
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `access` | which keys of an index a user may use |
 //! | `info` | the reply to FT.INFO |
+//! | `memory` | what the indexes need for the writes of other commands |
 //! | `query` | FT.SEARCH, at once or in steps |
 
 mod access;
 mod info;
+pub(crate) mod memory;
 mod query;
 
 use quorate_base::lower_limits;
@@ -17,20 +19,15 @@ use quorate_store::indexes::{self, Creation};
 use quorate_store::{Database, Keyspace, Store, Value};
 
 pub(crate) use self::query::SteppedSearch;
-use crate::arguments::{Arguments, to_database};
+use crate::arguments::Arguments;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::limits::memory_limit::does_not_fit;
 use crate::properties::ScriptWork;
-use crate::spec::{Categories, Command, Flags, Keys, Outcome, Run, commands};
+use crate::spec::{Command, Keys, Outcome, Run, commands};
 
 /// The steps for which one log entry builds an index, which take about 10 ms.
 const BUILD_STEPS: usize = 1_000_000;
-
-/// The memory for each byte of a text with short words: in its record, and for its postings up to a limit.
-const RECORD_BYTES_PER_BYTE: usize = 2;
-const POSTING_BYTES_PER_BYTE: usize = 8;
-const POSTINGS_BYTES_MAX: usize = 80 << 10;
 
 /// FT.CREATE returns this if another log entry must continue it. No client gets it.
 const UNFINISHED: &str = "TRYAGAIN the index is not complete yet";
@@ -125,34 +122,4 @@ fn list(space: &Keyspace, _: &Arguments<'_>) -> Outcome {
     let mut names: Vec<&[u8]> = indexes::all(space).map(|content| content.definition().name()).collect();
     names.sort_unstable();
     Ok(Value::Set(names.into_iter().map(info::text).collect()))
-}
-
-/// Whether the indexes have room for the keys that SWAPDB would move into database 0.
-pub(crate) fn fits_swap(store: &Store, arguments: &[&[u8]]) -> bool {
-    match [0, 1].map(|at| arguments.get(at).and_then(|word| to_database(word).ok())) {
-        [Some(one), Some(other)] if one != other && one.min(other) == Database::default() => {
-            indexes::fit_keys_of(store, one.max(other))
-        }
-        _ => true,
-    }
-}
-
-/// How many indexes cover a key of a write that adds to a hash or a document.
-pub(crate) fn covering_indexes(store: &Store, invocation: &Invocation<'_>) -> usize {
-    let command = invocation.command;
-    let has_type =
-        [Categories::HASH, Categories::JSON].into_iter().any(|it| command.explicit_categories.has(it));
-    if !has_type || !command.flags.has(Flags::DENYOOM) {
-        return 0;
-    }
-
-    let space = store.databases().get(invocation.database);
-    let keys = command.keys_among(&invocation.words).unwrap_or_default();
-    keys.iter().map(|(key, _)| indexes::count_covering(space, key)).max().unwrap_or(0)
-}
-
-/// About the most that the indexes grow by a write whose arguments have this size, in bytes.
-pub(crate) fn growth(store: &Store, invocation: &Invocation<'_>, bytes: usize) -> usize {
-    let postings = (POSTING_BYTES_PER_BYTE * bytes).min(POSTINGS_BYTES_MAX);
-    covering_indexes(store, invocation) * (RECORD_BYTES_PER_BYTE * bytes + postings)
 }

@@ -4,7 +4,7 @@
 //! has no list of names. So a new command needs changes only in the file of its family.
 
 use quorate_store::shards::Shard;
-use quorate_store::{ClusterVersion, EventClasses, Key, Keyspace, Store, Value};
+use quorate_store::{ClusterVersion, Database, EventClasses, Key, Keyspace, Store, Value};
 
 use crate::arguments::Arguments;
 use crate::error::CommandError;
@@ -52,6 +52,8 @@ properties! {
     growth: OfKeys<usize>,
     /// Whether the search indexes have room for the keys that it moves into their database.
     fits_indexes: fn(&Store, &[&[u8]]) -> bool,
+    /// Where it moves or copies its first key: the database, and the position of the argument with the name.
+    destination: fn(Database, &[&[u8]]) -> Option<(Database, usize)>,
     /// Its reply if it would not change its existing key, so that it needs no log entry.
     unchanged: OfKeys<Option<Value>>,
     /// Whether it is worthwhile to ask `unchanged`. Without this property, it always is.

@@ -108,6 +108,17 @@ impl Content {
         RECORD_BYTES * self.records.len() + self.totals.record_bytes + POSTING_BYTES * self.totals.postings
     }
 
+    /// The part of [`Content::bytes`] that the deletion of a key frees.
+    pub fn bytes_of(&self, key: &[u8]) -> usize {
+        let Some(record) = self.records_of(Group::of(key)).find(|it| it.key() == key) else { return 0 };
+        let attributes = self.definition.attributes.iter().zip(record.attributes());
+        let postings: usize = attributes
+            .filter(|(attribute, _)| !attribute.has("NOINDEX"))
+            .map(|(attribute, content)| terms(&attribute.kind, content.unwrap_or_default()).len())
+            .sum();
+        RECORD_BYTES + allocated(record.0.len()) + POSTING_BYTES * postings
+    }
+
     /// The average size of a record, in bytes.
     pub(crate) fn average_bytes(&self) -> usize {
         self.totals.record_bytes / self.records.len().max(1)

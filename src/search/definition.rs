@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::arguments::{Arguments, bad_value, option_name, unknown};
 use crate::error::{SearchError, check_limit, quote};
-use crate::limits::{ATTRIBUTES_MAX, DEFINITION_BYTES_MAX, DIMENSIONS_MAX, PREFIXES_MAX};
+use crate::limits::{ATTRIBUTES_MAX, DEFINITION_BYTES_MAX, DIMENSIONS_MAX, PREFIXES_MAX, REPETITIONS_MAX};
 use crate::record::Field;
 use crate::text::{STOP_WORDS, lower_case};
 use crate::vector::Metric;
@@ -22,6 +22,7 @@ pub struct Definition {
     /// The arguments of `FT.CREATE`, beginning with the name.
     arguments: Vec<Box<[u8]>>,
     digest: u64,
+    repetitions: usize,
     /// The type of its keys.
     pub key_type: KeyType,
     /// Each of its keys begins with one of these. There is at least one, which can be empty.
@@ -109,6 +110,7 @@ impl Definition {
         let mut definition = Definition {
             arguments: words.iter().map(|word| (*word).into()).collect(),
             digest: words.iter().fold(0, |digest, word| xxh3_64_with_seed(word, digest)),
+            repetitions: 1,
             key_type: KeyType::Hash,
             prefixes: Vec::new(),
             stop_words: None,
@@ -133,6 +135,10 @@ impl Definition {
             }
             definition.attributes.push(attribute);
             check_limit(definition.attributes.len(), ATTRIBUTES_MAX, "attributes in an index")?;
+
+            let same = definition.attributes.iter().filter(|it| *it.field.identifier == *identifier).count();
+            check_limit(same, REPETITIONS_MAX, "attributes for one field")?;
+            definition.repetitions = definition.repetitions.max(same);
         }
         if definition.attributes.is_empty() {
             return Err(SearchError::Invalid("Fields arguments are missing".into()));
@@ -180,6 +186,11 @@ impl Definition {
     /// A hash of the arguments.
     pub fn digest(&self) -> u64 {
         self.digest
+    }
+
+    /// The highest number of attributes that have the same field or path.
+    pub fn repetitions(&self) -> usize {
+        self.repetitions
     }
 
     /// Whether a key has one of the prefixes.

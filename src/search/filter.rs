@@ -91,9 +91,9 @@ impl Filter {
 
     pub(crate) fn matches(&self, record: Record<'_>, context: &mut Context<'_>) -> bool {
         match self {
-            Filter::And(all) => all.iter().all(|filter| filter.matches(record, context)),
-            Filter::Or(all) => all.iter().any(|filter| filter.matches(record, context)),
-            Filter::Not(filter) => !filter.matches(record, context),
+            Filter::And(all) => all.iter().all(|filter| context.spend(1) && filter.matches(record, context)),
+            Filter::Or(all) => all.iter().any(|filter| context.spend(1) && filter.matches(record, context)),
+            Filter::Not(filter) => context.spend(1) && !filter.matches(record, context),
             Filter::Keys(keys) => context.spend(LOOKUP_STEPS) && keys.contains(record.key()),
             Filter::Missing(position) => {
                 context.spend(CONDITION_STEPS + position / 4) && record.attribute(*position).is_none()
@@ -112,9 +112,9 @@ impl Filter {
     pub(crate) fn steps(&self, record_bytes: usize) -> usize {
         match self {
             Filter::And(all) | Filter::Or(all) => {
-                all.iter().map(|filter| filter.steps(record_bytes)).fold(0, usize::saturating_add)
+                all.iter().map(|filter| filter.steps(record_bytes)).fold(all.len(), usize::saturating_add)
             }
-            Filter::Not(filter) => filter.steps(record_bytes),
+            Filter::Not(filter) => filter.steps(record_bytes).saturating_add(1),
             Filter::Keys(_) | Filter::Missing(_) => LOOKUP_STEPS,
             Filter::Has(_, test) => CONDITION_STEPS + test.steps(record_bytes),
             Filter::Near(target, _) => target.steps(),

@@ -12,6 +12,12 @@ pub const PREFIXES_MAX: usize = 128;
 /// The number of attributes of an index, and of the fields that a search returns for a key.
 pub const ATTRIBUTES_MAX: usize = 1_024;
 
+/// The number of attributes of an index that have the same field or path.
+pub const REPETITIONS_MAX: usize = 4;
+
+/// The steps for all attributes of a key in one index. A key that needs more is kept out of the index.
+pub const RECORD_STEPS_MAX: usize = 200_000_000;
+
 /// The number of components of a vector.
 pub const DIMENSIONS_MAX: usize = 32_768;
 

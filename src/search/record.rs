@@ -17,7 +17,7 @@ use quorate_json::{Budget, Document, Json, Kind as JsonKind, Path};
 
 use crate::arguments::parse_number;
 use crate::definition::{Attribute, Definition, KeyType, Kind};
-use crate::limits::RECORD_BYTES_MAX;
+use crate::limits::{RECORD_BYTES_MAX, RECORD_STEPS_MAX};
 use crate::text::{stem, words};
 use crate::vector::{COMPONENT_BYTES, Vector};
 
@@ -26,6 +26,12 @@ const ITEM_STEPS: usize = 10;
 
 /// The steps to add a word with its stem.
 const WORD_STEPS: usize = 50;
+
+/// Many paths can name the same value. So a document only gets this many steps for each of its bytes.
+const DOCUMENT_STEPS_PER_BYTE: usize = 256;
+
+/// A short document gets this many steps.
+const DOCUMENT_STEPS_MIN: usize = 4_000_000;
 
 /// One step is enough to copy or compare this many bytes.
 pub(crate) const BYTES_PER_STEP: usize = 16;
@@ -45,6 +51,13 @@ impl Source<'_> {
             Source::Hash(_) => KeyType::Hash,
             Source::Json(_) => KeyType::Json,
         }
+    }
+
+    /// The steps that all attributes share.
+    fn steps_max(self) -> usize {
+        let Source::Json(document) = self else { return RECORD_STEPS_MAX };
+        let steps = document.text().len().saturating_mul(DOCUMENT_STEPS_PER_BYTE);
+        steps.clamp(DOCUMENT_STEPS_MIN, RECORD_STEPS_MAX)
     }
 }
 
@@ -195,13 +208,14 @@ pub(crate) fn encode(
     let mut record = Vec::new();
     add_part(&mut record, key);
     let key_bytes = record.len();
+    let steps_end = steps.saturating_add(source.steps_max());
 
     for attribute in &definition.attributes {
         let mut writer = Writer { definition, attribute, content: Vec::new(), steps: 0 };
         let is_valid =
             attribute.field.select(source, steps).and_then(|items| writer.add_all(&items)).is_some();
         *steps += writer.steps;
-        if !is_valid || record.len() + writer.content.len() > RECORD_BYTES_MAX {
+        if !is_valid || *steps > steps_end || record.len() + writer.content.len() > RECORD_BYTES_MAX {
             record.truncate(key_bytes);
             break;
         }

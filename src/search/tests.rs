@@ -473,3 +473,20 @@ fn letters_and_stems_are_fixed() {
     let stems = ["generously", "skies", "dying", "agents"].map(|word| crate::text::stem(word.as_bytes()));
     assert_eq!(stems.join(&b' '), b"generous sky die agent");
 }
+
+#[test]
+fn a_field_has_at_most_four_attributes() {
+    let schema = "i SCHEMA t TEXT t AS a TAG t AS b TAG t AS c TAG u TAG";
+    assert_eq!(Definition::parse(&split(schema)).unwrap().repetitions(), 4);
+    let refused = Definition::parse(&split(&format!("{schema} t AS d TAG")));
+    assert_eq!(refused, Err(SearchError::Limit("attributes for one field", 4)));
+}
+
+#[test]
+fn the_bytes_of_all_keys_are_those_of_the_index() {
+    let mut index = Index::new("i SCHEMA t TEXT g TAG NOINDEX n NUMERIC");
+    index.set_hash("a", &[("t", b"cats and dogs"), ("g", b"x,y"), ("n", b"1")]);
+    index.set_hash("b", &[("n", b"broken")]);
+    let bytes = [b"a", b"b", b"c"].map(|key| index.content.bytes_of(key));
+    assert_eq!(bytes.iter().sum::<usize>(), index.content.bytes());
+}

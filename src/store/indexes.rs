@@ -2,7 +2,7 @@
 
 use quorate_search::Definition;
 
-pub use crate::keys::keyspace::indexes::{Creation, all, count_covering, find, remove, visit_expired};
+pub use crate::keys::keyspace::indexes::{Creation, all, count_copies, find, remove, visit_expired};
 use crate::keys::keyspace::indexes::{are_current, exist_in, fit, take_steps_of};
 use crate::{Database, Store};
 
@@ -26,6 +26,7 @@ pub fn create(store: &mut Store, definition: Definition, steps_max: usize) -> Cr
 }
 
 /// The steps that indexes have taken to follow the keys since the last call. Scripts pay for them.
+#[inline]
 pub fn take_steps(store: &mut Store) -> usize {
     take_steps_of(&mut store.databases_mut().spaces[0])
 }

@@ -54,7 +54,7 @@ use quorate_base::limits::{
     ERROR_BYTES, KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, REPLY_BYTES_BEFORE_TRANSACTION, REPLY_BYTES_MAX,
     SCRIPT_STEPS_PER_ENTRY, STORABLE_REPLY_BYTES_MAX,
 };
-use quorate_store::{Database, Key, RequestId, Rule, Store, Value};
+use quorate_store::{Database, Key, RequestId, Rule, Store, Value, indexes};
 use quorate_wire::resp::errors::ErrorKind;
 pub(crate) use room::script_reply_bytes_max;
 pub(crate) use routing::uses_sealed_slot;
@@ -141,6 +141,27 @@ fn replace_unstorable(replies: &mut [Value]) {
     }
 }
 
+/// The work of scripts and of search indexes for the commands of one log entry. It is equal on all nodes.
+struct EntrySteps {
+    of_earlier_scripts: u64,
+    of_indexes: u64,
+}
+
+impl EntrySteps {
+    #[inline]
+    fn begin(store: &mut Store) -> EntrySteps {
+        // The earlier steps of the indexes depend on when this node has loaded its snapshot.
+        indexes::take_steps(store);
+        EntrySteps { of_earlier_scripts: store.interpreter().steps(), of_indexes: 0 }
+    }
+
+    #[inline]
+    fn exceed_limit(&mut self, store: &mut Store) -> bool {
+        self.of_indexes = self.of_indexes.saturating_add(indexes::take_steps(store) as u64);
+        self.of_indexes.max(store.interpreter().steps() - self.of_earlier_scripts) > SCRIPT_STEPS_PER_ENTRY
+    }
+}
+
 /// Executes commands in order until the replies might exceed their limit, or a command is refused at a limit.
 /// Returns the replies, and the commands that were not executed. `request` has the token of a single command.
 fn execute_some<'a>(
@@ -155,7 +176,7 @@ fn execute_some<'a>(
     let value_reply_max = version.value_bytes_max() + Value::OWN_BYTES;
     // The commands that have no reply yet, including the present one.
     let mut rest = commands;
-    let steps_before = store.interpreter().steps();
+    let mut steps = EntrySteps::begin(store);
     while let Some(mut invocation) = commands.next() {
         let is_first = replies.is_empty();
         // A write cannot be undone, so there must be room for its reply before it is executed. Most commands
@@ -167,10 +188,10 @@ fn execute_some<'a>(
             true => version.reply_bytes_max() - value_reply_max.min(REPLY_BYTES_BEFORE_TRANSACTION),
             false => value_reply_max,
         };
-        // Other entries can follow, and heartbeats, before the next script.
-        let has_long_script = store.interpreter().steps() - steps_before > SCRIPT_STEPS_PER_ENTRY;
+        // Other entries can follow, and heartbeats, before the next script or indexed write.
+        let is_long = !is_first && steps.exceed_limit(store);
         let has_filled_memory = version.reply_bytes_max() - room > memory_for_replies / 2;
-        if !is_first && (room < needed || has_long_script || has_filled_memory) {
+        if !is_first && (room < needed || is_long || has_filled_memory) {
             return (replies, rest);
         }
         if version.has(Rule::ReplyRoomChecks) && invocation.transaction().is_none() {

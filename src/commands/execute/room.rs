@@ -80,7 +80,10 @@ fn attempt(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> 
     let is_transaction = invocation.transaction().is_some();
     let (outcome, _) = store.attempt(|store| {
         // As in Redis, a single command may exceed `maxmemory` by its size.
-        store.change_room_usage(|usage| usage.ignores_maxmemory = !is_transaction);
+        // But nothing else refuses RENAME and MOVE above it.
+        let is_checked =
+            is_transaction || index_memory::enters_index(store, invocation) && !invocation.may_grow();
+        store.change_room_usage(|usage| usage.ignores_maxmemory = !is_checked);
         let outcome = execute_and_measure(store, invocation, execute);
         if is_exceeded(store) { Err(does_not_fit()) } else { Ok(outcome) }
     });
@@ -97,7 +100,8 @@ pub(super) fn is_exceeded(store: &Store) -> bool {
 
 /// Executes a command as a part of [`Store::attempt`], and records whether it has exceeded the room.
 fn execute_and_measure(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> Outcome {
-    let has_grown_too_much = |store: &Store| invocation.may_grow() && store.has_grown_too_much();
+    let may_grow = invocation.may_grow() || index_memory::enters_index(store, invocation);
+    let has_grown_too_much = |store: &Store| may_grow && store.has_grown_too_much();
     if !is_exceeded(store)
         && !has_grown_too_much(store)
         && fits(store, invocation)
@@ -174,11 +178,12 @@ fn must_be_attempted(store: &Store, invocation: &Invocation<'_>) -> bool {
         && commands.clone().all(can_be_undone)
 }
 
-/// Whether a write has so much data that the search indexes may need several times its size.
+/// Whether the search indexes may need much more memory than the arguments of a write.
 fn may_fill_indexes(store: &Store, invocation: &Invocation<'_>) -> bool {
     indexes::exist(store)
-        && argument_bytes(invocation) > UNCHECKED_BYTES_MAX
-        && index_memory::covering_indexes(store, invocation) > 0
+        && (index_memory::enters_index(store, invocation)
+            || argument_bytes(invocation) > UNCHECKED_BYTES_MAX
+                && index_memory::copies_of_field(store, invocation) > 0)
 }
 
 /// Whether there is room for what a command is known to need.

@@ -224,6 +224,21 @@ fn what_does_not_fit_into_an_index_is_refused_and_leaves_nothing() {
 }
 
 #[test]
+fn a_key_is_not_moved_into_an_index_that_has_no_room_for_it() {
+    let mut shell = Shell::new();
+    let text: Vec<String> = (0..2_000).map(|number| format!("w{number}")).collect();
+    shell.execute_batch(&of_words(&["hset", "x:1", "t", &text.join(" ")]));
+    shell.ask("ft.create i prefix 1 d: schema t text t as u text");
+
+    for command in ["rename x:1 d:1", "renamenx x:1 d:1"] {
+        let room = Room::from_pool(&shell.store, 8 << 20, 60 << 10, u64::MAX);
+        let reply = (0..9).find_map(|_| shell.propose(&parse(command).unwrap(), Some(room))).unwrap();
+        assert!(reply.starts_with("-OOM nothing was done"), "{command}: {reply}");
+    }
+    shell.ask_all(&[("rename x:1 d:1", "OK"), ("ft.search i w7 nocontent", "[1 d:1]")]);
+}
+
+#[test]
 fn a_large_search_has_the_reply_of_its_last_step() {
     let mut shell = Shell::new();
     shell.ask("ft.create i schema n numeric");

@@ -357,9 +357,9 @@ impl Keyspace {
         self.sizes.longest_string().min(self.value_bytes_max())
     }
 
-    /// The memory that a key uses, in bytes.
+    /// The memory that a key uses, including its part of the search indexes, in bytes.
     pub(crate) fn memory_of(&self, key: &Key) -> usize {
-        self.entries.get(key).map_or(0, |entry| entry.memory(key, self.version))
+        self.entries.get(key).map_or(0, |entry| entry.memory(key, self.version) + self.memory_in_indexes(key))
     }
 
     /// The keys that expire, beginning at a random time. After the last key, continues with the first one.

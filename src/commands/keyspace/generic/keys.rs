@@ -84,6 +84,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Renames a key."
         syntax "key newkey"
         => Run::Write(rename),
+        destination: |database, _| Some((database, 1)),
         when_full: WhenFull::Metadata;
     "renamenx" 3 [WRITE FAST NO_DEL_EVENT SHORT_REPLY] [KEYSPACE]
         Keys::Two(usage::RW_ACCESS_DELETE, usage::OW_INSERT),
@@ -91,12 +92,14 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Renames a key if the new name does not exist."
         syntax "key newkey"
         => Run::Write(renamenx),
+        destination: |database, _| Some((database, 1)),
         when_full: WhenFull::Metadata;
     "copy" -3 [WRITE DENYOOM COPIES_VALUES] [KEYSPACE] Keys::Two(usage::RO_ACCESS, usage::OW_UPDATE),
         "generic" "6.2.0" "O(1)"
         "Copies a value to another key."
         syntax "source destination [DB database] [REPLACE]"
         => Run::WriteDatabases(copy),
+        destination: destination_of_copy,
         // The copy of a collection shares its memory at first, so later commands do the work.
         script_work: ScriptWork::Passes(1),
         shard_refusal: refusal_of_copy,
@@ -107,6 +110,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Moves a key to another database."
         syntax "key database"
         => Run::WriteDatabases(move_to_database),
+        destination: |_, args| Some((to_database(args.get(1)?).ok()?, 0)),
         shard_refusal: |_| Some("MOVE is not allowed in cluster mode"),
         databases: DatabaseUse::SelectedAndNamedFrom(1),
         when_full: WhenFull::Metadata;
@@ -233,6 +237,12 @@ fn copy(databases: &mut Databases, database: Database, args: &Arguments<'_>) -> 
         events::put_new(store, &to, value, expiry, |store| store.notify(&to, "copy_to"));
     });
     Ok(Value::flag(true))
+}
+
+/// The database into which COPY writes, and the position of the new key.
+fn destination_of_copy(selected: Database, args: &[&[u8]]) -> Option<(Database, usize)> {
+    let option = args.get(2..)?.windows(2).rfind(|pair| to_option(pair[0]) == "db");
+    Some((option.map_or(Some(selected), |pair| to_database(pair[1]).ok())?, 1))
 }
 
 /// The option `DB` of COPY needs cluster version 4.

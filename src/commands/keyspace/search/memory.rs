@@ -1,6 +1,6 @@
 //! The memory that the indexes need for the writes of other commands.
 
-use quorate_store::{Database, Store, indexes};
+use quorate_store::{Database, Document, Hash, Store, indexes};
 
 use crate::arguments::to_database;
 use crate::invocation::Invocation;
@@ -21,8 +21,8 @@ pub(crate) fn fits_swap(store: &Store, arguments: &[&[u8]]) -> bool {
     }
 }
 
-/// How many indexes cover a key of a write that adds to a hash or a document.
-pub(crate) fn covering_indexes(store: &Store, invocation: &Invocation<'_>) -> usize {
+/// How many times the indexes can have a field of a write that adds to a hash or a document.
+pub(crate) fn copies_of_field(store: &Store, invocation: &Invocation<'_>) -> usize {
     let command = invocation.command;
     let has_type =
         [Categories::HASH, Categories::JSON].into_iter().any(|it| command.explicit_categories.has(it));
@@ -32,11 +32,37 @@ pub(crate) fn covering_indexes(store: &Store, invocation: &Invocation<'_>) -> us
 
     let space = store.databases().get(invocation.database);
     let keys = command.keys_among(&invocation.words).unwrap_or_default();
-    keys.iter().map(|(key, _)| indexes::count_covering(space, key)).max().unwrap_or(0)
+    keys.iter().map(|(key, _)| indexes::count_copies(space, key, None)).max().unwrap_or(0)
+}
+
+/// Whether a command such as RENAME brings a hash or a document into an index that does not have it.
+#[inline]
+pub(crate) fn enters_index(store: &Store, invocation: &Invocation<'_>) -> bool {
+    indexes::exist(store) && growth_by_move(store, invocation).is_some()
+}
+
+/// About the most that the indexes grow by such a command, in bytes. `None` for all others.
+fn growth_by_move(store: &Store, invocation: &Invocation<'_>) -> Option<usize> {
+    let command = invocation.command;
+    let (database, position) = command.properties.destination?(invocation.database, &invocation.words)?;
+    let source = invocation.arguments().key(0).ok()?;
+    let entry = store.databases().get(invocation.database).peek(&source)?;
+    let is_indexed = entry.collection::<Hash>().is_some() || entry.collection::<Document>().is_some();
+
+    let is_renamed = database == invocation.database && !command.flags.has(Flags::COPIES_VALUES);
+    let old_name = is_renamed.then_some(source.as_bytes());
+    let copies =
+        indexes::count_copies(store.databases().get(database), invocation.words.get(position)?, old_name);
+    (is_indexed && copies > 0).then(|| copies * bytes_of_copy(entry.counted_bytes(&source)))
 }
 
 /// About the most that the indexes grow by a write whose arguments have this size, in bytes.
 pub(crate) fn growth(store: &Store, invocation: &Invocation<'_>, bytes: usize) -> usize {
-    let postings = (POSTING_BYTES_PER_BYTE * bytes).min(POSTINGS_BYTES_MAX);
-    covering_indexes(store, invocation) * (RECORD_BYTES_PER_BYTE * bytes + postings)
+    growth_by_move(store, invocation)
+        .unwrap_or_else(|| copies_of_field(store, invocation) * bytes_of_copy(bytes))
+}
+
+/// About the most memory of an attribute with a field of this size, in bytes.
+fn bytes_of_copy(bytes: usize) -> usize {
+    RECORD_BYTES_PER_BYTE * bytes + (POSTING_BYTES_PER_BYTE * bytes).min(POSTINGS_BYTES_MAX)
 }

@@ -94,9 +94,12 @@ pub(crate) fn exist_in(space: &Keyspace) -> bool {
     !space.index_list().is_empty()
 }
 
-/// How many indexes cover a key, including unfinished ones.
-pub fn count_covering(space: &Keyspace, key: &[u8]) -> usize {
-    space.index_list().iter().filter(|index| index.content.definition().covers(key)).count()
+/// How many times the indexes can have a field of a key, including unfinished ones. With `except`, those
+/// that also cover this other key are left out.
+pub fn count_copies(space: &Keyspace, key: &[u8], except: Option<&[u8]>) -> usize {
+    let definitions = space.index_list().iter().map(|index| index.content.definition());
+    let covering = definitions.filter(|it| it.covers(key) && except.is_none_or(|other| !it.covers(other)));
+    covering.map(|definition| definition.repetitions()).sum()
 }
 
 /// Drops a complete index, and with `deletes_keys` the keys that it can find. Returns whether it existed.
@@ -115,6 +118,7 @@ pub fn remove(space: &mut Keyspace, name: &[u8], deletes_keys: bool) -> bool {
     true
 }
 
+#[inline]
 pub(crate) fn take_steps_of(space: &mut Keyspace) -> usize {
     let indexes = space.indexes.as_mut();
     indexes.map_or(0, |indexes| mem::take(&mut indexes.steps))
@@ -218,6 +222,12 @@ impl Keyspace {
     #[inline]
     fn index_list(&self) -> &[Index] {
         self.indexes.as_ref().map_or(&[], |indexes| &indexes.all)
+    }
+
+    /// The memory of a key in all indexes, in bytes.
+    pub(super) fn memory_in_indexes(&self, key: &Key) -> usize {
+        let following = self.index_list().iter().filter(|index| index.follows(key));
+        following.map(|index| index.content.bytes_of(key.as_bytes())).sum()
     }
 
     /// Must be called after the value of a key was stored, changed or removed.

@@ -1,18 +1,22 @@
 //! Converts the CBOR of RedisJSON 8.8 to a JSON text: RFC 8949 with definite lengths, and the typed arrays of
 //! RFC 8746 in little-endian order.
 
-use quorate_base::limits::{JSON_DEPTH_MAX, VALUE_BYTES_MAX};
+use quorate_base::limits::{JSON_DEPTH_MAX, JSON_STEPS_MAX, VALUE_BYTES_MAX};
 use quorate_json::{FloatType, Number, push_string};
 
 pub(super) const NO_ROOM: &str = "there is no memory for it";
+pub(super) const TOO_SLOW: &str = "it has too many floats of 16 bits";
 const DAMAGED: &str = "its CBOR is damaged, or has an unknown form";
 
 /// A character of a string has at most this many in JSON.
 const ESCAPE_BYTES_MAX: usize = 6;
 
+/// The steps to find the shortest decimal for a float of 16 bits, as the parser counts them.
+const HALF_FLOAT_STEPS: u64 = 72;
+
 /// The JSON text for one item. `has_room` says whether a text may have a length.
 pub(super) fn to_text(cbor: &[u8], has_room: fn(usize) -> bool) -> Result<Vec<u8>, String> {
-    let mut converter = Converter { rest: cbor, text: String::new(), has_room };
+    let mut converter = Converter { rest: cbor, text: String::new(), steps: 0, has_room };
     converter.item(0)?;
     if converter.rest.is_empty() { Ok(converter.text.into_bytes()) } else { Err(DAMAGED.into()) }
 }
@@ -37,6 +41,8 @@ enum Element {
 struct Converter<'a> {
     rest: &'a [u8],
     text: String,
+    /// The steps for floats of 16 bits so far. The length of the text limits all other work.
+    steps: u64,
     has_room: fn(usize) -> bool,
 }
 
@@ -119,6 +125,12 @@ impl<'a> Converter<'a> {
         let bytes = self.head()?;
         if bytes.major_type != 2 || !bytes.argument.is_multiple_of(width) {
             return Err(DAMAGED);
+        }
+        if matches!(element, Element::Float(FloatType::F16 | FloatType::Bf16)) {
+            self.steps = self.steps.saturating_add((bytes.argument / width).saturating_mul(HALF_FLOAT_STEPS));
+            if self.steps > JSON_STEPS_MAX as u64 {
+                return Err(TOO_SLOW);
+            }
         }
 
         let unused_bits = 64 - 8 * width;

@@ -5,6 +5,8 @@
 
 use std::io::BufRead;
 
+use quorate_base::limits::JSON_MEMORY_BYTES_MAX;
+use quorate_json::{Budget, JsonError};
 use quorate_store::Document;
 
 use super::encoding::{ReadError, Reader, write_length};
@@ -23,6 +25,9 @@ const CBOR: u64 = 4;
 /// What precedes a string of a module, and what follows its last value.
 const STRING_OPCODE: u64 = 5;
 pub(super) const END_OPCODE: u8 = 0;
+
+/// The room in bytes with which the parser starts for the members of open objects.
+const MEMBERS_ROOM_MIN: usize = 256;
 
 /// Whether the value of a module with this id is a document that can be read.
 pub(super) fn is_document(id: u64) -> bool {
@@ -44,15 +49,25 @@ pub(super) fn read<R: BufRead>(
     let Some(bytes) = bytes else { return Ok(skipped) };
 
     let text = if id & VERSION_BITS == CBOR { cbor::to_text(&{ bytes }, reader.has_room) } else { Ok(bytes) };
-    let document = text.and_then(|text| match (reader.has_room)(text.len()) {
-        true => Document::parse(&text).map_err(|error| error.to_string()),
-        false => Err(cbor::NO_ROOM.into()),
-    });
-    match document {
+    match text.and_then(|text| parse(&text, reader.has_room)) {
         Ok(document) => give(Part::Document(document)),
         Err(reason) => skipped = Some(format!("the JSON document cannot be read: {reason}")),
     }
     Ok(skipped)
+}
+
+/// Parses a text with twice the memory that `has_room` has granted: it reserves two copies of a length. Asks
+/// for more if that is too little, so a document that is read does not depend on the room.
+fn parse(text: &[u8], has_room: fn(usize) -> bool) -> Result<Document, String> {
+    let mut room = text.len() + text.len() / 8 + MEMBERS_ROOM_MIN;
+    while has_room(room) {
+        let mut budget = Budget::for_input(text.len()).with_memory(2 * room);
+        match Document::parse_within(text, None, &mut budget) {
+            Err(JsonError::TooMuchMemory) if 2 * room < JSON_MEMORY_BYTES_MAX => room *= 2,
+            result => return result.map_err(|error| error.to_string()),
+        }
+    }
+    Err(cbor::NO_ROOM.into())
 }
 
 /// Appends what precedes the length and the text of a document.
@@ -114,5 +129,17 @@ mod tests {
         {
             assert!(of_cbor(damaged).is_err());
         }
+    }
+
+    #[test]
+    fn the_members_of_an_object_need_room() {
+        let text = format!(r#"{{{}"":0}}"#, r#""":0,"#.repeat(1_000));
+        assert_eq!(parse(text.as_bytes(), |bytes| bytes < 10_000).err().unwrap(), cbor::NO_ROOM);
+        assert_eq!(parse(text.as_bytes(), |_| true).unwrap().text(), r#"{"":0}"#);
+    }
+
+    #[test]
+    fn too_many_half_floats_are_refused_before_they_are_converted() {
+        assert_eq!(cbor::to_text(b"\xD8\x54\x5A\x01\x00\x00\x00", |_| true).unwrap_err(), cbor::TOO_SLOW);
     }
 }

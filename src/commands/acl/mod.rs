@@ -42,7 +42,7 @@ pub(super) use rules::to_logged_rules;
 use super::arguments::{Arguments, USER_NAME_BYTES_MAX, to_integer};
 use super::context::{Call, SavedFile, denials};
 use super::error::CommandError;
-use super::spec::{CATEGORY_NAMES, Command, Flags, Keys, Outcome, Run, commands};
+use super::spec::{CATEGORY_NAMES, Categories, Command, Flags, Keys, Outcome, Run, commands};
 use super::table::{COMMANDS as TABLE, find_any_arity, find_name};
 use crate::admin::settings;
 use crate::clustering::parts;
@@ -315,16 +315,23 @@ fn dry_run(store: &Store, args: &Arguments<'_>) -> Outcome {
     Ok(Value::bytes(format!("{user} has no permissions to {missing}").as_bytes()))
 }
 
+/// The categories of a cluster version with their names. All of them while the node knows no version.
+fn categories_in(version: ClusterVersion) -> Vec<(Categories, &'static str)> {
+    let is_unknown = version == ClusterVersion::default();
+    CATEGORY_NAMES.into_iter().filter(|(category, _)| is_unknown || category.exists_in(version)).collect()
+}
+
 /// `ACL CAT [category]`
 fn cat(call: &mut Call<'_, '_>) {
+    let categories = categories_in(call.node.version);
     let Some(name) = call.word(2) else {
-        call.reply.array(CATEGORY_NAMES.len());
-        return CATEGORY_NAMES.iter().for_each(|(_, name)| call.reply.bulk(name.as_bytes()));
+        call.reply.array(categories.len());
+        return categories.iter().for_each(|(_, name)| call.reply.bulk(name.as_bytes()));
     };
     if call.words.len() > 3 {
         return call.reply.error(&CommandError::subcommand_syntax("ACL", call.words[1]).0);
     }
-    let found = CATEGORY_NAMES.iter().find(|(_, category)| name.eq_ignore_ascii_case(category.as_bytes()));
+    let found = categories.iter().find(|(_, category)| name.eq_ignore_ascii_case(category.as_bytes()));
     let Some((category, _)) = found else {
         return call.reply.error_of(&[b"ERR Unknown category '", name, b"'"]);
     };
@@ -360,4 +367,16 @@ fn load(call: &mut Call<'_, '_>) {
         Some(_) => "ERR ACL LOAD is not supported: a node reads its aclfile when it starts",
         None => NO_FILE,
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn categories_are_listed_from_their_version_on() {
+        let has = |version, name| categories_in(version).iter().any(|(_, it)| *it == name);
+        assert!(has(ClusterVersion::V9, "string") && has(ClusterVersion::V10, "json"));
+        assert!(!has(ClusterVersion::V9, "json") && !has(ClusterVersion::V9, "search"));
+    }
 }

@@ -1,6 +1,6 @@
 //! DUMP and RESTORE: values as payloads that Redis 7 reads and writes, too.
 
-use quorate_base::limits::RESTORED_BYTES_MAX;
+use quorate_base::limits::{JSON_STEPS_MAX, RESTORED_BYTES_MAX};
 use quorate_base::portable::counted_size;
 use quorate_base::time::WallClock;
 use quorate_rdb::{
@@ -215,8 +215,33 @@ fn restoring_steps(store: &Keyspace, args: &Arguments<'_>) -> Result<usize, Comm
         _ if is_refused => 0,
         // The type of a string, which only has to be checked and copied.
         [0, ..] => args[2].len() / 4,
+        // The type of a module's value.
+        [7, value @ ..] if store.version().has(Rule::JsonDocuments) => {
+            document_steps(value).unwrap_or(0).max(2 * args[2].len())
+        }
         collection => 2 * collection.len(),
     })
+}
+
+/// The estimated steps to read the value of a module as a JSON document, from the length that it declares
+/// for its uncompressed content. `None` if it has another form.
+fn document_steps(value: &[u8]) -> Option<usize> {
+    const COMPRESSED: u8 = 0xC3;
+    const ENCODING_BITS: u64 = 0x3FF;
+    const CBOR: u64 = 4;
+
+    let mut reader = Reader::new(value);
+    let steps_per_byte = if reader.length().ok()? & ENCODING_BITS == CBOR { 40 } else { 4 };
+    let _opcode = reader.length().ok()?;
+    let string = reader.into_inner();
+
+    let mut reader = Reader::new(string);
+    if string.first() == Some(&COMPRESSED) {
+        // The marker and the compressed length come first.
+        reader.byte().and_then(|_| reader.length()).ok()?;
+    }
+    let steps = reader.length().ok()?.saturating_mul(steps_per_byte);
+    usize::try_from(steps.min(JSON_STEPS_MAX as u64)).ok()
 }
 
 /// RESTORE with a function that returns the value in the payload.
@@ -475,4 +500,18 @@ fn add_group(stream: &mut Stream, group: &quorate_rdb::Group, version: ClusterVe
         }
         Some(())
     })?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_steps_of_a_document_follow_its_uncompressed_length() {
+        let steps = |rest: &[u8]| document_steps(&[b"\x81\x45\xE2\x52\x38\xDF\x91\x2C", rest].concat());
+        assert_eq!(steps(b"\x03\x05\x04null"), Some(16));
+        assert_eq!(steps(b"\x03\x05\xC3\x20\x44\x00"), Some(4 * 1_024));
+        assert_eq!(steps(b"\x04\x05\xC3\x20\x44\x00"), Some(40 * 1_024));
+        assert_eq!(steps(b"\x04\x05\xC3"), None);
+    }
 }

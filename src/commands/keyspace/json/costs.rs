@@ -20,6 +20,9 @@ const COPIED_BYTES: usize = 32;
 /// The estimated steps for each byte of a document, if a path can have several matches.
 const SEARCH_STEPS: usize = 16;
 
+/// The estimated steps for each byte of a value whose numbers are rounded with FPHA.
+const ROUNDING_STEPS: usize = 36;
+
 /// Calls `run` with the budget for the arguments and for documents of this size. Then counts its memory for
 /// the allowance, and its steps for scripts. `run` must not change the store.
 pub(super) fn metered<T>(
@@ -76,7 +79,18 @@ pub(super) fn of_set(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
     // An earlier value can be part of the document in which a later one is set.
     let earlier = if args.len() > 5 { argument_bytes(args) } else { 0 };
     let searches = changes.map(|triple| of_search(document_bytes(space, triple[0]) + earlier, triple[1]));
-    Ok(searches.fold(argument_bytes(args) / PARSED_BYTES, usize::saturating_add))
+    Ok(searches.fold(of_parsing(argument_bytes(args), &args[3..]), usize::saturating_add))
+}
+
+/// The steps to parse this many bytes with these options of JSON.SET.
+fn of_parsing(bytes: usize, options: &[&[u8]]) -> usize {
+    let rounds = options.iter().any(|option| option.eq_ignore_ascii_case(b"fpha"));
+    if rounds { bytes.saturating_mul(ROUNDING_STEPS) } else { bytes / PARSED_BYTES }
+}
+
+/// `key path json ...`. Each level of a patch reads the levels below it again.
+pub(super) fn of_merge(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
+    Ok(of_path(space, args)?.saturating_add(args[2].len().saturating_mul(SEARCH_STEPS)))
 }
 
 /// `key [option | path] ...`
@@ -95,7 +109,10 @@ pub(super) fn of_get_many(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
 
 /// The steps to find the matches of a path in a document of this size, and to use them.
 fn of_search(bytes: usize, path: &[u8]) -> usize {
-    let has_many = path.iter().any(|byte| b"*?,".contains(byte)) || path.windows(2).any(|pair| pair == b"..");
+    let has_slice = path.iter().skip_while(|byte| **byte != b'[').any(|byte| *byte == b':');
+    let has_many = has_slice
+        || path.iter().any(|byte| b"*?,".contains(byte))
+        || path.windows(2).any(|pair| pair == b"..");
     let segments = path.iter().filter(|byte| b".[".contains(byte)).count();
     if has_many { bytes.saturating_mul(SEARCH_STEPS) } else { bytes / PARSED_BYTES * (1 + segments / 2) }
 }
@@ -107,4 +124,21 @@ pub(super) fn is_root(path: &[u8]) -> bool {
 
 fn argument_bytes(args: &Arguments<'_>) -> usize {
     args.iter().map(|word| word.len()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slice_has_many_matches() {
+        assert_eq!(of_search(1_000, b"$[0:]"), of_search(1_000, b"$[*]"));
+        assert_eq!(of_search(1_000, b"$.a:b"), of_search(1_000, b"$.a"));
+    }
+
+    #[test]
+    fn rounding_takes_longer_than_parsing() {
+        assert_eq!(of_parsing(1_000, &[b"NX"]), 250);
+        assert_eq!(of_parsing(1_000, &[b"FPHA", b"FP16"]), 36_000);
+    }
 }

@@ -111,7 +111,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Merges a patch into the values at a path."
         syntax "key path json [FORMAT input-format]"
         => Run::Write(set::merge),
-        work: costs::of_path,
+        work: costs::of_merge,
         script_work: ScriptWork::Search;
     "json.del" -2 [WRITE COPIES_VALUES NO_DEL_EVENT VERSION_10] [JSON] Keys::One(usage::RW_ACCESS_DELETE),
         "json" "1.0.0" "O(N) with N bytes in the document"

@@ -33,6 +33,21 @@ const UNUSUAL: u64 = 30;
 const SCRIPTS: [&str; 3] =
     ["return 1", "return redis.call('type', KEYS[1])", "return redis.call('del', KEYS[1])"];
 
+const PATHS: [&str; 12] =
+    ["$", "$", ".", "$.a", "$.a", "a", ".n", "$..*", "$..a[0]", "$.*", "$.a[-2:]", "$..[?(@>1||@=~'s')]"];
+
+const DOCUMENTS: [&str; 6] = [
+    r#"{"a":[1,2.5,"s",[true]],"n":7,"s":"text"}"#,
+    r#"{"a":[1,2.5,"s",[true]],"n":7,"s":"text"}"#,
+    r#"{"a":{"a":[0.1],"b":false},"n":null}"#,
+    "[2,{}]",
+    "1",
+    "null",
+];
+
+const QUERIES: [&str; 8] =
+    ["*", "*", "@a:{1|text}", "-@b:{7}", "@b:[0 (7]|@n:[7 7]", "text|7", "(@c:{te*})|*ext", "@a:[$1 inf]"];
+
 /// The digest of the first script.
 const SCRIPT_DIGEST: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
 
@@ -182,7 +197,8 @@ impl Generator<'_> {
             _ if self.prng.chance(UNUSUAL) && !self.is_long => self.prng.pick(&EXTREMES).to_owned(),
             _ if KEY_NAMES.contains(&name) => self.key(),
             "payload" => return self.payload(),
-            "numkeys" | "numfields" | "numids" => self.repetitions.to_string(),
+            "nargs" => (2 * self.repetitions).to_string(),
+            "numkeys" | "numfields" | "numids" | "numprefixes" => self.repetitions.to_string(),
             "unix-seconds" => (wall / 1_000 + self.prng.below(4)).to_string(),
             "unix-milliseconds" => (wall + self.prng.below(3_000)).to_string(),
             _ => self.prng.pick(values(self.command, name)).to_owned(),
@@ -191,8 +207,10 @@ impl Generator<'_> {
     }
 
     fn key(&mut self) -> String {
+        // Commands for all types do not use the keys for documents. So some documents get other keys.
+        let unusual = if self.command.group == "json" { 5 * UNUSUAL } else { UNUSUAL };
         let has_any_type =
-            ["generic", "scripting"].contains(&self.command.group) || self.prng.chance(UNUSUAL);
+            ["generic", "scripting"].contains(&self.command.group) || self.prng.chance(unusual);
         let group = if has_any_type { self.prng.pick(&GROUPS) } else { self.command.group };
         format!("{}{group}{}", self.prefix, self.prng.below(3))
     }
@@ -212,6 +230,21 @@ impl Generator<'_> {
 /// The usual values of an argument.
 fn values(command: &Command, name: &str) -> &'static [&'static str] {
     match (command.group, name) {
+        ("search", "index") => &["i", "j"],
+        ("search", "prefix") => &["", "", "h", "json1"],
+        // These are also the paths of the older kind.
+        ("search", "field") => &["a", "b", "c", "n", "s"],
+        ("search", "type") => &["tag", "numeric", "text"],
+        ("search", "query") => &QUERIES,
+        ("search", "offset") => &["0", "0", "1"],
+        ("search", "dialect") => &["1", "2", "3"],
+        ("json", "path") => &PATHS,
+        ("json", "json") => &DOCUMENTS,
+        ("json", "json-string") => &["\"s\"", "\"\\n\""],
+        ("json", "number") => &["1", "-2", "0.5"],
+        ("json", "format") => &["EXPAND", "EXPAND1"],
+        ("json", "input-format") => &["JSON"],
+        ("json", "float-type") => &["FP16", "FP32"],
         ("stream", "id") if command.name == "xreadgroup" => &[">", ">", "0"],
         ("stream", "id" | "last-id") => &["0", "1-1", "2-0", "3-5", "7-0"],
         ("stream", "start") => &["-", "0", "2"],

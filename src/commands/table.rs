@@ -5,7 +5,7 @@
 
 use super::arguments::Arguments;
 use super::error::CommandError;
-use super::keyspace::{blocking, lists, streams, transactions};
+use super::keyspace::{blocking, json, lists, search, streams, transactions};
 use super::spec::{Command, Flags};
 use super::{acl, scripts};
 use crate::admin::{cluster_settings, monitoring, server};
@@ -47,6 +47,8 @@ const FAMILIES: &[&[Command]] = &[
     blocking::COMMANDS,
     streams::COMMANDS,
     geo::COMMANDS,
+    json::COMMANDS,
+    search::COMMANDS,
     keys::COMMANDS,
     objects::COMMANDS,
     payloads::COMMANDS,

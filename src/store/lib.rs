@@ -10,6 +10,7 @@
 //! * [`etcd`] adds revisions, leases and a history to the keys of one database, for the etcd API.
 //! * An [`Object`] is the value of a key: a string, list, hash, set or sorted set.
 //! * Small entries are packed into bytes. So commands read them as an [`EntryRef`] with an [`ObjectRef`].
+//! * [`indexes`] follow the hashes and JSON documents of database 0, for searches.
 //! * [`Settings`] apply to the whole cluster, such as the memory limit.
 //! * A [`Room`] says how much memory a log entry may use.
 //! * [`Users`] are the users and their permissions.
@@ -46,6 +47,7 @@ mod clients;
 pub mod etcd;
 mod expiry;
 mod hash_table;
+pub mod indexes;
 mod keys;
 mod memory;
 mod metadata;
@@ -94,6 +96,7 @@ pub use object::{
     Name, Object, ObjectRef, ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType,
     stream,
 };
+pub use quorate_json::Document;
 pub use rules::Rule;
 pub use snapshot::{KeyReader, Restorer, find_shard};
 pub use state_machine::Store;

@@ -306,5 +306,9 @@ rules! {
         DistinctScriptTimes,
         /// A script that was just sent is the last to be removed, also if loaded ones fill the room.
         NewestScriptsStay,
+        /// Keys can hold JSON documents, which RESTORE accepts, and ACL rules can name `@json`.
+        JsonDocuments,
+        /// Database 0 can have search indexes, and ACL rules can name `@search`.
+        SearchIndexes,
     }
 }

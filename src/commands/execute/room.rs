@@ -5,11 +5,12 @@
 
 use quorate_base::budget::Shares;
 use quorate_base::limits::{REPLY_BYTES_MAX, RESTORED_BYTES_MAX};
-use quorate_store::{Database, Rule, Store};
+use quorate_store::{Database, Rule, Store, indexes};
 
 use super::temporary;
 use crate::error::{CommandError, DISCARDED};
 use crate::invocation::Invocation;
+use crate::keyspace::search::memory as index_memory;
 use crate::keyspace::{copies, work};
 use crate::limits::allowance::{self, Allowance, REPLY_COPIES};
 use crate::limits::growth::padded_length;
@@ -79,7 +80,10 @@ fn attempt(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> 
     let is_transaction = invocation.transaction().is_some();
     let (outcome, _) = store.attempt(|store| {
         // As in Redis, a single command may exceed `maxmemory` by its size.
-        store.change_room_usage(|usage| usage.ignores_maxmemory = !is_transaction);
+        // But nothing else refuses RENAME and MOVE above it.
+        let is_checked =
+            is_transaction || index_memory::enters_index(store, invocation) && !invocation.may_grow();
+        store.change_room_usage(|usage| usage.ignores_maxmemory = !is_checked);
         let outcome = execute_and_measure(store, invocation, execute);
         if is_exceeded(store) { Err(does_not_fit()) } else { Ok(outcome) }
     });
@@ -96,7 +100,8 @@ pub(super) fn is_exceeded(store: &Store) -> bool {
 
 /// Executes a command as a part of [`Store::attempt`], and records whether it has exceeded the room.
 fn execute_and_measure(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> Outcome {
-    let has_grown_too_much = |store: &Store| invocation.may_grow() && store.has_grown_too_much();
+    let may_grow = invocation.may_grow() || index_memory::enters_index(store, invocation);
+    let has_grown_too_much = |store: &Store| may_grow && store.has_grown_too_much();
     if !is_exceeded(store)
         && !has_grown_too_much(store)
         && fits(store, invocation)
@@ -154,7 +159,9 @@ fn argument_bytes(invocation: &Invocation<'_>) -> usize {
 
 /// Whether it is only known afterwards if a command or a transaction fits, and it can be undone.
 fn must_be_attempted(store: &Store, invocation: &Invocation<'_>) -> bool {
-    let Some(commands) = invocation.transaction() else { return invocation.command.builds_value() };
+    let Some(commands) = invocation.transaction() else {
+        return invocation.command.builds_value() || may_fill_indexes(store, invocation);
+    };
     if store.version().has(Rule::WholeTransactions) {
         // The transaction makes its own attempt.
         return false;
@@ -171,9 +178,19 @@ fn must_be_attempted(store: &Store, invocation: &Invocation<'_>) -> bool {
         && commands.clone().all(can_be_undone)
 }
 
+/// Whether the search indexes may need much more memory than the arguments of a write.
+fn may_fill_indexes(store: &Store, invocation: &Invocation<'_>) -> bool {
+    indexes::exist(store)
+        && (index_memory::enters_index(store, invocation)
+            || argument_bytes(invocation) > UNCHECKED_BYTES_MAX
+                && index_memory::copies_of_field(store, invocation) > 0)
+}
+
 /// Whether there is room for what a command is known to need.
 pub(super) fn fits(store: &Store, invocation: &Invocation<'_>) -> bool {
-    if !temporary::fits(store, invocation) {
+    let fits_indexes = invocation.command.properties.fits_indexes;
+    if !temporary::fits(store, invocation) || fits_indexes.is_some_and(|fits| !fits(store, &invocation.words))
+    {
         return false;
     }
     let (command, space) = (invocation.command, store.databases().get(invocation.database));

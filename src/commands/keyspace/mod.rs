@@ -2,7 +2,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `string`, `hash`, `lists`, `set`, `sorted_set`, `streams` | commands for one type of value |
+//! | `string`, `hash`, `lists`, `set`, `sorted_set`, `streams`, `json` | commands for one type of value |
 //! | `generic`, `transactions` | commands for all types |
 //! | `blocking` | commands that wait for an element |
 //! | `events` | keyspace notifications |
@@ -15,7 +15,9 @@ pub(super) mod copies;
 pub(super) mod events;
 pub(crate) mod generic;
 pub(crate) mod hash;
+pub(super) mod json;
 pub(super) mod lists;
+pub(crate) mod search;
 pub(crate) mod searches;
 pub(crate) mod set;
 pub(crate) mod sorted_set;

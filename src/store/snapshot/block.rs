@@ -12,6 +12,7 @@ use crate::clients::subscribers::SubscribersSnapshot;
 use crate::keys::entry::{Entry, EntryRef, Revision};
 use crate::keys::extension::ExtensionSnapshot;
 use crate::keys::key::{Key, KeyRef};
+use crate::keys::keyspace::indexes::IndexState;
 use crate::metadata::archive_state::ArchiveState;
 use crate::metadata::backup_state::BackupState;
 use crate::metadata::scripts::Scripts;
@@ -52,6 +53,7 @@ pub(crate) const KIND_ANNEX: u8 = 24;
 const KIND_SUBSCRIBERS: u8 = 25;
 const KIND_BACKUPS: u8 = 26;
 const KIND_SCRIPT_TIME: u8 = 27;
+const KIND_INDEX: u8 = 30;
 
 // The first byte of a value in a stored reply: its type.
 const VALUE_OKAY: u8 = 0;
@@ -67,6 +69,9 @@ const VALUE_PAIRS: u8 = 9;
 const VALUE_DOUBLE: u8 = 10;
 const VALUE_NIL_ARRAY: u8 = 11;
 const VALUE_PAIRED_MAP: u8 = 12;
+const VALUE_FALSE: u8 = 13;
+const VALUE_TRUE: u8 = 14;
+const VALUE_BY_PROTOCOL: u8 = 15;
 
 /// The size of the fixed fields of a string: two lengths, the revision and the expiry time.
 const KEY_NUMBERS_BYTES: usize = 24;
@@ -200,6 +205,11 @@ impl Block {
     /// Encodes the time of the last script as one block. `None` before the first one.
     pub(crate) fn of_script_time(time: ScriptTime) -> Option<Vec<u8>> {
         (time != ScriptTime::default()).then(|| [&[KIND_SCRIPT_TIME][..], &time.0.to_le_bytes()].concat())
+    }
+
+    /// Encodes a search index without its content.
+    pub(crate) fn of_index(index: &IndexState) -> Vec<u8> {
+        [vec![KIND_INDEX], index.encode()].concat()
     }
 
     /// The block of a shard with this number: first its state, then each piece that has arrived, and then
@@ -354,6 +364,8 @@ impl Block {
             Value::Encoded(_) | Value::Shared(_) => unreachable!("only the replies of commands are stored"),
             Value::NilArray => self.bytes.push(VALUE_NIL_ARRAY),
             Value::PairedMap(values) => self.add_values(VALUE_PAIRED_MAP, values),
+            Value::Boolean(value) => self.bytes.push(if *value { VALUE_TRUE } else { VALUE_FALSE }),
+            Value::ByProtocol(forms) => self.add_values(VALUE_BY_PROTOCOL, forms),
         }
     }
 
@@ -428,6 +440,7 @@ pub(super) enum Content<'a> {
     RecentDeletions(&'a [u8]),
     Scripts(Scripts),
     ScriptTime(ScriptTime),
+    Index(IndexState),
     Shard(Box<Shard>),
     Piece(&'a [u8]),
     ShardAdditions((Recovery, Option<ClusterTime>)),
@@ -479,6 +492,7 @@ impl<'a> Content<'a> {
             KIND_SUBSCRIBERS => Ok(Content::Subscribers(rest)),
             KIND_SCRIPTS => Scripts::decode(rest).map(Content::Scripts),
             KIND_SCRIPT_TIME => ScriptTime::decode(rest).map(Content::ScriptTime).ok_or(DecodeError),
+            KIND_INDEX => IndexState::decode(rest).map(Content::Index),
             KIND_SHARD => codec::decode(rest).map(Content::Shard),
             KIND_SHARD_ADDITIONS => codec::decode(rest).map(Content::ShardAdditions),
             KIND_SHARING => codec::decode(rest).map(Content::Sharing),
@@ -641,7 +655,11 @@ impl<'a> Reader<'a> {
             }
             [VALUE_DOUBLE] => Score::decode(self.array()?).map(Value::Double).ok_or(DecodeError),
             [VALUE_NIL_ARRAY] => Ok(Value::NilArray),
-            [kind @ (VALUE_ARRAY | VALUE_MAP | VALUE_SET | VALUE_PAIRS | VALUE_PAIRED_MAP)] => {
+            [kind @ (VALUE_FALSE | VALUE_TRUE)] => Ok(Value::Boolean(kind == VALUE_TRUE)),
+            [
+                kind @ (VALUE_ARRAY | VALUE_MAP | VALUE_SET | VALUE_PAIRS | VALUE_PAIRED_MAP
+                | VALUE_BY_PROTOCOL),
+            ] => {
                 let count = self.length()?;
                 let depth_max = depth_max.checked_sub(1).ok_or(DecodeError)?;
                 let values = self.values(count, depth_max)?;
@@ -650,6 +668,7 @@ impl<'a> Reader<'a> {
                     VALUE_MAP => Value::Map(values),
                     VALUE_SET => Value::Set(values),
                     VALUE_PAIRED_MAP => Value::PairedMap(values),
+                    VALUE_BY_PROTOCOL => Value::ByProtocol(values),
                     _ => Value::Pairs(values),
                 })
             }

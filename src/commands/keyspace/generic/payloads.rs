@@ -1,10 +1,11 @@
 //! DUMP and RESTORE: values as payloads that Redis 7 reads and writes, too.
 
-use quorate_base::limits::RESTORED_BYTES_MAX;
+use quorate_base::limits::{JSON_STEPS_MAX, RESTORED_BYTES_MAX};
 use quorate_base::portable::counted_size;
 use quorate_base::time::WallClock;
 use quorate_rdb::{
-    Part, Reader, encoding, read_value, read_value_v5, read_value_v8, write_value, write_value_v8,
+    Part, Reader, encoding, read_value, read_value_v5, read_value_v8, read_value_v9, write_value,
+    write_value_v8,
 };
 use quorate_store::stream::{Group, Groups, StreamId};
 use quorate_store::{
@@ -91,6 +92,7 @@ pub fn visit(store: &Keyspace, value: ObjectRef<'_>, give: &mut dyn FnMut(&Part<
             give(&Part::Field((*field).into(), value.into(), expires_at));
         }),
         ObjectRef::Stream(stream) => visit_stream(stream, give),
+        ObjectRef::Json(document) => give(&Part::Document(document.clone())),
     }
 }
 
@@ -213,8 +215,33 @@ fn restoring_steps(store: &Keyspace, args: &Arguments<'_>) -> Result<usize, Comm
         _ if is_refused => 0,
         // The type of a string, which only has to be checked and copied.
         [0, ..] => args[2].len() / 4,
+        // The type of a module's value.
+        [7, value @ ..] if store.version().has(Rule::JsonDocuments) => {
+            document_steps(value).unwrap_or(0).max(2 * args[2].len())
+        }
         collection => 2 * collection.len(),
     })
+}
+
+/// The estimated steps to read the value of a module as a JSON document, from the length that it declares
+/// for its uncompressed content. `None` if it has another form.
+fn document_steps(value: &[u8]) -> Option<usize> {
+    const COMPRESSED: u8 = 0xC3;
+    const ENCODING_BITS: u64 = 0x3FF;
+    const CBOR: u64 = 4;
+
+    let mut reader = Reader::new(value);
+    let steps_per_byte = if reader.length().ok()? & ENCODING_BITS == CBOR { 40 } else { 4 };
+    let _opcode = reader.length().ok()?;
+    let string = reader.into_inner();
+
+    let mut reader = Reader::new(string);
+    if string.first() == Some(&COMPRESSED) {
+        // The marker and the compressed length come first.
+        reader.byte().and_then(|_| reader.length()).ok()?;
+    }
+    let steps = reader.length().ok()?.saturating_mul(steps_per_byte);
+    usize::try_from(steps.min(JSON_STEPS_MAX as u64)).ok()
 }
 
 /// RESTORE with a function that returns the value in the payload.
@@ -251,7 +278,8 @@ fn decode(store: &Keyspace, payload: &[u8]) -> Result<Object, CommandError> {
     let mut reader =
         Reader::new(content).with_room(|bytes| !crate::limits::allowance::exceeds(bytes, usize::MAX));
     let read_value = match store.version() {
-        version if version.has(Rule::ShortestListpackLengths) => read_value,
+        version if version.has(Rule::JsonDocuments) => read_value,
+        version if version.has(Rule::ShortestListpackLengths) => read_value_v9,
         version if version.has(Rule::Redis8Payloads) => read_value_v8,
         _ => read_value_v5,
     };
@@ -321,22 +349,7 @@ impl<'a> ObjectBuilder<'a> {
 
     /// `None` if the part is not valid, such as a member that the set already has.
     fn try_add(&mut self, part: &Part<'_>) -> Option<()> {
-        let size = |parts: &[&[u8]]| parts.iter().map(|part| part.len()).sum::<usize>();
-        self.bytes += match part {
-            Part::String(bytes) | Part::Element(bytes) | Part::Member(bytes) => size(&[bytes]),
-            Part::ScoredMember(member, _) => size(&[member]),
-            Part::Field(field, value, _) => size(&[field, value]),
-            Part::Entry(entry) => entry.fields.iter().map(Vec::len).sum(),
-            Part::Stream(_) => 0,
-            Part::Producers(producers) => producers.bytes(),
-            Part::Group(group) => {
-                let consumer = |consumer: &quorate_rdb::Consumer| {
-                    consumer.name.len()
-                        + consumer.pending.len() * const { counted_size::<quorate_rdb::PendingEntry>(32) }
-                };
-                group.name.len() + group.consumers.iter().map(consumer).sum::<usize>()
-            }
-        };
+        self.bytes += bytes_of_part(part);
         if crate::limits::allowance::exceeds(self.bytes, RESTORED_BYTES_MAX) {
             return None;
         }
@@ -349,6 +362,11 @@ impl<'a> ObjectBuilder<'a> {
             Part::String(bytes) => {
                 self.object = Some(Object::String((&**bytes).into()));
                 Some(())
+            }
+            Part::Document(document) => {
+                self.object = Some(Object::Json(document.clone()));
+                let fits = document.text().len() <= self.store.value_bytes_max();
+                (fits && version.has(Rule::JsonDocuments)).then_some(())
             }
             Part::Element(element) => {
                 let list = self.collection::<List>()?;
@@ -430,6 +448,27 @@ impl<'a> ObjectBuilder<'a> {
     }
 }
 
+/// The size of a part for the limit of a payload, in bytes.
+fn bytes_of_part(part: &Part<'_>) -> usize {
+    let size = |parts: &[&[u8]]| parts.iter().map(|part| part.len()).sum::<usize>();
+    match part {
+        Part::String(bytes) | Part::Element(bytes) | Part::Member(bytes) => size(&[bytes]),
+        Part::ScoredMember(member, _) => size(&[member]),
+        Part::Field(field, value, _) => size(&[field, value]),
+        Part::Entry(entry) => entry.fields.iter().map(Vec::len).sum(),
+        Part::Stream(_) => 0,
+        Part::Document(document) => document.text().len(),
+        Part::Producers(producers) => producers.bytes(),
+        Part::Group(group) => {
+            let consumer = |consumer: &quorate_rdb::Consumer| {
+                consumer.name.len()
+                    + consumer.pending.len() * const { counted_size::<quorate_rdb::PendingEntry>(32) }
+            };
+            group.name.len() + group.consumers.iter().map(consumer).sum::<usize>()
+        }
+    }
+}
+
 /// Checks a counter in a payload, such as the number of deliveries. `None` if it is above `i64::MAX`:
 /// commands cannot set such a number, and incrementing it could overflow.
 fn to_count(number: u64) -> Option<u64> {
@@ -461,4 +500,18 @@ fn add_group(stream: &mut Stream, group: &quorate_rdb::Group, version: ClusterVe
         }
         Some(())
     })?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_steps_of_a_document_follow_its_uncompressed_length() {
+        let steps = |rest: &[u8]| document_steps(&[b"\x81\x45\xE2\x52\x38\xDF\x91\x2C", rest].concat());
+        assert_eq!(steps(b"\x03\x05\x04null"), Some(16));
+        assert_eq!(steps(b"\x03\x05\xC3\x20\x44\x00"), Some(4 * 1_024));
+        assert_eq!(steps(b"\x04\x05\xC3\x20\x44\x00"), Some(40 * 1_024));
+        assert_eq!(steps(b"\x04\x05\xC3"), None);
+    }
 }

@@ -8,7 +8,7 @@ import shlex
 import tarfile
 import time
 from pathlib import Path
-from typing import Dict, List
+from typing import Any, Collection, Dict, List
 
 from course.simulator import config, places
 from course.simulator.course_runs import ALL
@@ -51,6 +51,32 @@ def config_files(directory: Path) -> List[Path]:
     return sorted(found, key=lambda path: ((*ALL, path.stem).index(path.stem), path.stem))
 
 
+def check_names(path: Path, prefix: str, fields: Dict[str, Any], known: Collection[str]) -> None:
+    for name, value in fields.items():
+        if name not in known:
+            raise config.ConfigError(str(path), prefix + name, value,
+                                     "absent: the names are " + ", ".join(sorted(known)))
+
+
+def load_strictly(path: Path) -> config.Config:
+    """Also refuses what a run accepts, as the course does: unknown fields and descending limits."""
+    document = config.read_document(str(path))
+    test = config.parse(str(path), document)
+
+    tables = {"benchmarks": test.benchmarks, "benchmarks_0_8": test.benchmarks_old}
+    check_names(path, "", document, config.TOP_LEVEL)
+    check_names(path, "tests.", document["tests"], [*tables, *config.FRACTIONS])
+    for place, event in enumerate(document.get("events", [])):
+        check_names(path, "events[%d]." % place, event, ("type", "time"))
+
+    for name, table in tables.items():
+        for grade, limits in table.items():
+            if limits != sorted(limits):
+                raise config.ConfigError(str(path), "tests.%s.%s" % (name, grade), limits,
+                                         "in ascending order: bonus, full credit, partial credit")
+    return test
+
+
 def grades_row(name: str, test: config.Config, dialect: Dialect) -> str:
     limits = thresholds(test, dialect)
     cells = [name, " ".join(test.description.split())]
@@ -68,7 +94,7 @@ def fill(template: str, dialect: str, values: Dict[str, str]) -> bytes:
 
 def contents(dialect: Dialect, configs: List[Path]) -> Dict[str, bytes]:
     """The files of the kit, by their paths in it. Checks the configs."""
-    tests = {path.stem: config.load(str(path)) for path in configs}
+    tests = {path.stem: load_strictly(path) for path in configs}
     values = {
         "dialect": dialect.name,
         "example": "%-17s" % shlex.quote(configs[0].stem),

@@ -6,7 +6,7 @@ import re
 import shutil
 from typing import Any, Dict, List, Optional
 
-from developer.command_options import UsageError, at_least, writable
+from developer.command_options import Parser, UsageError, at_least, writable
 
 from . import places, program_file
 from .campaign import Run
@@ -25,13 +25,28 @@ def add_common(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--jobs", metavar="N", type=at_least(1), default=1,
                         help="number of parallel simulations (default 1)")
     parser.add_argument("--json", metavar="FILE", type=writable, default=None,
-                        help="write the results to FILE as JSON")
+                        help="empty FILE at the start, and write the results to it as JSON")
     parser.add_argument("--html", metavar="FILE", default=None,
                         help="write a picture of the run to FILE; several runs add their names to "
                         "it (default: only runs that fail or lose credit, in %s)"
                         % places.shown(places.PICTURES))
     parser.add_argument("-s", "--silence", action="store_true",
                         help="do not show the output of the replicas")
+
+
+def parse(parser: argparse.ArgumentParser, arguments: List[str]) -> argparse.Namespace:
+    """Empties the file of --json before any other argument can be refused. Otherwise a loop that
+    grades could take the results of the previous program for those of this one.
+    """
+    early = Parser(prog=parser.prog, add_help=False)
+    early.add_argument("--json", type=writable)
+    # So that abbreviations mean the same as in `parser`.
+    early.add_argument("--jobs", nargs="?")
+    path = early.parse_known_args(arguments)[0].json
+    if path is not None and os.path.isfile(path):
+        os.truncate(path, 0)
+
+    return parser.parse_args(arguments)
 
 
 def find_replica(path: Optional[str]) -> str:

@@ -113,7 +113,7 @@ def plan(options: argparse.Namespace) -> List[Run]:
 
 
 def main(arguments: List[str]) -> int:
-    options = parser().parse_args(arguments)
+    options = common_options.parse(parser(), arguments)
     runs = plan(options)
     live = sys.stderr.isatty()
     progress = Progress(len(runs), live)

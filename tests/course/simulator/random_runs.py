@@ -96,7 +96,7 @@ def repeat_command(run: Run, options: argparse.Namespace, lifetime: int) -> str:
 
 
 def main(arguments: List[str]) -> int:
-    options = parser().parse_args(arguments)
+    options = common_options.parse(parser(), arguments)
     lifetime = options.lifetime or (SHORT_LIFETIME if options.short else LIFETIME)
     seeds = chosen_seeds(options)
     replica = common_options.find_replica(options.replica)

@@ -116,7 +116,7 @@ def _print_repair(result: Result, replica: Optional[str]) -> None:
 
 
 def main(arguments: List[str]) -> int:
-    options = parser().parse_args(arguments)
+    options = common_options.parse(parser(), arguments)
     for name in options.scenarios:
         if name not in SCENARIOS:
             raise UsageError("%s: no such scenario; there are %s" % (name, ", ".join(SCENARIOS)))

@@ -99,6 +99,23 @@ class Kit(unittest.TestCase):
             self.finish(self.start(kit, *command, "--help"), 0)
         self.assertIn("of that name in configs", self.finish(self.start(kit, "build"), 64))
 
+    def test_unknown_fields_and_descending_limits_are_refused(self):
+        archive = self.folder / "kit.tar.gz"
+        tests = DOCUMENT["tests"]
+        descending = dict(tests["benchmarks"], failures=[5, 3, 1])
+        for changes, part in (
+                ({"drop": 0.1}, "drop: is 0.1, must be absent: the names are description, drops"),
+                ({"tests": dict(tests, benchmark={})}, "tests.benchmark: is {}, must be absent"),
+                ({"events": [{"type": "part_end", "time": 1, "id": 2}]}, "events[0].id: is 2"),
+                ({"tests": {"benchmarks": descending}},
+                 "tests.benchmarks.failures: is [5, 3, 1], must be in ascending order"),
+                ({"tests": dict(tests, benchmarks_0_8=descending)},
+                 "tests.benchmarks_0_8.failures: is [5, 3, 1]")):
+            done = call("kit", str(archive), "--configs", self.configs(bad={**DOCUMENT, **changes}))
+            self.assertEqual(done.returncode, 64, changes)
+            self.assertIn("bad.json: " + part, done.stderr)
+            self.assertFalse(archive.exists())
+
     def test_mistakes_of_the_teacher_are_named_and_write_nothing(self):
         archive = str(self.folder / "kit.tar.gz")
         for arguments, part in (

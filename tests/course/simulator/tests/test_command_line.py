@@ -79,6 +79,16 @@ class WrongUsage(InDirectory):
         self.refused("--seeds: /nowhere", "random", "--seeds", "/nowhere")
         self.refused("is 4, must be a whole number, at least 5", "random", "--lifetime", "4")
 
+    def test_an_error_leaves_no_earlier_results(self):
+        path = os.path.join(self.directory, "grades.json")
+        for command in ("all", "scenarios", "random"):
+            for option, value in (("--replica", self.config()), ("--dialect", "tcp")):
+                with open(path, "w", encoding="utf-8") as target:
+                    target.write('[{"passed": true}]')
+                self.refused(option, command, option, value, "--json", path)
+                self.assertEqual(os.path.getsize(path), 0)
+        self.refused("--replica", "all", "--replica", "/nowhere", "--json", os.devnull)
+
     def test_a_program_that_cannot_be_started(self):
         path = os.path.join(self.directory, "broken")
         with open(path, "w", encoding="utf-8") as script:

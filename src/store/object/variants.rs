@@ -12,28 +12,19 @@ use crate::bytes::Bytes;
 pub type Object = AnyObject;
 
 /// An [`Object`] for reading.
-pub type ObjectRef<'a> = AnyObject<
-    &'a [u8],
-    &'a List,
-    MapRef<'a>,
-    &'a ExpiringHash,
-    MapRef<'a>,
-    SortedSetRef<'a>,
-    &'a Stream,
-    &'a Document,
->;
+pub type ObjectRef<'a> =
+    AnyObject<&'a [u8], &'a List, MapRef<'a>, &'a ExpiringHash, MapRef<'a>, SortedSetRef<'a>, &'a Stream>;
 
 /// An [`Object`] or an [`ObjectRef`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AnyObject<
-    B: Content<All = (B, L, H, E, S, Z, X, J)> = Bytes,
-    L: Content<All = (B, L, H, E, S, Z, X, J)> = List,
-    H: Content<All = (B, L, H, E, S, Z, X, J)> = Hash,
-    E: Content<All = (B, L, H, E, S, Z, X, J)> = Box<ExpiringHash>,
-    S: Content<All = (B, L, H, E, S, Z, X, J)> = Set,
-    Z: Content<All = (B, L, H, E, S, Z, X, J)> = SortedSet,
-    X: Content<All = (B, L, H, E, S, Z, X, J)> = Box<Stream>,
-    J: Content<All = (B, L, H, E, S, Z, X, J)> = Document,
+    B: Content<All = (B, L, H, E, S, Z, X)> = Bytes,
+    L: Content<All = (B, L, H, E, S, Z, X)> = List,
+    H: Content<All = (B, L, H, E, S, Z, X)> = Hash,
+    E: Content<All = (B, L, H, E, S, Z, X)> = Box<ExpiringHash>,
+    S: Content<All = (B, L, H, E, S, Z, X)> = Set,
+    Z: Content<All = (B, L, H, E, S, Z, X)> = SortedSet,
+    X: Content<All = (B, L, H, E, S, Z, X)> = Box<Stream>,
 > {
     /// Binary data.
     String(B),
@@ -49,37 +40,30 @@ pub enum AnyObject<
     SortedSet(Z),
     /// A stream.
     Stream(X),
-    /// A JSON document.
-    Json(J),
+    /// A JSON document. Its type is no further parameter, because programs name the seven above.
+    Json(B::Json),
 }
 
 /// The content of a variant. From it, the compiler infers whether the value is owned or borrowed.
 pub trait Content {
     /// The contents of all variants.
     type All;
+    /// The content of the variant for documents.
+    type Json;
 }
 
-type Owned = (Bytes, List, Hash, Box<ExpiringHash>, Set, SortedSet, Box<Stream>, Document);
-type Borrowed<'a> = (
-    &'a [u8],
-    &'a List,
-    MapRef<'a>,
-    &'a ExpiringHash,
-    MapRef<'a>,
-    SortedSetRef<'a>,
-    &'a Stream,
-    &'a Document,
-);
+type Owned = (Bytes, List, Hash, Box<ExpiringHash>, Set, SortedSet, Box<Stream>);
+type Borrowed<'a> =
+    (&'a [u8], &'a List, MapRef<'a>, &'a ExpiringHash, MapRef<'a>, SortedSetRef<'a>, &'a Stream);
 
 macro_rules! contents {
     (owned: $($owned:ty),+; borrowed: $($borrowed:ty),+) => {
-        $(impl Content for $owned { type All = Owned; })+
-        $(impl<'a> Content for $borrowed { type All = Borrowed<'a>; })+
+        $(impl Content for $owned { type All = Owned; type Json = Document; })+
+        $(impl<'a> Content for $borrowed { type All = Borrowed<'a>; type Json = &'a Document; })+
     };
 }
 
 contents!(
-    owned: Bytes, List, Hash, Box<ExpiringHash>, Set, SortedSet, Box<Stream>, Document;
-    borrowed: &'a [u8], &'a List, MapRef<'a>, &'a ExpiringHash, SortedSetRef<'a>, &'a Stream,
-        &'a Document
+    owned: Bytes, List, Hash, Box<ExpiringHash>, Set, SortedSet, Box<Stream>;
+    borrowed: &'a [u8], &'a List, MapRef<'a>, &'a ExpiringHash, SortedSetRef<'a>, &'a Stream
 );

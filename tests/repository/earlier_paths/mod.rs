@@ -2,6 +2,7 @@
 //!
 //! `src/earlier_paths.rs` keeps the paths, and `tests/developer/public_items` checks that none is lost.
 
+mod objects;
 mod signatures;
 mod values;
 

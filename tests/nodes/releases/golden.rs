@@ -112,6 +112,24 @@ fn a_cluster_with_version_9_replays_the_text_of_a_score() {
     }
 }
 
+/// The snapshot has a document, an index and the report of a backup. The log changes the document, and has a
+/// script that stores its time.
+#[test]
+fn a_cluster_with_version_10_opens_with_its_documents_and_indexes() {
+    let nodes = check_streams("version-10");
+    let time = nodes.client(1).run(&["GET", "time"]).text();
+
+    for id in 1..=3 {
+        let mut client = nodes.client(id);
+        let document = r#"{"name":"Ada","visits":2,"scores":[1.5,1e16,3]}"#;
+        assert_eq!(client.run(&["JSON.GET", "document"]), Reply::bulk(document));
+
+        let found = Reply::Array(vec![Reply::Integer(1), Reply::bulk("book:1")]);
+        assert_eq!(client.run(&["FT.SEARCH", "books", "@title:memory", "NOCONTENT"]), found);
+        assert_eq!(client.run(&["GET", "time"]), Reply::bulk(&time));
+    }
+}
+
 /// The snapshot has a lost change, a limit and a role. The log has a user with that role.
 #[test]
 fn a_cluster_with_version_8_keeps_the_state_of_the_etcd_api() {

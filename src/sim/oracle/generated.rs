@@ -51,8 +51,19 @@ impl Expected {
     fn allow_state(&mut self, store: &Store) {
         let mut invocation = self.invocation();
         invocation.user = Some(UserId { name: DEFAULT_USER, created: 0 });
-        let reply = read(store, &invocation);
-        self.allow(&reply);
+        let mut replies = vec![read(store, &invocation)];
+
+        // Other commands fail without a permission, but a search leaves out the keys that its user may not
+        // read. The oracle does not know as which user the client has sent it.
+        if invocation.command.name == "ft.search" {
+            for (name, user) in store.users().iter() {
+                invocation.user = Some(UserId { name, created: user.created });
+                replies.push(read(store, &invocation));
+            }
+        }
+
+        drop(invocation);
+        replies.iter().for_each(|reply| self.allow(reply));
     }
 
     fn success(&self) -> Option<&Value> {

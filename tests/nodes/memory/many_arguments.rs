@@ -58,7 +58,7 @@ fn longest(bytes_max: usize, overhead: usize, make: Make<'_>) -> Vec<u8> {
 
 /// Sends shorter and shorter requests, up to the first that is not refused for the number of its arguments.
 fn try_longest(nodes: &Nodes, bytes_max: usize, name: &str, make: Make<'_>) {
-    for overhead in [0, 5, 20, 32] {
+    for overhead in [0, 5, 20, 32, 200] {
         let mut client = nodes.client(1);
         let reply = client.send(&longest(bytes_max, overhead, make)).and_then(|()| client.read_reply());
 

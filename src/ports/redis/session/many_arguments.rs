@@ -3,7 +3,7 @@
 //! The limit for a request assumes that it is copied a few times. That is too little if the arguments are
 //! short: each of them also has a place in several lists, and often a reply of its own.
 
-use quorate_commands::{self as commands, Command, CommandError, Keys, NodeInfo, Special, Words};
+use quorate_commands::{self as commands, Command, CommandError, Flags, Keys, NodeInfo, Special, Words};
 use quorate_wire::resp::Request;
 
 /// The lowest limit for a request leaves room for so many arguments.
@@ -47,6 +47,8 @@ fn command_of(request: Request<'_>) -> Option<&'static Command> {
 /// counts for, and these numbers are a quarter of the measured peaks.
 fn argument_bytes(command: Option<&Command>) -> usize {
     match command {
+        // A rule of ACL SETUSER is copied several times, and a password becomes a longer hash.
+        Some(command) if command.flags.has(Flags::SETS_USER) => 200,
         // Such as RPUSH and SREM.
         Some(command) if matches!(command.keys, Keys::One(_)) && commands::has_short_reply(command) => 5,
         // Such as DEL and HMGET.

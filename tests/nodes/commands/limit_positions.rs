@@ -20,13 +20,20 @@ type Words = Vec<String>;
 const COUNTERS: [&str; 2] = ["first", "second"];
 
 /// The rows of limits.md that are not in [`limits`].
-const OTHER_ROWS: [&str; 6] = [
+const OTHER_ROWS: [&str; 12] = [
     // Redis has the same limit, and its transactions continue after the error.
     "databases",
     // Neither a transaction nor a script can have a token; see `once.rs`.
     "tokens and replies of `ONCE`",
     // No command fails at this limit; see `scripts.rs`.
     "stored scripts",
+    // The crates for documents and search test these.
+    "levels of a [JSON document](json.md)",
+    "JSON path",
+    "regular expression in it",
+    "steps of a JSON command",
+    "memory of a JSON command",
+    "search indexes and queries",
     // These have tests of their own below.
     "argument that disconnects the client",
     "arguments of a command",

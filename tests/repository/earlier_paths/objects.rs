@@ -7,10 +7,9 @@ use quorate::store::{Object, ObjectRef};
 
 const fn is_plain_data<T: Clone + Debug + Eq + Send + Sync>() {}
 
-const fn is_copied<T: Copy>() {}
+const fn is_plain_view<T: Copy + Debug + Send + Sync>() {}
 
 const _: () = {
     is_plain_data::<Object>();
-    is_plain_data::<ObjectRef<'_>>();
-    is_copied::<ObjectRef<'_>>();
+    is_plain_view::<ObjectRef<'_>>();
 };

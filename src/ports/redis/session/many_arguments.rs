@@ -6,7 +6,7 @@
 use quorate_commands::{self as commands, Command, CommandError, Flags, Keys, NodeInfo, Special, Words};
 use quorate_wire::resp::Request;
 
-/// The lowest limit for a request leaves room for so many arguments.
+/// A request with at most this number of words is not checked: even the lowest limit has room for them.
 const FEW_WORDS: usize = 4_096;
 
 /// The headers around a short argument, in bytes.

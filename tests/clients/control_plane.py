@@ -52,7 +52,7 @@ class RestorableNodes(TlsNodes):
         expect(f"the exit code of {words}: {done.stderr}", done.returncode, 0)
 
     def _run_on_first(self, *words: str) -> None:
-        self._run(*words, "--connect", f"tcp:{HOST}:{self.sentinel_ports()[0]}")
+        self._run(*words, "--connect", f"tcp:{HOST}:{self.sentinels()[0][1]}")
 
     def back_up(self) -> None:
         self._run_on_first("backup", os.path.join(self.data, "backup"))

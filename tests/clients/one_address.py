@@ -9,11 +9,13 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
+from typing import Optional
 
 from bench.systems.process import StartFailed, wait_until
 from cluster.ports import HOST
 from cluster.resp import Connection, ReplyError
 from developer import build
+from queues.machines import Machine
 from queues.quorate import CLUSTER, Quorate
 from queues.servers import SERVERS, choose_ports
 
@@ -116,21 +118,21 @@ class Learner(Follower):
     name = "quorate, a learner"
     survivor = "learner"
 
-    def __init__(self, logs: str, data: str):
-        super().__init__(logs, data)
+    def __init__(self, logs: str, data: str, machines: Optional[dict[str, Machine]] = None):
+        super().__init__(logs, data, machines)
         self._ports[self.survivor] = choose_ports(2)
-        self._peer = f"tcp:{HOST}:{self.address() + 1}"
-        self._secret = os.path.join(data, "secret")
-        with open(os.open(self._secret, os.O_CREAT | os.O_WRONLY, 0o600), "w",
-                  encoding="ascii") as secret:
-            secret.write(os.urandom(32).hex())
+        self._peer = f"tcp:{self.machine(self.survivor).host}:{self.address() + 1}"
 
-    def sentinel_ports(self) -> list[int]:
-        return [self.address()]
+    def address_of(self, name: str) -> tuple[str, int]:
+        return (HOST, self.address()) if name == self.survivor else super().address_of(name)
+
+    def sentinels(self) -> list[tuple[str, int]]:
+        return [self.address_of(self.survivor)]
 
     def command(self, name: str) -> list[str]:
         if name != self.survivor:
-            return super().command(name) + ["--peer-secret-file", self._secret]
+            words = super().command(name)
+            return words if self._secret in words else [*words, "--peer-secret-file", self._secret]
         settings = self._adapted("learner.toml", {
             "/var/lib/quorate": os.path.join(self.data, name), "/etc/quorate/secret": self._secret,
             "single=tcp:127.0.0.1:6379": f"single=tcp:{HOST}:{self.address()}",
@@ -141,7 +143,7 @@ class Learner(Follower):
         super().start_all()
         self.start(self.survivor)
         subprocess.run([*PROGRAM, "member", "add", "4", self._peer, "--learner", "--connect",
-                        f"tcp:{HOST}:{self._ports['server1']}"],
+                        "tcp:{}:{}".format(*self.address_of("server1"))],
                        check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT)
         self._await(lambda: self._info(self.survivor).get("leader", "").isdigit())
 

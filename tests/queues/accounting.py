@@ -8,6 +8,8 @@ The events of a job:
 * uncertain: a client got UNCERTAIN or lost its connection, so it does not know whether it has added
   or acknowledged the job
 
+The writer's events have the same form: `done` means that its write was found at the end.
+
 The event `error` names a queue instead of a job: a command has ended with an exception.
 """
 
@@ -33,19 +35,26 @@ class Account:
     # The longest time in which no job was done for the first time, in seconds. Claimed jobs do not
     # count, because they are done only some time after their consumer was lost.
     longest_pause: float
+    # The longest time between two acknowledgements, in seconds.
+    longest_write_pause: float
     # Commands that have ended with an exception.
     errors: int
+
+
+def longest_gap(times: List[float]) -> float:
+    return max((after - before for before, after in zip(times, times[1:])), default=0.0)
 
 
 def account(events: Iterable[Event]) -> Account:
     """Evaluates the events of a run, which are ordered by time."""
     acknowledged, uncertain = set(), set()
     done: "Counter[str]" = Counter()
-    times = []
+    times, write_times = [], []
     errors = 0
     for event in events:
         if event["event"] == "acknowledged":
             acknowledged.add(event["job"])
+            write_times.append(event["time"])
         elif event["event"] == "uncertain":
             uncertain.add(event["job"])
         elif event["event"] == "error":
@@ -60,14 +69,14 @@ def account(events: Iterable[Event]) -> Account:
         lost=sorted(acknowledged - set(done)),
         duplicated=duplicated,
         unexplained=[job for job in duplicated if job not in uncertain],
-        longest_pause=max((after - before for before, after in zip(times, times[1:])),
-                          default=0.0),
+        longest_pause=longest_gap(times),
+        longest_write_pause=longest_gap(write_times),
         errors=errors)
 
 
 def accounts(path: str) -> Dict[str, Account]:
-    """Evaluates the events in a file, for each kind of queue. The name of a job begins with the
-    kind.
+    """Evaluates the events in a file, for each kind of queue and for the writer. The name of a job
+    begins with the kind.
     """
     events: Dict[str, List[Event]] = {}
     with open(path, encoding="utf-8") as lines:

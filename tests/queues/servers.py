@@ -4,13 +4,16 @@ import os
 import random
 import signal
 from collections import Counter
-from typing import Any, Dict, List, Optional
+from typing import Any, Callable, Dict, List, Optional, Tuple
 
 from bench.systems.process import ServerProcess, StartFailed, wait_until
 from cluster.ports import find_ports
 from developer import interruption
 
+from .machines import Machine
+
 SERVERS = 3
+NAMES = ["server%d" % number for number in range(1, SERVERS + 1)]
 START_TIMEOUT = 40.0
 REPLY_TIMEOUT = 0.5
 # Other tests use the ports from 6379, and the system chooses those of connections from 32768. Both
@@ -27,13 +30,18 @@ class Servers:
     """The servers of one system. Use it in a `with` statement."""
 
     name = ""
+    # Whether clients must send WAITAOF to know that a write is on two disks.
+    needs_wait_aof = False
 
-    def __init__(self, logs: str, data: str):
-        """`logs` and `data` are the folders for the logs and for everything else."""
+    def __init__(self, logs: str, data: str, machines: Optional[Dict[str, Machine]] = None):
+        """`logs` and `data` are the folders for the logs and for everything else. A server without
+        an entry in `machines` runs on this one.
+        """
         os.makedirs(logs)
         os.makedirs(data)
         self._logs = logs
         self.data = data
+        self._machines = machines or {}
         self._running: Dict[str, ServerProcess] = {}
         self._starts: "Counter[str]" = Counter()
 
@@ -46,19 +54,37 @@ class Servers:
 
     def names(self) -> List[str]:
         """The names of the servers with data."""
-        return ["server%d" % number for number in range(1, SERVERS + 1)]
+        return list(NAMES)
+
+    def machine(self, name: str) -> Machine:
+        return self._machines.get(name, Machine())
+
+    def folder(self, name: str) -> str:
+        """The folder of a server, on the disk of its machine."""
+        return os.path.join(self.machine(name).folder(self.data), name)
+
+    def neighbours(self, name: str) -> List[str]:
+        """The processes that share the machine of a server, with the server itself."""
+        return [name]
 
     def start_all(self) -> None:
         """Starts all servers and waits until they are connected."""
         for name in self.names():
             self.start(name)
-        wait_until(self.is_ready, list(self._running.values()), START_TIMEOUT)
+        self.wait_until(self.is_ready)
+
+    def wait_until(self, holds: Callable[[], bool]) -> None:
+        wait_until(holds, list(self._running.values()), START_TIMEOUT)
 
     def start(self, name: str) -> None:
         self._starts[name] += 1
         with interruption.deferred():
             self._running[name] = ServerProcess(
-                self.command(name), self._logs, "%s-start%d" % (name, self._starts[name]))
+                self.machine(name).command(self.command(name)), self._logs,
+                "%s-start%d" % (name, self._starts[name]))
+
+    def suspend(self, name: str) -> None:
+        self._running[name].signal(signal.SIGSTOP)
 
     def kill(self, name: str) -> None:
         with interruption.deferred():
@@ -88,6 +114,6 @@ class Servers:
         """The name of the leader, if one is running."""
         raise NotImplementedError
 
-    def sentinel_ports(self) -> List[int]:
+    def sentinels(self) -> List[Tuple[str, int]]:
         """Where clients ask for the address of the leader."""
         raise NotImplementedError

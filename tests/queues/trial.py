@@ -1,22 +1,22 @@
-"""One system with its producers and consumers, whose leader is killed again and again."""
+"""One system with its clients, whose leader fails again and again."""
 
 import os
 import subprocess
 import time
-from typing import Any, Callable, Dict, Optional
+from typing import Any, Callable, Dict, Iterator, Optional
 
 from developer import interruption
 
 from .accounting import Account, accounts
+from .faults import Fault
 from .quorate import CLUSTER
 from .servers import Servers
 
 WORKERS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "redis_py", "workers.py")
-KILL_INTERVAL = 10.0
-# A killed server is restarted after this time.
-DOWN_TIME = 5.0
-# For the jobs that are left when the producers have stopped.
-END_TIMEOUT = 60.0
+# The clients work with a complete system for this time before each fault, and after the last one.
+CALM_SECONDS = 3.0
+# For the recovery from a fault, and for the jobs that are left when the producers have stopped.
+TIMEOUT = 90.0
 
 
 class TrialFailed(Exception):
@@ -24,21 +24,21 @@ class TrialFailed(Exception):
 
 
 class Trial:
-    """Call `step` all the time after `start`, and `finish` at the end."""
+    """Use it in a `with` statement. Several trials run at the same time by taking turns with their
+    `steps`.
+    """
 
     def __init__(self, servers: Servers, python: str, logs: str, write: Callable[[str], None]):
         self.servers = servers
-        # How often the leader was killed.
-        self.kills = 0
+        # For each kind of queue, and for the writer. Empty until the last step.
+        self.accounts: Dict[str, Account] = {}
         self._write = write
         self._history = os.path.join(logs, "history.jsonl")
         self._errors = os.path.join(logs, "clients.log")
-        self._command = [python, "-B", WORKERS, ",".join(map(str, servers.sentinel_ports())),
-                         CLUSTER, self._history]
+        addresses = ",".join("%s:%d" % address for address in servers.sentinels())
+        self._command = [python, "-B", WORKERS, addresses, CLUSTER, self._history,
+                         *(["wait-aof"] if servers.needs_wait_aof else [])]
         self._clients: Optional["subprocess.Popen[bytes]"] = None
-        self._began = self._next_kill = self._end_of_kills = 0.0
-        self._killed: Optional[str] = None
-        self._restart = 0.0
 
     def __enter__(self) -> "Trial":
         return self
@@ -49,53 +49,55 @@ class Trial:
                 self._clients.kill()
                 self._clients.wait()
 
-    def start(self, seconds: int) -> None:
-        """Starts the producers and consumers. The leader is killed for this number of seconds."""
-        with open(self._errors, "wb") as errors, interruption.deferred():
-            self._clients = subprocess.Popen(self._command, stdin=subprocess.PIPE, stdout=errors,
-                                             stderr=errors, start_new_session=True)
-        self._began = time.monotonic()
-        self._next_kill = self._began + KILL_INTERVAL
-        self._end_of_kills = self._began + seconds + KILL_INTERVAL / 2
-
-    def step(self) -> None:
-        """Kills the leader or restarts the killed server, if it is time to do so."""
-        self.servers.check()
-        now = time.monotonic()
-        if self._killed is not None:
-            if now >= self._restart:
-                self.servers.start(self._killed)
-                self._killed = None
-        elif self._next_kill <= now < self._end_of_kills:
-            self._kill_leader(now)
-
-    def _kill_leader(self, now: float) -> None:
-        """Does nothing if there is no leader: the next step tries it again."""
-        leader = self.servers.leader()
-        if leader is None:
-            return
-        self.servers.kill(leader)
-        self.kills += 1
-        self._write("%5.1f s  %s: killed the leader, %s" % (
-            now - self._began, self.servers.name, leader))
-        self._killed, self._restart = leader, now + DOWN_TIME
-        while self._next_kill <= now:
-            self._next_kill += KILL_INTERVAL
-
-    def finish(self) -> Dict[str, Account]:
-        """Restarts the killed server, ends the producers, and waits until all jobs are done.
-        Returns the result for each kind of queue.
+    def steps(self, fault: Fault, failures: int) -> Iterator[None]:
+        """Runs the trial, and yields whenever it waits. The system recovers completely between two
+        failures, however long that takes.
         """
-        if self._killed is not None:
-            self.servers.start(self._killed)
-        assert self._clients is not None, "it was started"
-        try:
-            self._clients.communicate(timeout=END_TIMEOUT)
-        except subprocess.TimeoutExpired as error:
-            raise TrialFailed("%s: the clients did not end within %d seconds" % (
-                self.servers.name, END_TIMEOUT)) from error
-        if self._clients.returncode != 0:
+        yield from self._until("the servers did not connect", self.servers.is_ready)
+        with open(self._errors, "wb") as errors, interruption.deferred():
+            clients = self._clients = subprocess.Popen(
+                self._command, stdin=subprocess.PIPE, stdout=errors, stderr=errors,
+                start_new_session=True)
+        yield from self._until("the clients did not start", self._has_history)
+
+        for number in range(1, failures + 1):
+            yield from self._recover()
+            leader = yield from self._until("there was no leader", self.servers.leader)
+            fault.begin(self.servers, leader)
+            self._write("%s: %s (%d of %d)" % (self.servers.name, fault.title, number, failures))
+            yield from self._sleep(fault.seconds)
+            fault.end(self.servers, leader)
+        yield from self._recover()
+
+        clients.stdin.close()
+        yield from self._until("the clients did not end", lambda: clients.poll() is not None)
+        self.accounts = accounts(self._history)
+
+    def _has_history(self) -> bool:
+        return os.path.exists(self._history) and os.path.getsize(self._history) > 0
+
+    def _recover(self) -> Iterator[None]:
+        yield from self._until("the servers did not recover", self.servers.is_ready)
+        yield from self._sleep(CALM_SECONDS)
+
+    def _sleep(self, seconds: float) -> Iterator[None]:
+        end = time.monotonic() + seconds
+        yield from self._until("the time did not pass", lambda: time.monotonic() >= end)
+
+    def _until(self, failure: str, ask: Callable[[], Any]) -> Any:
+        """Yields until `ask` returns something true, and returns that."""
+        deadline = time.monotonic() + TIMEOUT
+        while not (found := ask()):
+            self._check()
+            if time.monotonic() > deadline:
+                raise TrialFailed("%s: %s within %d seconds" % (
+                    self.servers.name, failure, TIMEOUT))
+            yield
+        self._check()
+        return found
+
+    def _check(self) -> None:
+        self.servers.check()
+        if self._clients is not None and self._clients.poll():
             raise TrialFailed("%s: the clients exited with status %d, see %s" % (
                 self.servers.name, self._clients.returncode, self._errors))
-        self.servers.check()
-        return accounts(self._history)

@@ -30,7 +30,7 @@ Builds, tests, benchmarks and runs quorate.
   ./run.py clients     test real Redis clients with a cluster
   ./run.py monitoring  test Prometheus and other monitoring tools with a cluster
   ./run.py patroni     test Patroni and PostgreSQL with a cluster, with faults
-  ./run.py queue       compare a job queue with Redis and Sentinel while leaders are killed
+  ./run.py queue       compare lost writes and jobs with Valkey and Sentinel while leaders fail
   ./run.py shards      move slots under load, and compare that with a cluster of Valkey
   ./run.py sim         test simulated clusters with random faults (deterministic simulation)
   ./run.py compare     check that this build is no worse than earlier releases

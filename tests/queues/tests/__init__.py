@@ -1,1 +1,1 @@
-"""Tests of how lost and duplicated jobs are counted."""
+"""Tests of the faults, and of how lost and duplicated jobs are counted."""

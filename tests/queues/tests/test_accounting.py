@@ -42,6 +42,11 @@ class Accounting(unittest.TestCase):
         self.assertEqual(found.longest_pause, 3.0)
         self.assertEqual(account([]).longest_pause, 0.0)
 
+    def test_only_an_acknowledgement_ends_a_pause_of_writes(self):
+        found = account(events("acknowledged a", "uncertain b", "error write", "done a",
+                               "acknowledged b", "acknowledged c"))
+        self.assertEqual(found.longest_write_pause, 4.0)
+
     def test_a_claimed_job_counts_but_does_not_end_a_pause(self):
         found = account(events("acknowledged a", "done b", "claimed a", "done c", "claimed c"))
         self.assertEqual((found.lost, found.duplicated, found.longest_pause), ([], ["c"], 2.0))

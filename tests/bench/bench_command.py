@@ -21,7 +21,7 @@ from . import core, eviction, instructions, memory, other_build, rounds, sweep, 
 from .application import measure as application
 from .application import plan as application_plan
 from .application import report as application_report
-from .latency import hardware, measure, plan, report
+from .latency import hardware, measure, plan, report, steady, steady_plan, steady_report
 from .latency import loads as mixed_loads
 from .latency.results import LatencyResults
 from .progress import Progress
@@ -45,7 +45,11 @@ measure the last release, which is built once (see --against).
 sections:
   compare   the comparison described above (default)
   latency   quorate, Valkey and Redis with simulated disks and networks (default with --profile;
-            about 7 minutes for each profile, or 5 minutes for all with --quick)
+            about 7 minutes for each profile, or 5 minutes for all with --quick). A complete run
+            ends with two loads on 300 MB of data, which --only also selects:
+              steady   latencies at a fixed rate through several snapshots, on disks with a
+                       bandwidth (3 minutes for each system; also quorate-no-snapshots)
+              flushes  device flushes for each sync on ext4 (needs root; a minute for each system)
   goals     only the loads of latency that its six goals need (about 2 minutes)
   application
             a web page and a job, with and without read leases (about 4 minutes)
@@ -53,7 +57,7 @@ sections:
             the instructions for one more request, counted with valgrind, compared with Valkey or
             Redis if one is installed (about a minute for each program)
   core      the consensus core, compared with TiKV's raft and openraft, as Markdown (about a minute)
-  commands  13 commands, compared with Redis and Valkey with two replicas (about 6 minutes)
+  commands  14 commands, compared with Redis and Valkey with two replicas (about 6 minutes)
   threads   the CPU time of the node's thread with and without I/O threads (about 3 minutes)
   small     the comparison on one CPU core, with 64 MiB of memory per server
   scaling   the CPU cost of a quorate write with more keys, connections, data and nodes
@@ -105,6 +109,10 @@ def parser() -> Parser:
                       "release (%s), which is built with the same profile. With --quick or "
                       "QUORATE_BINARIES, the last release is the default only once it is built"
                       % ", ".join(other_build.RELEASES))
+    made.add_argument("--no-peers", action="store_true",
+                      help="commands: measure only the builds of quorate")
+    made.add_argument("--equal-values", action="store_true",
+                      help="commands: write values of equal bytes instead of random ones")
     made.add_argument("--dir", metavar="DIR", default=None,
                       help="directory for the temporary data of the servers (default: %s; for "
                       "simulated disks: %s)" % (DIRECTORY, hardware.MEMORY))
@@ -120,6 +128,7 @@ def parser() -> Parser:
                       help="fail if a result exceeds its limit (see docs/internals/profiling.md)")
     made.add_argument("--write-docs", action="store_true",
                       help="update the tables and the chart in docs/measurements")
+    steady_plan.add_arguments(made)
     return made
 
 
@@ -130,7 +139,10 @@ def parse(arguments: List[str]) -> argparse.Namespace:
     found.options = arguments[split + 1:]
     found.section = found.section or ("latency" if found.profile else "compare")
     other_build.choose(found)
-    if found.section in SIMULATED:
+    steady_plan.setup_of(found)
+    if steady_plan.is_named(found):
+        steady_plan.check(found)
+    elif found.section in SIMULATED:
         # Rejects wrong names before anything is built.
         (application_plan if found.section == "application" else plan).cells(found)
     elif found.profile:
@@ -143,8 +155,11 @@ def parse(arguments: List[str]) -> argparse.Namespace:
         elif name not in loads.BY_NAME and name not in variants.BY_NAME:
             raise UsageError("--only: is %s, must be a load (%s) or a system (%s)" % (
                 name, ", ".join(loads.BY_NAME), ", ".join(variants.BY_NAME)))
-    if found.seconds is not None and not 0.05 <= found.seconds <= 60:
-        raise UsageError("--seconds: is %g, must be from 0.05 to 60" % found.seconds)
+    longest = 3600 if steady_plan.is_named(found) else 60
+    if found.seconds is not None and not 0.05 <= found.seconds <= longest:
+        raise UsageError("--seconds: is %g, must be from 0.05 to %d" % (found.seconds, longest))
+    if (found.no_peers or found.equal_values) and (found.section != "commands" or found.write_docs):
+        raise UsageError("--no-peers and --equal-values need commands, without --write-docs")
     if found.section in ("scaling", "pauses", "threads", "memory", "eviction", "instructions") and (
             found.source or found.json or found.picture or found.only):
         raise UsageError("%s takes no --from, --json, --picture and --only" % found.section)
@@ -209,9 +224,24 @@ def save(results: Results, options: argparse.Namespace) -> None:
 
 
 def run_latency(options: argparse.Namespace) -> bool:
-    results = LatencyResults.read(options.source) if options.source else in_temporary_directory(
-        options, lambda home, progress: measure.measure(options, home, progress))
-    return report.publish(results, options)
+    passed = []
+    if not steady_plan.is_named(options):
+        results = LatencyResults.read(options.source) if options.source else in_temporary_directory(
+            options, lambda home, progress: measure.measure(options, home, progress))
+        passed.append(report.publish(results, options))
+    passed += [run_steady(load, options) for load in steady_plan.loads(options)]
+    return all(passed)
+
+
+def run_steady(load: str, options: argparse.Namespace) -> bool:
+    """A load that this machine cannot run is a failure only if it was named."""
+    obstacle = steady.obstacle(load)
+    if obstacle:
+        print("\nNot measured: %s: %s" % (load, obstacle))
+        return not steady_plan.is_named(options)
+    results = in_temporary_directory(
+        options, lambda home, progress: steady.run(load, options, home, progress))
+    return steady_report.publish(load, results, options)
 
 
 def run_application(options: argparse.Namespace) -> bool:

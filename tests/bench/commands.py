@@ -23,12 +23,19 @@ from .results import Results
 from .systems.quorate import Quorate
 from .systems.redis import PROGRAM, Redis
 from .systems.system import Route, System
+from .values import letters
 from .variants import OTHER_BUILD, QUORATE, Variant
 
 PACE = rounds.Pace(rounds=3, seconds=0.5)
 BUILDS = (QUORATE.name, OTHER_BUILD.name)
 PIPELINES = (1, 16)
-KEY, MEMBER, VALUE = "key:__rand_int__", "member:__rand_int__", "x" * VALUE_BYTES
+KEY, MEMBER, VALUE = "key:__rand_int__", "member:__rand_int__", letters(VALUE_BYTES)
+LARGE_VALUE = letters(4_000)
+# Neighbours in a list or stream are compressed together, so they must differ. redis-benchmark
+# replaces each placeholder by 12 digits.
+ELEMENT = "__rand_int__" * 2 + letters(VALUE_BYTES - 24)
+# With this many numbers to choose from, redis-benchmark hardly ever repeats one.
+DISTINCT = 2_000_000_000
 LIMITER = ("local count = redis.call('INCR', KEYS[1]) "
            "if count == 1 then redis.call('EXPIRE', KEYS[1], ARGV[1]) end return count")
 # The list for RPOP has this many elements for each second of load.
@@ -45,18 +52,29 @@ COMMANDS = (
     command("get", "GET", "GET", KEY),
     command("incr", "INCR", "INCR", KEY),
     command("hset", "HSET", "HSET", "hash", MEMBER, VALUE),
-    command("sadd", "SADD", "SADD", "set", MEMBER),
+    replace(command("sadd", "SADD, new members", "SADD", "set", MEMBER), keys=DISTINCT),
+    command("sadd-existing", "SADD, existing members", "SADD", "set", MEMBER),
     command("zadd", "ZADD", "ZADD", "ranking", "__rand_int__", MEMBER),
-    command("lpush", "LPUSH", "LPUSH", "list", VALUE),
-    command("xadd", "XADD", "XADD", "stream", "*", "field", VALUE),
+    replace(command("lpush", "LPUSH", "LPUSH", "list", ELEMENT), keys=DISTINCT),
+    replace(command("xadd", "XADD", "XADD", "stream", "*", "field", ELEMENT), keys=DISTINCT),
     command("limiter", "rate limiter script", "EVALSHA",
             hashlib.sha1(LIMITER.encode()).hexdigest(), "1", KEY, "60"),
-    replace(command("set-4k", "SET of 4 kB", "SET", KEY, "x" * 4_000), keys=10_000),
+    replace(command("set-4k", "SET of 4 kB", "SET", KEY, LARGE_VALUE), keys=10_000),
     command("rpop", "RPOP", "RPOP", "list"),
     command("mset", "MSET of 10 keys", "MSET", *[KEY, VALUE] * 10),
     command("lrange", "LRANGE of 100 elements", "LRANGE", "list", "0", "99"),
 )
 BY_NAME = {load.name: load for load in COMMANDS}
+
+
+def with_equal_values(load: Load) -> Load:
+    return replace(load, words=tuple(
+        "x" * len(word) if word in (VALUE, LARGE_VALUE, ELEMENT) else word for word in load.words))
+
+
+def selected(options: argparse.Namespace) -> List[Load]:
+    loads = [load for load in COMMANDS if load.name in options.only] or list(COMMANDS)
+    return list(map(with_equal_values, loads)) if options.equal_values else loads
 
 
 def with_pipeline(load: Load, pipeline: int) -> Load:
@@ -102,6 +120,9 @@ def prepare(system: System, load: Load, pace: rounds.Pace) -> None:
             connection.ask("RPUSH", "list", *["x"] * ELEMENTS_PER_PUSH)
         if load.name == "lrange":
             connection.ask("RPUSH", "list", *[VALUE] * 100)
+        for first in range(0, load.keys if load.name == "sadd-existing" else 0, ELEMENTS_PER_PUSH):
+            numbers = range(first, min(first + ELEMENTS_PER_PUSH, load.keys))
+            connection.ask("SADD", "set", *(f"member:{number:012}" for number in numbers))
     if load.is_read:
         system.fill(GET)
     system.pause()
@@ -124,11 +145,12 @@ def measure(options: argparse.Namespace, home: str, progress: Progress) -> Resul
         raise UsageError("redis-benchmark is not installed (apt-get install redis-tools)")
     pace = pace_of(options)
     results = Results(settings={"other_build": options.other_build})
-    loads = [load for load in BY_NAME.values() if load.name in (options.only or BY_NAME)]
+    loads = selected(options)
     ours = [Quorate(os.path.join(home, name), program, name, options.options)
             for name, program in zip(BUILDS, (build.BINARY, options.against)) if program]
     with contextlib.ExitStack() as stack:
-        systems = rounds.start([*ours, *peers(home, results)], results, progress, stack)
+        others = [] if options.no_peers else peers(home, results)
+        systems = rounds.start([*ours, *others], results, progress, stack)
         runs = len(systems) * (pace.rounds + 1) + len(ours)
         progress.expect(len(loads) * len(PIPELINES) * runs)
         for load in loads:

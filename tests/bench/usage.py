@@ -25,9 +25,11 @@ def _cpu_seconds(pid: int) -> float:
         with open("/proc/%d/stat" % pid, encoding="ascii", errors="replace") as stat:
             # The name is in parentheses and can contain spaces. Field 3 follows.
             fields = stat.read().rpartition(")")[2].split()
+        # The clock of clock_getcpuclockid(3), because /proc counts in steps of 10 ms.
+        own = time.clock_gettime(~pid << 3 | 2)
     except OSError:
         return 0.0
-    return sum(map(int, fields[11:15])) / TICKS
+    return own + sum(map(int, fields[13:15])) / TICKS
 
 
 def thread_seconds(pid: int) -> Dict[int, float]:

@@ -8,9 +8,10 @@ from cluster.resp import Connection, ReplyError
 
 from ..drivers.outcome import LoadFailed
 from ..loads import VALUE_BYTES
+from ..values import letters
 
 PAGE_KEYS = [f"page:{number}" for number in range(20)]
-VALUE = b"x" * VALUE_BYTES
+VALUE = letters(VALUE_BYTES).encode()
 PAUSE_SECONDS_MAX = 60.0
 
 

@@ -6,6 +6,7 @@ from typing import Iterator
 from clients.endpoint import Endpoint
 
 from ..loads import Load
+from ..values import letters
 from .outcome import LoadFailed
 
 # Number of commands in a pipeline.
@@ -16,11 +17,13 @@ OK = b"+OK\r\n"
 
 def batches(load: Load) -> Iterator[bytes]:
     """SET commands for all keys, in batches."""
-    head = b"*3\r\n$3\r\nSET\r\n$16\r\nkey:%012d\r\n"
-    tail = b"$%d\r\n%s\r\n" % (load.value_bytes, b"x" * load.value_bytes)
+    command = b"*3\r\n$3\r\nSET\r\n$16\r\nkey:%012d\r\n$%d\r\n%s\r\n"
+    size = load.value_bytes
     for first in range(0, load.keys, BATCH):
         last = min(first + BATCH, load.keys)
-        yield b"".join(head % key + tail for key in range(first, last))
+        text = letters(size * (last - first), seed=first).encode()
+        yield b"".join(command % (key, size, text[at * size:(at + 1) * size])
+                       for at, key in enumerate(range(first, last)))
 
 
 def over_resp(endpoint: Endpoint, load: Load) -> None:

@@ -38,7 +38,8 @@ def merged(outcomes: Sequence[Outcome]) -> Outcome:
                    max(outcome.p999 for outcome in outcomes))
 
 
-def run_all(commands: Sequence[List[str]], has_own_session: bool = True) -> List[str]:
+def run_all(commands: Sequence[List[str]], has_own_session: bool = True,
+            timeout: float = TIMEOUT) -> List[str]:
     """Runs programs at the same time and returns their output. Raises an error if one fails."""
     running: List[subprocess.Popen] = []
     try:
@@ -47,17 +48,17 @@ def run_all(commands: Sequence[List[str]], has_own_session: bool = True) -> List
                 running.append(subprocess.Popen(
                     command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
                     stderr=subprocess.PIPE, start_new_session=has_own_session))
-        return [_output(process, command) for process, command in zip(running, commands)]
+        return [_output(process, command, timeout) for process, command in zip(running, commands)]
     finally:
         for process in running:
             process.kill()
             process.wait()
 
 
-def _output(process: subprocess.Popen, command: List[str]) -> str:
+def _output(process: subprocess.Popen, command: List[str], timeout: float) -> str:
     began, name = time.monotonic(), os.path.basename(command[0])
     try:
-        output, errors = process.communicate(timeout=TIMEOUT)
+        output, errors = process.communicate(timeout=timeout)
     except subprocess.TimeoutExpired as error:
         raise LoadFailed("%s did not finish within %d seconds" % (
             name, time.monotonic() - began)) from error

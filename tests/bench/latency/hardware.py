@@ -1,6 +1,6 @@
 """The profiles, and the simulated disks and links that implement them.
 
-Only syncs and the messages between servers are delayed. Bandwidth is not limited.
+Only syncs and the messages between servers are delayed. Links have no limit on their bandwidth.
 """
 
 import ctypes
@@ -36,6 +36,8 @@ class Profile:
     round_trip_ms: float
     # Whether a disk does one sync at a time.
     is_serial: bool = False
+    # The bandwidth of a disk. 0: it has no limit.
+    megabytes_per_second: int = 0
 
     def limit_ms(self, writes: float) -> float:
         """The lowest mean latency with this share of writes, if a majority confirms each request.
@@ -76,8 +78,8 @@ class DiskState(ctypes.Structure):
     """`struct disk` of disk.c."""
 
     _fields_ = [(name, ctypes.c_int64) for name in (
-        "sync_time", "is_serial", "stall_time", "stall_interval", "first_stall", "syncs",
-        "busy_until")]
+        "sync_time", "is_serial", "megabytes_per_second", "stall_time", "stall_interval",
+        "first_stall", "syncs", "bytes", "busy_until", "transfers_until")]
 
 
 class Disk:
@@ -87,8 +89,8 @@ class Disk:
         self._path = path
         with open(path, "w+b", buffering=0) as file:
             file.write(bytes(DiskState(
-                int(profile.sync_ms * 1e6), profile.is_serial, int(STALL_SECONDS * 1e9),
-                int(STALL_INTERVAL_SECONDS * 1e9))))
+                int(profile.sync_ms * 1e6), profile.is_serial, profile.megabytes_per_second,
+                int(STALL_SECONDS * 1e9), int(STALL_INTERVAL_SECONDS * 1e9))))
             self.state = DiskState.from_buffer(mmap.mmap(file.fileno(), 0))
 
     def command(self, words: List[str]) -> List[str]:

@@ -69,8 +69,8 @@ def sample(system: DelayedSystem, load: loads.MixedLoad, seconds: float, generat
     return found
 
 
-def create(cell: Cell, options: argparse.Namespace, home: str) -> DelayedSystem:
-    profile, _, contender = cell
+def create(profile: hardware.Profile, contender: Contender, options: argparse.Namespace,
+           home: str) -> DelayedSystem:
     home = os.path.join(home, contender.name)
     if contender.is_quorate:
         program = options.against if contender == plan.OTHER_BUILD else build.BINARY
@@ -107,7 +107,7 @@ def start(cells: List[Cell], options: argparse.Namespace, home: str, results: La
     systems: Dict[Cell, DelayedSystem] = {}
     for group in groups.values():
         try:
-            system = create(group[0], options, home)
+            system = create(group[0].profile, group[0].contender, options, home)
             stack.enter_context(system)
             prepare(system, group[0].contender)
         except FAILURES as error:

@@ -47,6 +47,7 @@ CONTENDERS = {contender.name: contender for contender in (
     QUORATE, OTHER_BUILD, Contender("quorate-leases", "quorate, leases", "quorate", ("--leases",)),
     *peers("Valkey"), *peers("Redis"))}
 VALKEY = CONTENDERS["valkey-always"]
+README_COLUMNS = (QUORATE, CONTENDERS["valkey-waitaof"], VALKEY, CONTENDERS["valkey-everysec"])
 BUILDS = (QUORATE, OTHER_BUILD)
 GOAL_PROFILES = (CLOUD, ZONES)
 USUAL_PROFILES = [profile for profile in PROFILES.values() if profile != MIDWAY]
@@ -72,7 +73,7 @@ def is_for_goals(cell: Cell) -> bool:
 def is_quick(cell: Cell) -> bool:
     """A short run has few stalls, and all peers only in the profile cloud."""
     profile, load, contender = cell
-    is_compared = load.stalled == 0 and contender in (VALKEY, CONTENDERS["valkey-everysec"])
+    is_compared = load.stalled == 0 and contender in README_COLUMNS
     has_stalls = profile in GOAL_PROFILES and (contender in BUILDS or is_compared)
     if load.stalled is not None and not has_stalls:
         return False
@@ -88,8 +89,9 @@ def cells(options: argparse.Namespace) -> List[Cell]:
                          f"or a system ({', '.join(CONTENDERS)})")
     if OTHER_BUILD.name in only and not options.against:
         raise UsageError("--only other-build needs --against")
-    if options.write_docs and (has_goals_only or only or options.profile):
-        raise UsageError("--write-docs needs the section latency, without --only and --profile")
+    if options.write_docs and (has_goals_only or only or options.profile not in ([], [CLOUD.name])):
+        raise UsageError("--write-docs needs the section latency, with all profiles or cloud, and "
+                         "no --only but steady and flushes")
     profiles = [profile for name, profile in PROFILES.items() if name in options.profile]
 
     def is_selected(cell: Cell) -> bool:

@@ -9,7 +9,7 @@ from ..report.table import Table, figure, rate, spread
 from . import goals, loads
 from .hardware import CLOUD, PROFILES, Profile
 from .loads import MixedLoad
-from .plan import CONTENDERS, Cell
+from .plan import CONTENDERS, README_COLUMNS, Cell
 from .results import LatencyResults
 
 LIMIT = "physical limit"
@@ -49,6 +49,12 @@ PANELS = (
     ("SET at 5,000 requests per second: median in ms, less is better", loads.MIXED, "set_p50"),
     ("SET while the leader's disk stalls: p99 in ms, less is better", loads.STALLS[0], "set_p99"),
     ("300 requests per second: CPU µs per request, less is better", loads.QUIET, "cpu_us"),
+)
+README_ROWS = (
+    ("`SET` per second, 50 clients", loads.FULL_SET, "rate"),
+    ("requests per second, a tenth of them writes", loads.FULL_MIXED, "rate"),
+    ("p99 of `SET` while the leader's disk stalls, ms", loads.STALLS[0], "set_p99"),
+    ("median `GET` of one client on the leader's machine, ms", loads.GET_ONE, "get_p50"),
 )
 
 
@@ -99,6 +105,15 @@ def tables(results: LatencyResults, profiles: List[Profile]) -> List[Table]:
     return [table for table in found if table.rows]
 
 
+def readme_rows(results: LatencyResults) -> Table:
+    """The figures of the profile cloud, without their spread."""
+    table = Table("", *(contender.title for contender in README_COLUMNS))
+    for title, load, name in README_ROWS:
+        table.add(title, *(shown(results, Cell(CLOUD, load, contender), name).partition(" ±")[0]
+                           for contender in README_COLUMNS))
+    return table
+
+
 def chart(results: LatencyResults, profile: Profile) -> str:
     panels = []
     for title, load, name in PANELS:
@@ -134,11 +149,16 @@ def publish(results: LatencyResults, options: argparse.Namespace) -> bool:
     pages.publish("cloud", tables(results, [CLOUD]), [], options)
     other_tables = tables(results, others)
     main_tables = [table for table in other_tables if table.head[0] in (MEDIANS, THROUGHPUT)]
-    pages.publish("profiles", main_tables, [], options)
+    pages.show(main_tables)
     pages.show([*(table for table in other_tables if table not in main_tables), summary])
     pages.publish("conditions", [], notes(results), options)
     if options.picture:
         Path(options.picture).write_text(chart(results, profiles[0]), encoding="utf-8")
     if options.write_docs:
         Path(documents.PICTURE).write_text(chart(results, CLOUD), encoding="utf-8")
+        documents.put_in_readme(readme_rows(results))
+    if options.write_docs and others:
+        # The profile cloud can be measured again without these.
+        documents.put("profiles", "\n\n".join(
+            [*(table.markdown() for table in main_tables), *notes(results)]))
     return not results.failures and (meets_goals or not options.gate)

@@ -4,14 +4,16 @@ import json
 import statistics
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Dict, List, Optional
+from typing import Dict, List, Optional, Union
 
 from developer.command_options import UsageError
 
-from .plan import Cell
+from .plan import Cell, Contender
 
 # The figures of one round; `measure.sample` describes them.
 Sample = Dict[str, float]
+# The loads with a real amount of data have results of their own, with one row for each system.
+Row = Union[Cell, Contender]
 
 
 @dataclass
@@ -24,15 +26,15 @@ class LatencyResults:
     samples: Dict[str, List[Sample]] = field(default_factory=dict)
     failures: Dict[str, str] = field(default_factory=dict)
 
-    def values(self, cell: Cell, figure: str) -> List[float]:
+    def values(self, cell: Row, figure: str) -> List[float]:
         """The figure of each round."""
         return [sample[figure] for sample in self.samples.get(cell.name, []) if figure in sample]
 
-    def median(self, cell: Cell, figure: str) -> Optional[float]:
+    def median(self, cell: Row, figure: str) -> Optional[float]:
         values = self.values(cell, figure)
         return statistics.median(values) if values else None
 
-    def fail(self, cell: Cell, reason: str) -> None:
+    def fail(self, cell: Row, reason: str) -> None:
         self.failures[cell.name] = reason
         self.samples.pop(cell.name, None)
 

@@ -59,7 +59,7 @@ class DelayedSystem(System):
         return self.disks[server].command(words)
 
     def start(self) -> None:
-        first = choose_ports(2 * SERVERS)
+        first = choose_ports(2 * self.size)
         self.ports = list(range(first, first + self.size))
         try:
             for arguments in self.arguments():
@@ -139,10 +139,10 @@ class DelayedSystem(System):
 
 class DelayedQuorate(DelayedSystem):
     def arguments(self) -> List[List[str]]:
-        peers = ",".join(f"{number}=tcp:{HOST}:{link(port + SERVERS, self.profile, self._stack)}"
+        peers = ",".join(f"{number}=tcp:{HOST}:{link(port + self.size, self.profile, self._stack)}"
                          for number, port in enumerate(self.ports, 1))
         return [["serve", "--bootstrap", "--id", str(server + 1), "--data", self.data(server),
-                 "--client", f"tcp:{HOST}:{port}", "--peer", f"tcp:{HOST}:{port + SERVERS}",
+                 "--client", f"tcp:{HOST}:{port}", "--peer", f"tcp:{HOST}:{port + self.size}",
                  "--peers", peers] for server, port in enumerate(self.ports)]
 
     def is_settled(self, infos: List[Dict[str, str]]) -> bool:
@@ -169,7 +169,7 @@ class DelayedRedis(DelayedSystem):
     def arguments(self) -> List[List[str]]:
         replica = ["--replicaof", HOST, str(link(self.ports[0], self.profile, self._stack))]
         for server in range(self.size):
-            os.makedirs(self.data(server))
+            os.makedirs(self.data(server), exist_ok=True)
         return [["--bind", HOST, "--port", str(port), "--dir", self.data(server), "--save", "",
                  "--appendonly", "yes", "--repl-diskless-sync-delay", "0",
                  *(replica if server else [])] for server, port in enumerate(self.ports)]

@@ -1,11 +1,12 @@
 """What a request costs in this build, beside the other build."""
 
+import statistics
 from typing import List, Optional, Sequence
 
 from ..loads import Load
 from ..results import Results
 from ..variants import OTHER_BUILD, QUORATE
-from .table import Table, figure
+from .table import Table, figure, spread
 
 # The title and the decimal places of each figure.
 COSTS = {"cpu": ("CPU µs", 1), "instructions": ("instructions", 0),
@@ -30,6 +31,14 @@ def speedup(results: Results, load: Load) -> Optional[float]:
     return ours / other if ours and other else None
 
 
+def cpu_ratio(results: Results, load: Load) -> str:
+    """The CPU time of this build, divided by that of the other one in the same round."""
+    ours, other = (results.values(load.name, variant.name, "cpu")
+                   for variant in (QUORATE, OTHER_BUILD))
+    rounds = [over / under for over, under in zip(ours, other) if under]
+    return figure(statistics.median(rounds)) + spread(rounds) if rounds else "-"
+
+
 def _counted(results: Results, loads: Sequence[Load]) -> List[str]:
     return [name for name in COSTS
             if any(cost(results, load, QUORATE.name, name) is not None for load in loads)]
@@ -44,11 +53,12 @@ def table(results: Results, loads: Sequence[Load]) -> Table:
         return f"{ours} ({other})" if has_other else ours
 
     made = Table("all nodes, per request" + " (other build)" * has_other,
-                 *(COSTS[name][0] for name in names), *["throughput / other"] * has_other)
+                 *(COSTS[name][0] for name in names),
+                 *["CPU / other", "throughput / other"] * has_other)
     for load in loads:
         if results.cells.get((load.name, QUORATE.name)):
             made.add(load.title, *(cell(load, name) for name in names),
-                     *[figure(speedup(results, load))] * has_other)
+                     *[cpu_ratio(results, load), figure(speedup(results, load))] * has_other)
     return made
 
 

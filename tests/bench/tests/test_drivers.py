@@ -92,7 +92,7 @@ class Filling(unittest.TestCase):
         load = Load("l", "l", "set", keys=2_500, value_bytes=3)
         found = list(fill.batches(load))
         self.assertEqual([batch.count(b"SET") for batch in found], [1000, 1000, 500])
-        self.assertTrue(found[2].endswith(b"$16\r\nkey:000000002499\r\n$3\r\nxxx\r\n"))
+        self.assertRegex(found[2], rb"\$16\r\nkey:000000002499\r\n\$3\r\n[\w.]{3}\r\n\Z")
 
 
 class Counts(unittest.TestCase):

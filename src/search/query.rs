@@ -5,6 +5,7 @@
 //! | `a b \| c` | `a (b \| c)` | `(a b) \| c` |
 //! | `-a b` | `-(a b)` | `(-a) b` |
 //! | `@f:a b \| c` | `@f:(a b \| c)` | `(@f:a b) \| c` |
+//! | `'a b'` | `a b` | `"a b"` |
 //!
 //! A part that has only stop words is `None`, and is left out of the condition around it.
 
@@ -152,7 +153,7 @@ impl<'a> Parser<'a> {
             [b'~', ..] => Err(SearchError::unsupported(b"optional words (~), which need a ranking")),
             [b'%', ..] => Err(SearchError::unsupported(b"fuzzy matching (%)")),
             [b'w', b'\'', ..] => Err(SearchError::unsupported(b"wildcard patterns (w'...')")),
-            [b'"', ..] => self.phrase(scope),
+            _ if self.is_quote(self.offset()) => self.phrase(scope),
             _ => self.term(scope),
         }
     }
@@ -266,9 +267,7 @@ impl Parser<'_> {
     }
 
     fn phrase(&mut self, scope: &[usize]) -> Parsed {
-        self.accept_directly(b'"');
-        let text = self.until(b"\"");
-        self.expect("\"")?;
+        let text = self.quoted()?;
         if text.is_empty() {
             self.check_empty_values(scope)?;
             return self.in_scope(scope, 0, |_| Test::EmptyText);
@@ -344,9 +343,8 @@ impl Parser<'_> {
         let is_open_before = self.accept_directly(b'*');
         let text = if self.accept_directly(b'$') {
             self.parameter()?
-        } else if self.accept_directly(b'"') {
-            let text = unescape(self.until(b"\""));
-            self.expect("\"").map(|()| text)?
+        } else if self.is_quote(self.offset()) {
+            unescape(self.quoted()?)
         } else {
             let text = unescape(self.until(b"|}*"));
             if text.is_empty() { Err(self.error()) } else { Ok(text) }?
@@ -488,9 +486,32 @@ impl<'a> Parser<'a> {
 
     /// Skips separators, and returns the next byte.
     fn peek(&mut self) -> Option<u8> {
-        let start = self.rest.iter().position(|byte| is_in_word(*byte) || OPERATORS.contains(byte));
-        self.rest = &self.rest[start.unwrap_or(self.rest.len())..];
+        let is_token = |at: &usize| {
+            is_in_word(self.text[*at]) || OPERATORS.contains(&self.text[*at]) || self.is_quote(*at)
+        };
+        let start = (self.offset()..self.text.len()).find(is_token);
+        self.rest = &self.text[start.unwrap_or(self.text.len())..];
         self.rest.first().copied()
+    }
+
+    /// Whether a text in quotes begins at this offset. An apostrophe, as in `don't`, only separates words.
+    fn is_quote(&self, offset: usize) -> bool {
+        match self.text.split_at(offset) {
+            (_, [b'"', ..]) => true,
+            (before, [b'\'', after @ ..]) => {
+                let is_after_word = before.last().is_some_and(|byte| is_in_word(*byte));
+                self.options.dialect > 1 && !is_after_word && after.contains(&b'\'')
+            }
+            _ => false,
+        }
+    }
+
+    /// Reads the text between the quote that follows and the next one of its kind.
+    fn quoted(&mut self) -> Parsed<&'a [u8]> {
+        let Some((quote, rest)) = self.rest.split_first() else { return Err(self.error()) };
+        self.rest = rest;
+        let text = self.until(&[*quote]);
+        if self.accept_directly(*quote) { Ok(text) } else { Err(self.error()) }
     }
 
     /// Skips this text if it follows, in any case.

@@ -20,14 +20,14 @@ pub enum Condition {
     IfPresent,
 }
 
-impl Document {
+impl Json<'_> {
     /// Replaces the values that a path selects. If there are none, adds the member that it names.
     ///
     /// # Errors
     ///
     /// If the path cannot name a new member, or at a limit.
     pub fn set(
-        &self,
+        self,
         path: &Path,
         value: &Document,
         condition: Condition,
@@ -36,14 +36,14 @@ impl Document {
         if path.is_root() {
             return Ok((condition != Condition::IfMissing).then(|| value.clone()));
         }
-        let matches = self.outermost(path.matches(self.root(), budget)?, budget)?;
+        let matches = self.outermost(path.matches(self, budget)?, budget)?;
         match (condition, matches.is_empty()) {
             (Condition::IfPresent, true) => Ok(None),
-            (_, true) => self.add_member(path, value.root(), budget),
+            (_, true) => self.add_member(path, Json::of(value), budget),
             (Condition::IfMissing, false) if path.is_static() => Ok(None),
             (Condition::IfMissing, false) => Err(JsonError::PathNotStatic),
             (_, false) => {
-                check_depth(&matches, value.root().depth())?;
+                check_depth(&matches, Json::of(value).depth())?;
                 self.replace(&matches, budget, |_, budget| join(&[value.text()], budget))
             }
         }
@@ -55,17 +55,17 @@ impl Document {
     ///
     /// If the path cannot name a new member, or at a limit.
     pub fn merge(
-        &self,
+        self,
         path: &Path,
         patch: &Document,
         budget: &mut Budget,
     ) -> Result<Option<Document>, JsonError> {
-        let matches = path.matches(self.root(), budget)?;
+        let matches = path.matches(self, budget)?;
         if matches.is_empty() {
-            return self.add_member(path, patch.root(), budget);
+            return self.add_member(path, Json::of(patch), budget);
         }
-        check_depth(&matches, patch.root().depth())?;
-        self.replace(&matches, budget, |value, budget| merge(value, patch.root(), budget))
+        check_depth(&matches, Json::of(patch).depth())?;
+        self.replace(&matches, budget, |value, budget| merge(value, Json::of(patch), budget))
     }
 
     /// Deletes the values that a path selects, except for the root. Also returns their number, without those
@@ -74,22 +74,21 @@ impl Document {
     /// # Errors
     ///
     /// At a limit.
-    pub fn delete(&self, path: &Path, budget: &mut Budget) -> Result<Option<(Document, usize)>, JsonError> {
-        let root = self.root();
-        let matches = self.outermost(path.matches(root, budget)?, budget)?;
+    pub fn delete(self, path: &Path, budget: &mut Budget) -> Result<Option<(Document, usize)>, JsonError> {
+        let matches = self.outermost(path.matches(self, budget)?, budget)?;
         let mut children: Vec<_> = matches.iter().filter_map(|it| Some((it.parent?, it.value))).collect();
-        children.sort_by_key(|(parent, _)| parent.offset_in(root));
+        children.sort_by_key(|(parent, _)| parent.offset_in(self));
         let families: Vec<_> =
-            children.chunk_by(|one, other| one.0.offset_in(root) == other.0.offset_in(root)).collect();
+            children.chunk_by(|one, other| one.0.offset_in(self) == other.0.offset_in(self)).collect();
 
         let parents = families.iter().map(|family| family[0].0);
-        let document = rewrite(root, parents, budget, |number, present, budget| {
+        let document = rewrite(self, parents, budget, |number, present, budget| {
             let family = families[number];
             budget.scan(2 * family[0].0.text().len())?;
 
             // Deletions further inside may have changed the text of the parent, but not its positions.
-            let mut deleted = family.iter().map(|(_, child)| child.offset_in(root)).peekable();
-            let is_deleted = |child: Json<'_>| deleted.next_if_eq(&child.offset_in(root)).is_some();
+            let mut deleted = family.iter().map(|(_, child)| child.offset_in(self)).peekable();
+            let is_deleted = |child: Json<'_>| deleted.next_if_eq(&child.offset_in(self)).is_some();
             without(present, family[0].0.children().map(is_deleted), budget).map(Some)
         })?;
         Ok(document.map(|document| (document, children.len())))
@@ -101,8 +100,8 @@ impl Document {
     /// # Errors
     ///
     /// At a limit.
-    pub fn clear(&self, path: &Path, budget: &mut Budget) -> Result<Option<(Document, usize)>, JsonError> {
-        let mut matches = self.outermost(path.matches(self.root(), budget)?, budget)?;
+    pub fn clear(self, path: &Path, budget: &mut Budget) -> Result<Option<(Document, usize)>, JsonError> {
+        let mut matches = self.outermost(path.matches(self, budget)?, budget)?;
         matches.retain(|Match { value, .. }| {
             value.is_container() && !value.is_empty_container() || value.as_f64().is_some_and(|it| it != 0.0)
         });
@@ -117,7 +116,7 @@ impl Document {
 
     /// Adds the member that a path without a match names, if its parent is an object.
     fn add_member(
-        &self,
+        self,
         path: &Path,
         value: Json<'_>,
         budget: &mut Budget,
@@ -126,7 +125,7 @@ impl Document {
             return Err(JsonError::PathNotStatic);
         }
         let (parent, name) = path.split_name().ok_or(JsonError::NoSuchElement)?;
-        let mut objects = parent.matches(self.root(), budget)?;
+        let mut objects = parent.matches(self, budget)?;
         objects.retain(|found| found.value.kind() == Kind::Object);
         check_depth(&objects, 1 + value.depth())?;
 
@@ -138,23 +137,23 @@ impl Document {
     }
 
     fn replace(
-        &self,
+        self,
         matches: &[Match<'_>],
         budget: &mut Budget,
         new_text: impl Fn(Json<'_>, &mut Budget) -> Result<String, JsonError>,
     ) -> Result<Option<Document>, JsonError> {
         let targets = matches.iter().map(|found| found.value);
-        rewrite(self.root(), targets, budget, |_, value, budget| new_text(value, budget).map(Some))
+        rewrite(self, targets, budget, |_, value, budget| new_text(value, budget).map(Some))
     }
 
     /// The matches in the order of the text, without repeated ones and those inside others.
     fn outermost<'a>(
-        &self,
+        self,
         mut matches: Vec<Match<'a>>,
         budget: &mut Budget,
     ) -> Result<Vec<Match<'a>>, JsonError> {
         budget.spend(matches.len() * SORTING_STEPS)?;
-        matches.sort_unstable_by_key(|found| found.value.offset_in(self.root()));
+        matches.sort_unstable_by_key(|found| found.value.offset_in(self));
         matches.dedup_by(|next, kept| next.value.offset_in(kept.value) < kept.value.text().len());
         Ok(matches)
     }

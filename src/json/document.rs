@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{Budget, FloatType, Json, JsonError, parser};
+use crate::{Budget, FloatType, JsonError, parser};
 
 /// A JSON value in its canonical text. A clone shares the text.
+///
+/// Programs reach its methods through the store, so they must stay once released. Reads and changes are
+/// therefore methods of [`Json`](crate::Json).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Document(Arc<Content>);
 
@@ -62,12 +65,6 @@ impl Document {
     #[inline]
     pub fn text(&self) -> &str {
         &self.0.text
-    }
-
-    /// The outermost value.
-    #[inline]
-    pub fn root(&self) -> Json<'_> {
-        Json::of_canonical(self.text())
     }
 
     /// A hash of the text. Takes constant time.

@@ -45,7 +45,7 @@ pub enum EditResult {
     Removed(Option<Document>),
 }
 
-impl Document {
+impl Json<'_> {
     /// Applies an edit to the values that a path selects. Returns the new document, unless the edit applied
     /// to none, and a result for each value.
     ///
@@ -53,22 +53,22 @@ impl Document {
     ///
     /// If the edit fails for any value, or at a limit.
     pub fn edit(
-        &self,
+        self,
         path: &Path,
         edit: Edit<'_>,
         budget: &mut Budget,
     ) -> Result<(Option<Document>, Vec<EditResult>), JsonError> {
-        let matches = path.matches(self.root(), budget)?;
+        let matches = path.matches(self, budget)?;
         if let Edit::Insert(_, values) = edit {
             let arrays: Vec<_> =
                 matches.iter().copied().filter(|it| it.value.kind() == Kind::Array).collect();
-            check_depth(&arrays, 1 + values.iter().map(|value| value.root().depth()).max().unwrap_or(0))?;
+            check_depth(&arrays, 1 + values.iter().map(|value| Json::of(value).depth()).max().unwrap_or(0))?;
         }
 
         budget.take(matches.len() * RESULT_BYTES)?;
         let mut results = vec![EditResult::OtherType; matches.len()];
         let targets = matches.iter().map(|found| found.value);
-        let document = rewrite(self.root(), targets, budget, |number, value, budget| {
+        let document = rewrite(self, targets, budget, |number, value, budget| {
             let (text, result) = edit.apply(value, budget)?;
             results[number] = result;
             Ok(text)

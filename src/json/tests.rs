@@ -10,7 +10,8 @@ fn document(text: &str) -> Document {
 
 fn select(text: &str, path: &str) -> Result<String, JsonError> {
     let document = document(text);
-    let found = Path::parse(path.as_bytes())?.select(document.root(), &mut Budget::for_input(text.len()))?;
+    let found =
+        Path::parse(path.as_bytes())?.select(Json::of(&document), &mut Budget::for_input(text.len()))?;
     Ok(found.iter().map(|value| value.text()).collect::<Vec<_>>().join(" "))
 }
 
@@ -152,6 +153,7 @@ fn every_change_returns_a_canonical_text() {
         let path = Path::parse(format!("${path}").as_bytes()).unwrap();
         let [first, last] = [(); 2].map(|()| prng.pick(&[0, 1, -1, -2, 5, i64::MIN, i64::MAX]));
         let suffix = document("\"\\n\"");
+        let old = Json::of(&old);
         let budget = &mut Budget::for_input(0);
 
         let mut results = vec![
@@ -163,7 +165,7 @@ fn every_change_returns_a_canonical_text() {
         let edits = [
             Edit::Calculate(Operation::Multiply, Number::Float(1e15)),
             Edit::Toggle,
-            Edit::AppendString(suffix.root()),
+            Edit::AppendString(Json::of(&suffix)),
             Edit::Insert(None, &values),
             Edit::Insert(Some(first), &values),
             Edit::Pop(first),

@@ -50,6 +50,12 @@ impl Kind {
 }
 
 impl<'a> Json<'a> {
+    /// The outermost value of a document.
+    #[inline]
+    pub fn of(document: &'a Document) -> Json<'a> {
+        Json(document.text())
+    }
+
     #[inline]
     pub(crate) fn of_canonical(text: &'a str) -> Json<'a> {
         Json(text)

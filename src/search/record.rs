@@ -84,7 +84,7 @@ impl Field {
             (Source::Hash(field), _) => Some(field(&self.identifier).map(Item::Bytes).into_iter().collect()),
             (Source::Json(document), Some(path)) => {
                 let mut budget = Budget::for_input(document.text().len());
-                let matches = path.select(document.root(), &mut budget);
+                let matches = path.select(Json::of(document), &mut budget);
                 *steps += budget.steps();
                 Some(matches.ok()?.into_iter().map(Item::Json).collect())
             }

@@ -1,6 +1,6 @@
 //! JSON paths and documents. An input has a path, a document and a value, separated by zero bytes.
 
-use quorate_json::{Budget, Condition, Document, Edit, FloatType, Layout, Number, Operation, Path};
+use quorate_json::{Budget, Condition, Document, Edit, FloatType, Json, Layout, Number, Operation, Path};
 
 use super::verdict::Verdict;
 use super::weigh::weigh;
@@ -23,7 +23,7 @@ pub(crate) fn check(input: &[u8]) -> Verdict {
             let parsed = Document::parse_within(parts.next().unwrap_or_default(), floats, &mut budget());
             assert_canonical(parsed.or_else(|_| Document::parse(DOCUMENT.as_bytes())).expect("it is valid"))
         });
-        path.map_or(0, |path| 1 + check_path(&path, &document, value))
+        path.map_or(0, |path| 1 + check_path(&path, Json::of(&document), value))
     });
     Verdict { decoded, peak: weight.peak }.bounded(input, MEMORY_PER_BYTE, MEMORY_MORE)
 }
@@ -39,9 +39,9 @@ fn assert_canonical(document: Document) -> Document {
 }
 
 /// Reads and changes a document in every way. Returns the number of changes that have succeeded.
-fn check_path(path: &Path, old: &Document, value: Document) -> u64 {
+fn check_path(path: &Path, old: Json<'_>, value: Document) -> u64 {
     let layout = Layout { indent: b"\t", newline: b"\n", space: b" " };
-    for found in path.select(old.root(), &mut budget()).into_iter().flatten().take(3) {
+    for found in path.select(old, &mut budget()).into_iter().flatten().take(3) {
         let Ok(text) = layout.apply(found.text(), &mut budget()) else { continue };
         assert_eq!(Document::parse(&text).expect("only spaces were added").text(), found.text());
     }
@@ -55,9 +55,9 @@ fn check_path(path: &Path, old: &Document, value: Document) -> u64 {
 
     let values = [value];
     let edits = [
-        Edit::Calculate(Operation::Power, values[0].root().as_number().unwrap_or(Number::Integer(2))),
+        Edit::Calculate(Operation::Power, Json::of(&values[0]).as_number().unwrap_or(Number::Integer(2))),
         Edit::Toggle,
-        Edit::AppendString(values[0].root()),
+        Edit::AppendString(Json::of(&values[0])),
         Edit::Insert(Some(-1), &values),
         Edit::Pop(1),
         Edit::Trim(1, -2),

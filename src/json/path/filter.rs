@@ -67,7 +67,7 @@ impl<'a> Selector<'a, '_> {
         'a: 'v,
     {
         match operand {
-            Operand::Literal(document) => Ok(Values::Literal(document.root())),
+            Operand::Literal(document) => Ok(Values::Literal(Json::of(document))),
             Operand::Relative(segments) => Ok(Values::Relative(self.select(segments, current)?)),
             Operand::Absolute { offset, segments } => {
                 if !self.absolute.contains_key(offset) {

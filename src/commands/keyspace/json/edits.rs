@@ -1,6 +1,6 @@
 //! The writes for numbers, booleans, strings and arrays.
 
-use quorate_json::{Budget, Document, Edit, EditResult, Kind, Operation, Path};
+use quorate_json::{Budget, Document, Edit, EditResult, Json, Kind, Operation, Path};
 use quorate_store::{Keyspace, Value};
 use quorate_wire::resp::number::parse_i64;
 
@@ -57,7 +57,7 @@ fn execute(
         let values = values.collect::<Result<Vec<_>, _>>()?;
         let path = Path::parse_within(path, budget)?;
 
-        let (new, all) = old.edit(&path, edit(&values)?, budget)?;
+        let (new, all) = Json::of(old).edit(&path, edit(&values)?, budget)?;
         Ok((new, reply(&Results { all, is_legacy: path.is_legacy() }, budget)?))
     })?;
 
@@ -92,7 +92,7 @@ pub(super) fn calculate(store: &mut Keyspace, args: &Arguments<'_>, operation: O
         args,
         (args[1], &args[2..]),
         |values| {
-            let argument = values[0].root().as_number().ok_or(CommandError("bad input number".into()))?;
+            let argument = Json::of(&values[0]).as_number().ok_or(CommandError("bad input number".into()))?;
             Ok(Edit::Calculate(operation, argument))
         },
         reply,
@@ -119,7 +119,7 @@ pub(super) fn append_string(store: &mut Keyspace, args: &Arguments<'_>) -> Outco
         store,
         args,
         (path, &args[args.len() - 1..]),
-        |values| match values[0].root() {
+        |values| match Json::of(&values[0]) {
             suffix if suffix.kind() == Kind::String => Ok(Edit::AppendString(suffix)),
             _ => Err(wrong_type("string")),
         },
@@ -165,8 +165,8 @@ pub(super) fn pop(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
     let reply = |results: &Results, budget: &mut Budget| {
         results.reply("not an array", |result| match (result, form) {
-            (EditResult::Removed(Some(element)), Some(form)) => form.reply(element.root(), budget),
-            (EditResult::Removed(Some(element)), None) => expanded::text(element.root(), budget),
+            (EditResult::Removed(Some(element)), Some(form)) => form.reply(Json::of(element), budget),
+            (EditResult::Removed(Some(element)), None) => expanded::text(Json::of(element), budget),
             _ => Ok(Value::Nil),
         })
     };

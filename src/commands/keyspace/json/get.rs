@@ -76,14 +76,14 @@ impl<'a> Request<'a> {
         let is_legacy = self.paths.iter().all(|path| Path::is_legacy_text(path));
         let mut text = String::new();
         if let [path] = self.paths[..] {
-            let matches = Path::parse_within(path, budget)?.select(document.root(), budget)?;
+            let matches = Path::parse_within(path, budget)?.select(Json::of(document), budget)?;
             push_matches(&mut text, &matches, is_legacy, budget)?;
             return Ok(text);
         }
 
         let mut seen = BTreeSet::new();
         for path in self.paths.iter().filter(|path| seen.insert(**path)) {
-            let matches = Path::parse_within(path, budget)?.select(document.root(), budget)?;
+            let matches = Path::parse_within(path, budget)?.select(Json::of(document), budget)?;
             text.push(if text.is_empty() { '{' } else { ',' });
             push_string(&mut text, &String::from_utf8_lossy(path));
             text.push(':');
@@ -98,7 +98,7 @@ impl<'a> Request<'a> {
         let mut lists = Vec::new();
         for path in &self.paths {
             let mut replies = Vec::new();
-            for value in Path::parse_within(path, budget)?.select(document.root(), budget)? {
+            for value in Path::parse_within(path, budget)?.select(Json::of(document), budget)? {
                 let is_text = form == Form::Scalars && value.text().starts_with(['[', '{']);
                 replies.push(if is_text {
                     budget.take(value.text().len())?;
@@ -175,7 +175,7 @@ pub(super) fn get_many(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         for key in keys {
             budget.take(Value::OWN_BYTES)?;
             let document = find(store, &to_key(key)?).unwrap_or_default();
-            let matches = document.map(|document| path.select(document.root(), budget)).transpose()?;
+            let matches = document.map(|document| path.select(Json::of(document), budget)).transpose()?;
             let Some(matches) = matches.filter(|matches| !path.is_legacy() || !matches.is_empty()) else {
                 replies.push(Value::Nil);
                 continue;
@@ -195,7 +195,7 @@ pub(super) fn resp(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
     let Some(document) = find(store, &args.key(0)?)? else { return Ok(Value::Nil) };
     let reply = metered(args, document.text().len(), |budget| {
         let path = Path::parse_within(path_text(args, 1), budget)?;
-        let matches = path.select(document.root(), budget)?;
+        let matches = path.select(Json::of(document), budget)?;
         let mut replies = matches.into_iter().map(|value| Form::Brackets.reply(value, budget));
         if path.is_legacy() {
             replies.next().ok_or_else(missing_path)?

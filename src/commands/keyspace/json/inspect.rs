@@ -38,7 +38,7 @@ fn inspect(
 
     let reply = metered(args, document.text().len(), |budget| {
         let path = Path::parse_within(path, budget)?;
-        let matches = path.select(document.root(), budget)?;
+        let matches = path.select(Json::of(document), budget)?;
         match matches.first() {
             _ if !path.is_legacy() => {
                 budget.take(matches.len() * Value::OWN_BYTES)?;
@@ -125,7 +125,7 @@ pub(super) fn array_index(store: &Keyspace, args: &Arguments<'_>) -> Outcome {
         let stop = if stop <= 0 { length + stop } else { stop };
         for (position, element) in (0..stop).zip(array.elements()) {
             budget.scan(element.text().len())?;
-            if position >= start && element.equals(wanted.root(), budget)? {
+            if position >= start && element.equals(Json::of(&wanted), budget)? {
                 return Ok(Value::Integer(position));
             }
         }

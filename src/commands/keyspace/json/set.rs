@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_json::{Budget, Condition, Document, FloatType, JsonError, Path};
+use quorate_json::{Budget, Condition, Document, FloatType, Json, JsonError, Path};
 use quorate_store::{Expiry, Keyspace, Object, Value};
 
 use super::costs::{document_bytes, is_root, metered};
@@ -64,7 +64,9 @@ fn with_value(
 ) -> Result<Option<Document>, CommandError> {
     let value = Document::parse_within(json, options.floats, budget)?;
     match old {
-        Some(old) => Ok(old.set(&Path::parse_within(path, budget)?, &value, options.condition, budget)?),
+        Some(old) => {
+            Ok(Json::of(old).set(&Path::parse_within(path, budget)?, &value, options.condition, budget)?)
+        }
         None if options.condition == Condition::IfPresent => Ok(None),
         None if is_root(path) => Ok(Some(value)),
         None => Err(CommandError::new("new objects must be created at the root")),
@@ -130,7 +132,7 @@ pub(super) fn merge(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
 
     let new = metered(args, old.text().len(), |budget| {
         let patch = Document::parse_within(args[2], None, budget)?;
-        Ok(old.merge(&Path::parse_within(args[1], budget)?, &patch, budget)?)
+        Ok(Json::of(old).merge(&Path::parse_within(args[1], budget)?, &patch, budget)?)
     })?;
     new.map_or(Ok(Value::Nil), |new| replace(store, args, &key, new).map(|()| Value::Okay))
 }
@@ -143,11 +145,12 @@ pub(super) fn delete(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (new, count) = match path_text(args, 1) {
         path if is_root(path) => (None, 1),
         path => {
-            let delete = |budget: &mut Budget| Ok(old.delete(&Path::parse_within(path, budget)?, budget)?);
+            let delete =
+                |budget: &mut Budget| Ok(Json::of(old).delete(&Path::parse_within(path, budget)?, budget)?);
             let Some((new, count)) = metered(args, old.text().len(), delete)? else {
                 return Ok(Value::Integer(0));
             };
-            (Some(new).filter(|new| !new.root().is_empty_container()), count)
+            (Some(new).filter(|new| !Json::of(new).is_empty_container()), count)
         }
     };
 
@@ -165,8 +168,9 @@ pub(super) fn clear(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let key = args.key(0)?;
     let old = find(store, &key)?.ok_or_else(missing_key)?;
 
-    let clear =
-        |budget: &mut Budget| Ok(old.clear(&Path::parse_within(path_text(args, 1), budget)?, budget)?);
+    let clear = |budget: &mut Budget| {
+        Ok(Json::of(old).clear(&Path::parse_within(path_text(args, 1), budget)?, budget)?)
+    };
     let Some((new, count)) = metered(args, old.text().len(), clear)? else { return Ok(Value::Integer(0)) };
     replace(store, args, &key, new)?;
     Ok(Value::count(count))

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_base::limits::{
-    KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX, PATTERN_BYTES_MAX, RESP_ARGUMENTS_MAX, SCRIPT_BYTES_MAX,
-    TOKEN_BYTES_MAX, TRANSACTION_COMMANDS_MAX, VALUE_BYTES_MAX,
+    JSON_PATH_BYTES_MAX, JSON_PATH_DEPTH_MAX, JSON_REGEX_SIZE_MAX, KEY_BYTES_MAX, KEYS_PER_COMMAND_MAX,
+    PATTERN_BYTES_MAX, RESP_ARGUMENTS_MAX, SCRIPT_BYTES_MAX, TOKEN_BYTES_MAX, TRANSACTION_COMMANDS_MAX,
+    VALUE_BYTES_MAX,
 };
 use quorate_wire::resp::errors::AFTER_REFUSAL;
 
@@ -20,19 +21,15 @@ type Words = Vec<String>;
 const COUNTERS: [&str; 2] = ["first", "second"];
 
 /// The rows of limits.md that are not in [`limits`].
-const OTHER_ROWS: [&str; 12] = [
-    // Redis has the same limit, and its transactions continue after the error.
+const OTHER_ROWS: [&str; 8] = [
+    // Redis has the same limits, and its transactions continue after the error.
     "databases",
+    "levels of a [JSON document](json.md)",
     // Neither a transaction nor a script can have a token; see `once.rs`.
     "tokens and replies of `ONCE`",
     // No command fails at this limit; see `scripts.rs`.
     "stored scripts",
-    // The crates for documents and search test these.
-    "levels of a [JSON document](json.md)",
-    "JSON path",
-    "regular expression in it",
-    "steps of a JSON command",
-    "memory of a JSON command",
+    // The crate for search tests these.
     "search indexes and queries",
     // These have tests of their own below.
     "argument that disconnects the client",
@@ -82,6 +79,7 @@ fn limits(is_small: bool) -> Vec<Limit> {
         ("one script", eval("redis.call('del', 'list') return #('x'):rep(2e8)")),
         ("rules of all users", line(format!("acl setuser new{rules}"))),
     ];
+    all.extend(json_limits().map(|(row, text)| (row, line(text))));
     if is_small {
         all.extend([
             ("keys", words("setrange new 60000000 x")),
@@ -93,6 +91,32 @@ fn limits(is_small: bool) -> Vec<Limit> {
         ]);
     }
     all.into_iter().map(|(row, words)| Limit { row, words }).collect()
+}
+
+/// The limits of the commands for the key `document`.
+fn json_limits() -> [(&'static str, String); 8] {
+    let [opening, closing] = ["(", ")"].map(|it| it.repeat(JSON_PATH_DEPTH_MAX));
+    let long_name = "x".repeat(JSON_PATH_BYTES_MAX - 10);
+    let exploding = format!("$.deep{}", "[0,0]".repeat(40));
+    [
+        ("JSON path", format!("json.del document $.{long_name}.{long_name}")),
+        ("JSON path", format!("json.get document $[?{opening}@{closing}]")),
+        ("regular expression in it", format!("json.del document $[?@=~'x{{{JSON_REGEX_SIZE_MAX}}}']")),
+        ("steps of a JSON command", format!("json.clear document {exploding}")),
+        ("steps of a JSON command", format!("json.type document {exploding}")),
+        (
+            "memory of a JSON command",
+            format!("json.mset{}", format!(" document $.no.{long_name} 1").repeat(70)),
+        ),
+        ("value", format!("json.set document $.many[*] \"{}\"", "x".repeat(1 << 20))),
+        ("reply", "json.resp document".into()),
+    ]
+}
+
+/// The text of the key `document`.
+fn document() -> String {
+    let deep = format!("{}{}", "[".repeat(50), "]".repeat(50));
+    format!(r#"{{"name":"x","deep":{deep},"many":[0{}]}}"#, ",0".repeat(64))
 }
 
 /// Sends commands together, and returns their replies.
@@ -130,8 +154,9 @@ fn script(position: usize, limit: &Limit, call: &str) -> Option<Words> {
 fn check_data(client: &mut Client, count: i64, case: &str) {
     let lines =
         ["incrby first 0", "incrby second 0", "del first second", "dbsize", "llen list", "strlen string"];
-    let expected = [count, count, 2, 3, 30, 1_000_000].map(Reply::Integer);
+    let expected = [count, count, 2, 4, 30, 1_000_000].map(Reply::Integer);
     assert_eq!(pipeline(client, &lines.map(words)), expected, "{case}");
+    assert_eq!(client.run(&["json.get", "document"]), Reply::bulk(document()), "{case}");
 }
 
 /// A cluster with this memory in each node, and its leader and a follower.
@@ -147,6 +172,9 @@ fn fill(client: &mut Client) {
     let value = "x".repeat(1_000_000);
     assert_eq!(client.run(&["set", "string", &value]), Reply::ok());
     assert_eq!(client.run(&["sadd", "set", "a"]), Reply::Integer(1));
+    wait_until("the version has JSON", || {
+        client.run(&["json.set", "document", "$", &document()]) == Reply::ok()
+    });
     (1..=30).for_each(|length| assert_eq!(client.run(&["rpush", "list", &value]), Reply::Integer(length)));
 }
 

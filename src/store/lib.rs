@@ -93,8 +93,8 @@ pub use notifications::messages::Message;
 pub use notifications::script_reads::{ScriptReads, UndeclaredKeys};
 pub use object::{
     AnyObject, Collection, ExpiringHash, Hash, LISTED_BYTES_MAX, LISTED_MAX, List, ListRef, Map, MapRef,
-    Name, Object, ObjectRef, ObjectType, Removed, Score, Set, SortedSet, SortedSetRef, Stream, WrongType,
-    stream,
+    Name, Object, ObjectRef, ObjectType, Removed, Score, ScoreChange, Set, SortedSet, SortedSetRef, Stream,
+    WrongType, stream, update_score,
 };
 pub use quorate_json::Document;
 pub use rules::Rule;

@@ -30,9 +30,19 @@ pub const LISTED_BYTES_MAX: usize = 80 << 10;
 pub(super) const STAYS_SORTED_MIN: usize = 128;
 
 /// The key of a name.
+#[inline]
 pub(super) fn to_tree_key(name: &[u8]) -> SmallVec<[u8; 64]> {
-    let mut key = SmallVec::from_slice(&Key::hash_of(name).to_be_bytes());
-    key.extend_from_slice(name);
+    join_key(Key::hash_of(name).to_be_bytes(), name)
+}
+
+/// A name with a few bytes in front of it.
+#[inline]
+pub(super) fn join_key<const HEAD: usize>(head: [u8; HEAD], name: &[u8]) -> SmallVec<[u8; 64]> {
+    let length = HEAD + name.len();
+    let mut key =
+        if length <= 64 { SmallVec::from_buf_and_len([0; 64], length) } else { vec![0; length].into() };
+    key[..HEAD].copy_from_slice(&head);
+    key[HEAD..].copy_from_slice(name);
     key
 }
 
@@ -160,7 +170,7 @@ impl LargeMap {
         // The processor compares this many tags at once.
         const GROUP: usize = 32;
         if self.is_sorted() {
-            return self.tree.find(key);
+            return self.tree.seek(key);
         }
         let wanted = tag(key);
         for (group, tags) in self.tags.chunks(GROUP).enumerate().filter(|(_, tags)| tags.contains(&wanted)) {
@@ -188,10 +198,7 @@ impl LargeMap {
         }
         if let Some(old) = old {
             if old.value != value {
-                let tally = self.content().with(name, value).without(name, old.value).tally;
-                self.digest =
-                    self.digest.wrapping_sub(digest(&key, old.value)).wrapping_add(digest(&key, value));
-                self.tally = tally;
+                (self.digest, self.tally) = self.sums_with(new, Some(old.value));
                 self.tree.replace(place, new);
             }
             return false;
@@ -209,12 +216,32 @@ impl LargeMap {
             place = len.into();
         } else if !self.is_sorted() {
             self.sort();
-            place = self.tree.find(&key).0;
+            place = self.tree.seek(&key).0;
         }
         self.digest = self.digest.wrapping_add(digest(&key, value));
         self.tally = content.tally;
         self.tree.insert(place, new);
         true
+    }
+
+    /// Stores an element in a sorted map. `place` and `old` are what [`Tree::seek`] has found for its key.
+    pub(super) fn put(&mut self, place: Place, new: Element<'_>, old: Option<&[u8]>) {
+        (self.digest, self.tally) = self.sums_with(new, old);
+        if old.is_some() { self.tree.replace(place, new) } else { self.tree.insert(place, new) }
+    }
+
+    /// The digest and the tally with this element, which replaces the value `old`.
+    fn sums_with(&self, new: Element<'_>, old: Option<&[u8]>) -> (u64, Tally) {
+        let name = &new.key[HASH_BYTES..];
+        let mut sum = self.digest.wrapping_add(digest(new.key, new.value));
+        let mut tally = self.tally;
+        tally.add(name, new.value);
+
+        if let Some(old) = old {
+            sum = sum.wrapping_sub(digest(new.key, old));
+            tally.remove(name, old);
+        }
+        (sum, tally)
     }
 
     /// Removes a name. Returns whether it existed.

@@ -10,9 +10,9 @@ use std::ops::Range;
 use smallvec::SmallVec;
 
 use super::content::Kind;
-use super::large_map::{HASH_BYTES, LargeMap};
+use super::large_map::{self, HASH_BYTES, LargeMap, join_key};
 use super::packed::{Element, Packed, packed_bytes};
-use super::score::{SCORE_BYTES, Score};
+use super::score::{SCORE_BYTES, Score, ScoreChange};
 use super::tree::{Place, Removed, Tree, TreeBuilder, tree_memory};
 use crate::keys::key::Key;
 use crate::memory::sizes::Sizes;
@@ -71,10 +71,9 @@ impl OrderBytes {
 }
 
 /// The key of a member in [`LargeSortedSet::order`].
+#[inline]
 fn to_tree_key(score: Score, member: &[u8]) -> SmallVec<[u8; 64]> {
-    let mut key = SmallVec::from_slice(&score.to_bytes());
-    key.extend_from_slice(member);
-    key
+    join_key(score.to_bytes(), member)
 }
 
 /// Calls `store` with the element for [`LargeSortedSet::order`].
@@ -216,10 +215,28 @@ impl LargeSortedSet {
         })
     }
 
-    /// Sets the score of a member, whose present score is `old`.
-    pub(super) fn insert(&mut self, member: &[u8], old: Option<Score>, score: Score) {
+    /// Like [`LargeSortedSet::find`], but the place is only good for a change; see [`Tree::seek`].
+    fn seek(&self, score: Score, member: &[u8]) -> (Place, Option<Element<'_>>) {
+        if self.has_long_members() {
+            self.find(score, member)
+        } else {
+            self.order.seek(&to_tree_key(score, member))
+        }
+    }
+
+    /// See [`update_score`](super::update_score).
+    pub(super) fn update(
+        &mut self,
+        member: &[u8],
+        choose: impl FnOnce(Option<Score>) -> Option<Score>,
+    ) -> ScoreChange {
+        let key = large_map::to_tree_key(member);
+        let (place, found) = self.scores.tree.seek(&key);
+        let old = found.map(|element| to_score(element.value));
+        let Some(score) = choose(old).filter(|score| old != Some(*score)) else { return ScoreChange::None };
+
         let is_abbreviated = if let Some(old) = old {
-            let (place, element) = self.find(old, member);
+            let (place, element) = self.seek(old, member);
             let was_abbreviated = element.is_some_and(|element| !element.value.is_empty());
             self.order.remove(place);
             was_abbreviated
@@ -227,9 +244,14 @@ impl LargeSortedSet {
             self.order_bytes.add(member);
             self.has_long_members() && !self.complete_twin(member) && member.len() > WHOLE_BYTES_MAX
         };
-        self.scores.insert(member, &score.to_bytes(), false);
-        let place = self.find(score, member).0;
+
+        // Only `order` has changed, so the place in `scores` is still valid.
+        let new = Element { key: &key, value: &score.to_bytes() };
+        self.scores.put(place, new, old.map(Score::to_bytes).as_ref().map(|old| &old[..]));
+
+        let place = self.seek(score, member).0;
         with_element(score, member, is_abbreviated, |new| self.order.insert(place, new));
+        if old.is_some() { ScoreChange::Changed } else { ScoreChange::Added }
     }
 
     /// Must be called before a new member is added. If another one has the same hash, it is not abbreviated
@@ -247,7 +269,7 @@ impl LargeSortedSet {
 
     /// Removes a member, which has this score.
     pub(super) fn remove(&mut self, member: &[u8], score: Score) {
-        self.order.remove(self.find(score, member).0);
+        self.order.remove(self.seek(score, member).0);
         self.scores.remove(member);
         self.order_bytes.remove(member);
     }

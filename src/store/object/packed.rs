@@ -171,7 +171,9 @@ impl Packed {
     /// each cache line in turn. Here the CPU waits for all at the same time.
     pub(super) fn prefetch(&self) {
         let (lines, _) = self.0[..self.0.len().min(PREFETCHED_BYTES_MAX)].as_chunks::<64>();
-        std::hint::black_box(lines.iter().fold(0, |sum, line| sum ^ line[63]));
+        for line in lines {
+            std::hint::black_box(line[63]);
+        }
     }
 
     /// Replaces the element at this offset by `new`, or removes it if `new` is `None`. If `is_replaced` is
@@ -191,7 +193,9 @@ impl Packed {
             && let Some((first, elements)) = Arc::get_mut(&mut self.0).and_then(<[u8]>::split_first_chunk_mut)
         {
             *first = head(layout, bytes);
-            elements.copy_within(kept, end);
+            if kept.start != end {
+                elements.copy_within(kept, end);
+            }
             return write(elements);
         }
         let old = self.as_bytes();
@@ -284,6 +288,23 @@ impl<'a> Elements<'a> {
         let mut rest = self;
         (0..at).for_each(|_| rest.skip_one());
         self.bytes.len() - rest.bytes.len()
+    }
+
+    /// Skips elements whose keys begin with a lower number than `prefix`. Returns how many, and their size in
+    /// bytes. Stops early at a key of less than eight bytes, and at a long length.
+    #[inline]
+    pub(super) fn skip_lower(self, prefix: u64) -> (usize, usize) {
+        let (mut count, mut offset) = (0, 0);
+        while self.layout == Layout::WithKeys
+            && let Some(&[key, value, ref first @ ..]) = self.bytes[offset..].first_chunk::<10>()
+            && (8..LONG).contains(&key)
+            && value < LONG
+            && u64::from_be_bytes(*first) < prefix
+        {
+            count += 1;
+            offset += 2 + usize::from(key) + usize::from(value);
+        }
+        (count, offset)
     }
 
     /// Calls `found` with the position of each element that has this value. Returns the number of all

@@ -85,3 +85,14 @@ impl Score {
         Score::new(Score::of_bytes(bytes).0).filter(|score| score.to_bytes() == bytes)
     }
 }
+
+/// What [`update_score`](super::update_score) has done.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ScoreChange {
+    /// Nothing.
+    None,
+    /// The member is new.
+    Added,
+    /// The member has another score.
+    Changed,
+}

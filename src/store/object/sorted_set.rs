@@ -13,7 +13,7 @@ use super::large_sorted_set::{LargeSortedSet, OrderBytes, split, to_score};
 use super::map::Form;
 use super::medium::{Medium, MediumItem, MediumItems};
 use super::packed::{Element, Packed};
-use super::score::{SCORE_BYTES, Score};
+use super::score::{SCORE_BYTES, Score, ScoreChange};
 use super::small::{Gap, Head, Item, Items, Small, SmallRef, TREE_BYTES_MAX};
 use super::tree::{Removed, Tree, TreeRange};
 use crate::keys::key::Key;
@@ -96,6 +96,29 @@ fn position_in_medium(medium: &Medium, score: Score, member: &[u8]) -> usize {
     medium.partition_point(|item| (item.member().1, item.stored_name) < (score, member))
 }
 
+/// Passes the present score of a member to `choose`, and sets the score that it returns, if any. A large set
+/// looks the member up only once.
+///
+/// This is not a method, because those of [`SortedSet`] are public in the crate `quorate`.
+pub fn update_score(
+    set: &mut SortedSet,
+    member: &[u8],
+    choose: impl FnOnce(Option<Score>) -> Option<Score>,
+) -> ScoreChange {
+    if let Form::Large(large) = &mut set.0 {
+        let change = large.update(member, choose);
+        if change != ScoreChange::None {
+            set.shrink(1);
+        }
+        return change;
+    }
+
+    let old = set.view().score(member);
+    let Some(score) = choose(old).filter(|score| old != Some(*score)) else { return ScoreChange::None };
+    set.replace(member, old, score);
+    if old.is_some() { ScoreChange::Changed } else { ScoreChange::Added }
+}
+
 impl SortedSet {
     /// The sorted set, for reading.
     #[inline]
@@ -172,8 +195,11 @@ impl SortedSet {
 
     /// Sets the score of a member. Returns the old score.
     pub fn insert(&mut self, member: &[u8], score: Score) -> Option<Score> {
-        let old = self.view().score(member);
-        self.replace(member, old, score);
+        let mut old = None;
+        update_score(self, member, |found| {
+            old = found;
+            Some(score)
+        });
         old
     }
 
@@ -190,7 +216,7 @@ impl SortedSet {
                 add_to_medium(medium, member, score)
             }
             Form::Large(large) => {
-                large.insert(member, old, score);
+                large.update(member, |_| Some(score));
                 Some(())
             }
         };
@@ -493,6 +519,8 @@ impl Eq for SortedSet {}
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use quorate_base::prng::Prng;
 
     use super::*;
@@ -513,6 +541,35 @@ mod tests {
             let built = SortedSet::of_members(members.into_iter());
             assert_eq!((&built, built.view().sizes()), (&inserted, inserted.view().sizes()));
             assert!(built.view().range(0..length).eq(inserted.view().range(0..length)), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn an_update_sees_the_old_score_and_may_leave_it() {
+        // A small, a medium and a large set, and one with abbreviated members.
+        for (count, width) in [(8, 0), (100, 0), (3_000, 0), (1_000, 70)] {
+            let (mut prng, mut set, mut model) = (Prng::new(count), SortedSet::default(), BTreeMap::new());
+            for _ in 0..4 * count + 200 {
+                let member = format!("{:0width$}", prng.below(count)).into_bytes();
+                let chosen = Score::new(prng.below(5) as f64).filter(|_| prng.chance(800));
+                let old = model.get(&member).copied();
+
+                let change = update_score(&mut set, &member, |found| {
+                    assert_eq!(found, old);
+                    chosen
+                });
+
+                let expected = match (old, chosen) {
+                    (None, Some(_)) => ScoreChange::Added,
+                    (Some(old), Some(new)) if old != new => ScoreChange::Changed,
+                    _ => ScoreChange::None,
+                };
+                assert_eq!(change, expected);
+                model.extend(chosen.map(|score| (member, score)));
+            }
+
+            let built = SortedSet::of_members(model.iter().map(|(member, score)| (&**member, *score)));
+            assert_eq!((&set, set.view().sizes()), (&built, built.view().sizes()));
         }
     }
 

@@ -9,10 +9,9 @@
 //! a snapshot keeps an object as it was, at a cost that depends on the changes and not on the size.
 //!
 //! A branch holds the first eight bytes of the first key below each child. Most searches compare only these,
-//! without reading the child.
+//! without reading the child. A search for a change remembers its [`Path`], which the change then follows.
 
 use std::borrow::Cow;
-use std::cmp::Ordering;
 use std::ops::{Deref, Range};
 use std::sync::Arc;
 
@@ -21,9 +20,11 @@ use quorate_base::work;
 use super::packed::{Element, Elements, Layout, OVERHEAD_BYTES, Packed};
 use crate::memory::sizes::allocated;
 use digests::CachedDigest;
+use path::Path;
 
 mod comparison;
 mod digests;
+mod path;
 mod reallocation;
 mod removal;
 mod search;
@@ -91,7 +92,9 @@ struct Child {
 /// Where an element is, or where a new one can be inserted. Every change of the tree invalidates it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
-    /// The position in the tree.
+    /// Leads from the root to a node that contains the place. Only [`Tree::seek`] goes below the root.
+    path: Path,
+    /// The position in that node.
     pub(super) at: usize,
     /// The offset in its leaf, in bytes. `None`: not known yet.
     offset: Option<usize>,
@@ -99,7 +102,7 @@ pub(super) struct Place {
 
 impl From<usize> for Place {
     fn from(at: usize) -> Place {
-        Place { at, offset: None }
+        Place { path: Path::ROOT, at, offset: None }
     }
 }
 
@@ -109,6 +112,27 @@ enum Edit<'a> {
     Insert(Element<'a>),
     Replace(Element<'a>),
     Remove,
+}
+
+/// What the edit of a node means for the branch above it.
+#[derive(Default)]
+struct EditResult {
+    /// By how many bytes the elements have grown, including those in `new_siblings`.
+    growth: isize,
+    side: Side,
+    /// The nodes that were split off. They follow the edited node.
+    new_siblings: Vec<Child>,
+}
+
+/// Where in a node an edit was.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum Side {
+    /// At the first element.
+    Start,
+    #[default]
+    Middle,
+    /// After the last element.
+    End,
 }
 
 /// Builds a tree from elements in the order of their keys. Much faster than inserting one after the other.
@@ -232,37 +256,7 @@ impl Tree {
         let (leaf, before) = self.leaf_at(at);
         let offset = leaf.elements().offset(at - before);
         let element = leaf.elements().from(offset).next().expect("the position exists");
-        (Place { at, offset: Some(offset) }, element)
-    }
-
-    /// The place of a key with its element; or the place at which it would be inserted.
-    pub(super) fn find(&self, key: &[u8]) -> (Place, Option<Element<'_>>) {
-        let wanted = prefix(key);
-        let (mut node, mut before) = (&self.root, 0);
-        loop {
-            match node {
-                Node::Branch(children) => {
-                    let next = child_of(children, key, wanted);
-                    before += children[..next].iter().map(|child| child.len).sum::<usize>();
-                    node = &children[next].node;
-                }
-                Node::Leaf(packed) => {
-                    let (at, offset, found) = find_in_leaf(packed, key, wanted);
-                    return (Place { at: before + at, offset: Some(offset) }, found);
-                }
-            }
-        }
-    }
-
-    /// The element with this key. Faster than [`Tree::find`], because it does not count the elements before.
-    pub(super) fn element_with(&self, key: &[u8]) -> Option<Element<'_>> {
-        let (mut node, wanted) = (&self.root, prefix(key));
-        loop {
-            match node {
-                Node::Branch(children) => node = &children[child_of(children, key, wanted)].node,
-                Node::Leaf(packed) => return find_in_leaf(packed, key, wanted).2,
-            }
-        }
+        (Place { offset: Some(offset), ..at.into() }, element)
     }
 
     /// The elements at these positions. Positions after the end are left out.
@@ -322,27 +316,29 @@ impl Tree {
     }
 
     pub(super) fn insert(&mut self, place: impl Into<Place>, element: Element<'_>) {
-        self.edit(place.into(), Edit::Insert(element));
+        self.edit(place.into(), &Edit::Insert(element));
         self.len += 1;
     }
 
     pub(super) fn replace(&mut self, place: impl Into<Place>, element: Element<'_>) {
-        self.edit(place.into(), Edit::Replace(element));
+        self.edit(place.into(), &Edit::Replace(element));
     }
 
     pub(super) fn remove(&mut self, place: impl Into<Place>) {
-        self.edit(place.into(), Edit::Remove);
+        self.edit(place.into(), &Edit::Remove);
         self.len -= 1;
     }
 
     /// Changes an element. If this splits the root, adds a level; if the root has only one child left,
     /// removes a level.
-    fn edit(&mut self, place: Place, edit: Edit<'_>) {
+    fn edit(&mut self, mut place: Place, edit: &Edit<'_>) {
         work::count_step();
-        let new_siblings = self.root.edit(self.len, place, edit);
-        if !new_siblings.is_empty() {
+        let mut result = EditResult::default();
+        self.root.edit(self.len, &mut place, edit, &mut result);
+
+        if !result.new_siblings.is_empty() {
             let first = Child::new(std::mem::take(&mut self.root));
-            self.root = Node::branch(std::iter::once(first).chain(new_siblings).collect());
+            self.root = Node::branch(std::iter::once(first).chain(result.new_siblings).collect());
         }
         self.remove_levels();
     }
@@ -355,32 +351,6 @@ impl Tree {
             self.root = only.node.clone();
         }
     }
-}
-
-/// The position and the offset of a key in a leaf, and its element if it exists. `wanted` is its prefix.
-fn find_in_leaf<'a>(leaf: &'a Packed, key: &[u8], wanted: u64) -> (usize, usize, Option<Element<'a>>) {
-    leaf.prefetch();
-    let (mut at, mut offset) = (0, 0);
-    for element in leaf.elements() {
-        // Comparing the prefixes first saves most calls of `memcmp`.
-        if prefix(element.key) >= wanted
-            && let order @ (Ordering::Equal | Ordering::Greater) = element.key.cmp(key)
-        {
-            return (at, offset, order.is_eq().then_some(element));
-        }
-        at += 1;
-        offset += element.packed_bytes();
-    }
-    (at, offset, None)
-}
-
-/// The last child whose first key is not higher than `key`, or the first child.
-fn child_of(children: &[Child], key: &[u8], prefix: u64) -> usize {
-    let below = children.partition_point(|child| child.prefix < prefix);
-    // The whole key is read only if the prefix is equal.
-    let same = children[below..].iter().take_while(|child| child.prefix == prefix).count();
-    let not_higher = children[below..below + same].partition_point(|child| child.node.first_key() <= key);
-    (below + not_higher).saturating_sub(1)
 }
 
 /// The child with the element at this position, and the number of elements before the child. `len` is the
@@ -445,12 +415,12 @@ impl Node {
         }
     }
 
-    /// Changes an element of this node, which has `len` elements. Returns the nodes that are split off; they
-    /// follow this node.
-    fn edit(&mut self, len: usize, place: Place, edit: Edit<'_>) -> Vec<Child> {
+    /// Changes an element of this node, which has `len` elements.
+    #[inline]
+    fn edit(&mut self, len: usize, place: &mut Place, edit: &Edit<'_>, result: &mut EditResult) {
         match self {
-            Node::Leaf(packed) => edit_leaf(packed, len, place, edit),
-            Node::Branch(children) => edit_branch(Arc::make_mut(children), len, place, edit),
+            Node::Leaf(packed) => edit_leaf(packed, len, place, edit, result),
+            Node::Branch(children) => edit_branch(Arc::make_mut(children), len, place, edit, result),
         }
     }
 
@@ -463,19 +433,24 @@ impl Node {
     }
 }
 
-/// Changes an element of a leaf with `len` elements. Returns the leaves that are split off; they follow this
-/// leaf.
-fn edit_leaf(packed: &mut Packed, len: usize, place: Place, edit: Edit<'_>) -> Vec<Child> {
-    let Place { at, offset } = place;
-    let (is_replaced, new) = match edit {
+/// Changes an element of a leaf with `len` elements.
+fn edit_leaf(packed: &mut Packed, len: usize, place: &Place, edit: &Edit<'_>, result: &mut EditResult) {
+    let Place { at, offset, .. } = *place;
+    let (is_replaced, new) = match *edit {
         Edit::Insert(new) => (false, Some(new)),
         Edit::Replace(new) => (true, Some(new)),
         Edit::Remove => (true, None),
     };
     let (old_bytes, layout) = (packed.as_bytes().len(), packed.layout());
-    if let Edit::Insert(new) = edit
+    result.side = match at {
+        0 => Side::Start,
+        _ if at == len => Side::End,
+        _ => Side::Middle,
+    };
+
+    if let Edit::Insert(new) = *edit
         && old_bytes > 0
-        && (at == 0 || at == len)
+        && result.side != Side::Middle
         && (!fits(layout, old_bytes + layout.bytes_of(new), len + 1) || len >= LEAF_ELEMENTS_MAX)
     {
         // Elements are often added in order, at either end. Then this leaf stays full, and a new leaf begins.
@@ -484,66 +459,100 @@ fn edit_leaf(packed: &mut Packed, len: usize, place: Place, edit: Edit<'_>) -> V
             // The new leaf takes the place of the old leaf, which now follows it.
             std::mem::swap(packed, &mut next);
         }
-        return vec![Child::of_leaf(next)];
+        result.growth = layout.bytes_of(new).cast_signed();
+        result.new_siblings = vec![Child::of_leaf(next)];
+        return;
     }
+
     // Adding elements at the end is fast, because their offset is known.
     let offset = offset.unwrap_or_else(|| if at == len { old_bytes } else { packed.elements().offset(at) });
     packed.edit(offset, is_replaced, new);
     let bytes = packed.as_bytes().len();
+    result.growth = bytes.cast_signed() - old_bytes.cast_signed();
+
     let count = len + usize::from(new.is_some()) - usize::from(is_replaced);
-    if fits(layout, bytes, count) {
-        return Vec::new();
+    if !fits(layout, bytes, count) {
+        result.new_siblings = split_leaf(packed, count);
     }
+}
+
+/// Splits a leaf with `count` elements that is too large. Returns the leaves that follow it.
+#[inline(never)]
+fn split_leaf(packed: &mut Packed, count: usize) -> Vec<Child> {
+    let (bytes, layout) = (packed.as_bytes().len(), packed.layout());
     let bytes_max =
         if count <= FEW_ELEMENTS_MAX + 1 { FEW_BYTES_MAX.min(bytes - 1) } else { leaf_bytes_max(layout) };
+
     let mut pieces = packed.cut((bytes / 2).min(bytes_max), bytes_max).into_iter();
     *packed = pieces.next().expect("there is at least one piece");
     pieces.map(Child::of_leaf).collect()
 }
 
-/// Changes an element below a branch with `len` elements. Returns the branch that is split off, if any; it
-/// follows this branch.
-fn edit_branch(branch: &mut Branch, len: usize, place: Place, edit: Edit<'_>) -> Vec<Child> {
+/// Changes an element below a branch with `len` elements.
+fn edit_branch(branch: &mut Branch, len: usize, place: &mut Place, edit: &Edit<'_>, result: &mut EditResult) {
     let Branch { bytes, children } = branch;
-    // A new element belongs to the child with the element before it.
-    let neighbour = place.at.saturating_sub(usize::from(matches!(edit, Edit::Insert(_))));
-    let (index, before) = child_at(children, len, neighbour);
+    let index = place.path.pop_first().unwrap_or_else(|| {
+        // A new element belongs to the child with the element before it.
+        let neighbour = place.at.saturating_sub(usize::from(matches!(edit, Edit::Insert(_))));
+        let (index, before) = child_at(children, len, neighbour);
+        place.at -= before;
+        index
+    });
+    let is_last = index + 1 == children.len();
+
     let child = &mut children[index];
     child.digest = CachedDigest::default();
-    *bytes -= child.node.bytes();
-    let new_siblings = child.node.edit(child.len, Place { at: place.at - before, ..place }, edit);
-    *bytes += child.node.bytes() + new_siblings.iter().map(|child| child.node.bytes()).sum::<usize>();
-    if !new_siblings.is_empty() {
-        *child = Child::new(std::mem::take(&mut child.node));
-        children.splice(index + 1..index + 1, new_siblings);
-        // The nodes that were split off can be small.
-        join_small(children, index + 1);
-    } else {
-        match edit {
-            Edit::Insert(_) => child.len += 1,
-            Edit::Replace(_) => {}
-            Edit::Remove => child.len -= 1,
-        }
-        if child.len == 0 {
-            children.remove(index);
-        } else {
-            child.prefix = child.node.prefix();
-            join_small(children, index);
-        }
+    child.node.edit(child.len, place, edit, result);
+    *bytes = bytes.wrapping_add_signed(result.growth);
+
+    let has_new_first = result.side == Side::Start;
+    result.side = match result.side {
+        Side::Start if index == 0 => Side::Start,
+        Side::End if is_last => Side::End,
+        _ => Side::Middle,
+    };
+    if !result.new_siblings.is_empty() {
+        return add_siblings(branch, index, result);
     }
+
+    match edit {
+        Edit::Insert(_) => child.len += 1,
+        Edit::Replace(_) => {}
+        Edit::Remove => child.len -= 1,
+    }
+    if child.len == 0 {
+        children.remove(index);
+        return;
+    }
+    if has_new_first {
+        child.prefix = child.node.prefix();
+    }
+    join_small(children, index);
+}
+
+/// Takes the nodes that were split off the child at `index` out of `result`. If the branch must be split in
+/// turn, puts its new sibling there.
+#[inline(never)]
+fn add_siblings(branch: &mut Branch, index: usize, result: &mut EditResult) {
+    let Branch { bytes, children } = branch;
+    children[index] = Child::new(std::mem::take(&mut children[index].node));
+    children.splice(index + 1..index + 1, result.new_siblings.drain(..));
+    // The nodes that were split off can be small.
+    join_small(children, index + 1);
     if children.len() <= CHILDREN_MAX {
-        return Vec::new();
+        return;
     }
+
     // As with leaves, a branch stays full if elements are added at either end.
-    let kept = match place.at {
-        0 => children.len() - CHILDREN_MAX,
-        at if at == len => CHILDREN_MAX,
-        _ => children.len() / 2,
+    let kept = match result.side {
+        Side::Start => children.len() - CHILDREN_MAX,
+        Side::Middle => children.len() / 2,
+        Side::End => CHILDREN_MAX,
     };
     let upper = Child::of_branch(children.split_off(kept));
     children.shrink_to_fit();
     *bytes -= upper.node.bytes();
-    vec![upper]
+    result.new_siblings.push(upper);
 }
 
 /// Joins the child at `index` with a neighbour if it is small.

@@ -1,6 +1,8 @@
 //! Sorted sets: members with scores.
 
-use quorate_store::{ClusterVersion, Key, Keyspace, Rule, Score, SortedSet, SortedSetRef, Value};
+use quorate_store::{
+    ClusterVersion, Key, Keyspace, Rule, Score, ScoreChange, SortedSet, SortedSetRef, Value, update_score,
+};
 use quorate_wire::resp::number::{format_double, format_f64};
 
 use super::score_ranges::{By, Query};
@@ -286,7 +288,8 @@ impl AddOptions {
     /// Returns the options and the remaining arguments.
     fn parse<'a>(words: &'a [&'a [u8]]) -> Result<(AddOptions, &'a [&'a [u8]]), CommandError> {
         let (mut options, mut count) = (AddOptions::default(), 0);
-        for word in words {
+        // Most calls have no options, and begin with the digits of a score.
+        for word in words.iter().take_while(|word| !word.first().is_some_and(u8::is_ascii_digit)) {
             match &*to_option(word) {
                 "nx" => options.is_new = true,
                 "xx" => options.exists = true,
@@ -336,11 +339,10 @@ fn add(store: &mut Keyspace, args: &Arguments<'_>) -> Outcome {
     let (mut added, mut changed) = (0, 0);
     store.change(&args.key(0)?, |set: &mut SortedSet| {
         for ([_, member], score) in pairs.iter().zip(&scores) {
-            let old = set.view().score(member);
-            if options.permit(old, *score) {
-                set.replace(member, old, *score);
-                added += usize::from(old.is_none());
-                changed += usize::from(old.is_some_and(|old| old != *score));
+            match update_score(set, member, |old| options.permit(old, *score).then_some(*score)) {
+                ScoreChange::None => {}
+                ScoreChange::Added => added += 1,
+                ScoreChange::Changed => changed += 1,
             }
         }
     })?;

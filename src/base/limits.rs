@@ -548,7 +548,8 @@ pub const WAL_ZEROS_SYNC_BYTES: u64 = 1 << 20;
 /// copy of the last segment and two new ones. With less, the node may start, but its disk is soon full again.
 pub const FREE_BYTES_TO_START: u64 = 50_000_000;
 
-/// Maximum number of old segments that are kept for recycling. A snapshot usually replaces about this many.
+/// Maximum number of old segments that are kept for recycling if the disk has no space to spare. With the
+/// default settings and little data, a snapshot replaces about this many.
 pub const WAL_RECYCLED_MAX: usize = 4;
 
 /// Space at the end of a segment that is reserved for terms, votes, and new starts of the log after a

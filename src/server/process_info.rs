@@ -62,9 +62,9 @@ pub(super) fn set_data_directory(path: PathBuf) {
     DATA.set(path);
 }
 
-/// The space for that directory; see [`space::measure`].
+/// The space for that directory; see [`space::measure_for_plan`].
 pub(super) fn disk_space(plenty: u64) -> DiskSpace {
-    DATA.with_borrow(|data| file_call(|| space::measure(data, plenty)))
+    DATA.with_borrow(|data| file_call(|| space::measure_for_plan(data, plenty)))
 }
 
 /// When this process was started, in seconds since 1970. Calculated only once, because the result depends on

@@ -10,6 +10,9 @@
 //! The disk is *short* of space if the next snapshot would leave less than an eighth free. Then the node
 //! gives up what it only keeps as a precaution, which is the previous snapshot and the log after it. After a
 //! snapshot has failed, the log *stops* growing before it takes the room for the next one.
+//!
+//! The log keeps old segments for recycling only in space that nothing else needs, and deletes them long
+//! before the disk is short. So their space counts as free, except for the few that the log always keeps.
 
 use std::fmt::Debug;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -25,6 +28,10 @@ const GROWTH_DIVISOR: u64 = 8;
 /// has at least this size in bytes.
 const UNFILLED_SEGMENTS: u64 = 8;
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
+
+/// Recycled segments leave space for the next snapshot, and the room divided by this. That is twice the
+/// margin at which the disk is short, so that there is time to delete them.
+const RECYCLING_DIVISOR: u64 = GROWTH_DIVISOR / 2;
 
 /// During a snapshot, log writes must leave the room divided by this, and requests twice as much.
 const MARGIN_DIVISOR: u64 = 32;
@@ -65,7 +72,7 @@ const REPEAT_SECONDS: u64 = 5;
 /// The space for a node on its disk, in bytes. Both are 0 if that is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct DiskSpace {
-    /// What is free.
+    /// What is free, or only holds recycled segments that the log deletes on request.
     pub free: u64,
     /// What the log and the snapshots use.
     pub used: u64,
@@ -128,6 +135,8 @@ pub(crate) struct DiskPlan {
     file: Option<Box<dyn DiskRecordFile>>,
     /// How many bytes were written since the last measurement.
     unmeasured: u64,
+    /// Whether the limit for recycled segments is older than the last measurement.
+    pub(crate) is_newly_measured: bool,
     /// About how many seconds have passed since the last attempt to take a snapshot has ended.
     pub(crate) age_seconds: u64,
     /// If that attempt has failed: the result of [`DiskPlan::spare`] afterwards.
@@ -146,6 +155,7 @@ impl DiskPlan {
     pub(crate) fn set_space(&mut self, space: DiskSpace, memory: u64) {
         self.space = space;
         self.unmeasured = 0;
+        self.is_newly_measured = true;
         // Both numbers are rounded, so that the file is rarely written.
         let kept = (KEPT_ROOM_FACTOR * self.snapshot_bytes(memory)).next_power_of_two();
         let room = space.room() - space.room() % (space.room() / MEASURING_DIVISOR).next_power_of_two();
@@ -207,7 +217,7 @@ impl DiskPlan {
     }
 
     /// About the size of the next snapshot.
-    fn snapshot_bytes(&self, memory: u64) -> u64 {
+    pub(crate) fn snapshot_bytes(&self, memory: u64) -> u64 {
         let expanded = |bytes: u64| bytes * self.expansion_percent() / 100;
         let estimate = (self.last.snapshot + expanded(memory)).saturating_sub(expanded(self.last.memory));
         estimate.max(memory.min(self.last.snapshot))
@@ -233,6 +243,15 @@ impl DiskPlan {
     /// What the next snapshot would leave free.
     pub(crate) fn spare(&self, memory: u64) -> u64 {
         self.space.free.saturating_sub(self.snapshot_bytes(memory))
+    }
+
+    /// How many bytes of old segments the log may keep for recycling, if it grows by `interval` bytes between
+    /// two snapshots. An interval can be a quarter longer. The result is rounded down, so that it changes
+    /// less often.
+    pub(crate) fn recycled_bytes_max(&self, interval: u64, memory: u64) -> u64 {
+        let unneeded = self.spare(memory).saturating_sub(self.space.room() / RECYCLING_DIVISOR);
+        let bytes = unneeded.min(interval.saturating_add(interval / 4));
+        bytes - bytes % SEGMENT_BYTES_MIN
     }
 
     /// Whether the last snapshot has failed, and the log is about to fill the disk, or to take the room that
@@ -405,6 +424,14 @@ mod tests {
         assert!(is_due(110, 26) && !is_due(110, 25));
         assert!(!is_due(99, 26), "it would not fit");
         assert!(!DiskPlan::default().needs_snapshot(u64::MAX, MB));
+    }
+
+    #[test]
+    fn recycled_segments_are_given_up_before_the_disk_is_short() {
+        let allowed = |free| plan(free, 100, 100).recycled_bytes_max(200 * MB, 100 * MB).div_ceil(10 * MB);
+        assert_eq!([1_400, 750, 600, 500, 0].map(allowed), [25, 25, 10, 0, 0]);
+        assert!(!plan(300, 100, 100).is_short(100 * MB));
+        assert_eq!(DiskPlan::default().recycled_bytes_max(u64::MAX, 0), 0, "the space is unknown");
     }
 
     #[test]

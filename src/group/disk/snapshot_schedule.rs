@@ -490,6 +490,13 @@ impl SnapshotSchedule {
         }
     }
 
+    /// How many bytes of old segments the log may keep for recycling. That follows the present size of the
+    /// store, `memory`, so that deleted data frees them without a snapshot.
+    pub(crate) fn recycled_bytes_max(&self, memory: u64) -> u64 {
+        let interval = self.growth_min.max(GROWTH_FACTOR * self.disk.snapshot_bytes(memory));
+        self.disk.recycled_bytes_max(interval, memory)
+    }
+
     /// The size of the last snapshot.
     pub(crate) fn last_bytes(&self) -> u64 {
         self.last_bytes

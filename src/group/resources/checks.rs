@@ -214,6 +214,18 @@ impl Group {
         if std::mem::take(&mut self.resources.has_news) {
             self.announce(peers);
         }
+
+        if std::mem::take(&mut self.snapshots.disk.is_newly_measured) {
+            self.limit_recycled_segments();
+        }
+    }
+
+    /// Tells the log worker how much space its recycled segments may use, if that has changed.
+    fn limit_recycled_segments(&mut self) {
+        let bytes = self.snapshots.recycled_bytes_max(self.replica.store().databases().memory() as u64);
+        if std::mem::replace(&mut self.resources.recycled_bytes_max, bytes) != bytes {
+            self.log_requests.push_back(LogRequest::LimitRecycled(bytes));
+        }
     }
 
     /// Handles the report of another node about its memory or its disk.

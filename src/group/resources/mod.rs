@@ -72,6 +72,8 @@ pub(crate) struct Resources {
     /// Whether the replica or another node lacks a report.
     has_news: bool,
     disk_measured_at: Option<Instant>,
+    /// The limit for recycled segments that the log worker has, in bytes.
+    recycled_bytes_max: u64,
     memory_warning: Warning,
     disk_warning: Warning,
     /// The `maxmemory` that was reported as too high for this node.

@@ -51,6 +51,8 @@ pub enum LogRequest {
     Check(usize),
     /// Read records up to this size from now on, in bytes. Answers [`LogReport::LargeRecord`].
     LimitRecords(usize),
+    /// Keep up to this many bytes of old segments for recycling from now on.
+    LimitRecycled(u64),
 }
 
 /// A report of the log worker.
@@ -110,6 +112,8 @@ pub struct LogWorker<D: Disk> {
     read_bytes_max: usize,
     /// See [`LogRequest::LimitRecords`].
     record_bytes_max: usize,
+    /// The last [`LogRequest::LimitRecycled`], until the writer has it.
+    recycled_bytes_max: Option<u64>,
 }
 
 impl LogReport {
@@ -138,6 +142,7 @@ impl<D: Disk> LogWorker<D> {
             is_next_segment_ready: false,
             read_bytes_max,
             record_bytes_max: usize::MAX,
+            recycled_bytes_max: None,
         }
     }
 
@@ -160,6 +165,7 @@ impl<D: Disk> LogWorker<D> {
                 self.record_bytes_max = bytes;
                 self.retry_blocked_reads();
             }
+            LogRequest::LimitRecycled(bytes) => self.recycled_bytes_max = Some(bytes),
         }
     }
 
@@ -172,6 +178,11 @@ impl<D: Disk> LogWorker<D> {
     ///
     /// If a disk operation fails, except because the disk is full. The affected writes are not reported.
     pub fn work(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
+        // This comes first, because it can free space.
+        if let Some(bytes) = self.recycled_bytes_max.take() {
+            self.writer.limit_recycled(bytes).or_else(|error| self.handle_error(&error, report))?;
+        }
+
         // Whether the preparation goes before waiting writes. On a full disk, every second step prepares,
         // because only a prepared segment shows that there is space again. Otherwise a preparation that has
         // fallen behind gets a few steps. `steps_since_write` counts these steps.
@@ -217,8 +228,9 @@ impl<D: Disk> LogWorker<D> {
 
     /// How long to wait before the next step, if there is no request until then.
     pub fn pause(&self) -> Span {
-        if !self.reads.is_empty() || !self.fragments.is_empty() || self.check_bytes.is_some() {
-            // Reads are possible while the disk is full.
+        let has_reads = !self.reads.is_empty() || !self.fragments.is_empty() || self.check_bytes.is_some();
+        if has_reads || self.recycled_bytes_max.is_some() {
+            // Reads and deletions are possible while the disk is full.
             return Span(0);
         }
         let is_idle = self.writes.is_empty() && self.is_next_segment_ready;

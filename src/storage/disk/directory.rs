@@ -205,7 +205,8 @@ impl Disk for Directory {
 
     fn remove_later(&mut self, names: &[String]) -> io::Result<()> {
         let paths: Vec<PathBuf> = names.iter().map(|name| self.path.join(name)).collect();
-        let bytes = paths.iter().map(|path| Ok(path.metadata()?.len())).sum::<io::Result<u64>>()?;
+        // An operator may have deleted some. Any other error is reported by their deletion.
+        let bytes: u64 = paths.iter().flat_map(|path| path.metadata()).map(|metadata| metadata.len()).sum();
         let free = rustix::fs::fstatvfs(&self.handle).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
         if free / FREE_FACTOR_MIN >= bytes {
             return self.removal.begin(&paths);

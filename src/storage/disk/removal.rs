@@ -1,7 +1,7 @@
 //! Deletes files so that log writes do not wait long.
 //!
 //! Freeing 16 MiB can take more than 10 ms, and some disks do nothing else meanwhile. After a snapshot, a
-//! node frees about three times the size of its data. So large files shrink in steps, and old segments of the
+//! node can free three times the size of its data. So large files shrink in steps, and old segments of the
 //! log are deleted by a thread of their own.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
@@ -37,7 +37,7 @@ pub(super) fn remove_file(path: &Path) -> io::Result<()> {
 
 /// Deletes files in the calling thread.
 pub(super) fn remove_files(paths: &[PathBuf]) -> io::Result<()> {
-    paths.iter().try_for_each(|path| remove_file(path))
+    paths.iter().try_for_each(|path| remove_if_present(path))
 }
 
 fn shrink(file: &fs::File, path: &Path) -> io::Result<()> {

@@ -40,6 +40,10 @@
 //! records in a recycled segment do not match its new header. Zeros after each record mark the end of the
 //! log, so that unused space is not mistaken for a torn write.
 //!
+//! A snapshot frees the segments of a whole interval between two snapshots, and the next interval needs as
+//! many again. So they are kept, as far as the owner allows it ([`Writer::limit_recycled`]). A new file is
+//! only created when none is left, so the directory never needs more space than the longest log has.
+//!
 //! # Recovery
 //!
 //! Recovery reads all segments before it changes anything. Then it makes durable what it has read: it syncs
@@ -93,7 +97,7 @@ use quorate_base::limits::{WAL_BATCH_BYTES, WAL_RESERVE_BYTES, WAL_SEGMENT_BYTES
 use quorate_raft::{HardState, Index, NodeId, Position};
 pub use rebuild::{DamagedLog, OpenedLog, open_for_repair};
 pub use recover::open;
-pub use segment::{author_of, is_segment};
+pub use segment::{author_of, is_recycled, is_segment};
 pub use segment_pool::NextSegment;
 use sparse_index::SparseIndex;
 pub use sync_mark::SYNC_MARK_NAME;
@@ -130,7 +134,7 @@ pub struct LogSizes {
 const INDEX_INTERVAL_BYTES: u64 = 64 << 10;
 
 /// A segment is at most the room on the disk divided by this. Up to six segments have no entries: the next
-/// one, the placeholder, and recycled ones.
+/// one, the placeholder, and the recycled ones that are kept even if the disk is short of space.
 const SEGMENTS_PER_DISK: u64 = 64;
 
 /// The size of a segment on the smallest disks.

@@ -63,7 +63,7 @@ pub fn is_segment(name: &str) -> bool {
 }
 
 /// Whether this is the name of a recycled segment.
-pub(super) fn is_recycled(name: &str) -> bool {
+pub fn is_recycled(name: &str) -> bool {
     name.ends_with(RECYCLED_SUFFIX)
 }
 

@@ -5,6 +5,7 @@
 //! explains the reasons, and when a recycled segment may be written to.
 
 use std::collections::VecDeque;
+use std::io::ErrorKind;
 
 use quorate_base::limits::{WAL_RECYCLED_MAX, WAL_ZEROS_SYNC_BYTES};
 
@@ -18,6 +19,8 @@ pub(super) struct SegmentPool<F> {
     preparing: Option<PreparedFile<F>>,
     /// Old segments that were durably renamed by this process.
     recycled: VecDeque<SegmentNumber>,
+    /// How many bytes of the disk they may use. [`WAL_RECYCLED_MAX`] segments are allowed in any case.
+    pub(super) recycled_bytes_max: u64,
 }
 
 /// The file in preparation.
@@ -57,19 +60,25 @@ pub enum NextSegment {
 
 impl<F> SegmentPool<F> {
     pub(super) fn new() -> SegmentPool<F> {
-        SegmentPool { preparing: None, recycled: VecDeque::new() }
-    }
-
-    /// How many more old segments can be kept for recycling. Others must be deleted.
-    pub(super) fn recycled_room(&self) -> usize {
-        WAL_RECYCLED_MAX - self.recycled.len()
+        SegmentPool { preparing: None, recycled: VecDeque::new(), recycled_bytes_max: 0 }
     }
 
     /// Adds segments whose new names are durable. Other segments must not be recycled: after a power failure,
     /// they could reappear under their old names with new content.
     pub(super) fn add_recycled(&mut self, segments: Vec<SegmentNumber>) {
-        assert!(segments.len() <= self.recycled_room(), "too many recycled segments");
         self.recycled.extend(segments);
+    }
+
+    /// Gives up the segments that are not worth their space, and returns them. The caller deletes them.
+    ///
+    /// After a snapshot, the log contains the interval since the previous one, in `log_segments`. The next
+    /// interval will need about as many, or a quarter more if its snapshot waits for those of other nodes.
+    pub(super) fn take_surplus(&mut self, log_segments: usize, segment_bytes: u64) -> Vec<SegmentNumber> {
+        let needed = log_segments + log_segments.div_ceil(4);
+        let allowed = usize::try_from(self.recycled_bytes_max / segment_bytes).unwrap_or(usize::MAX);
+        let kept = needed.min(allowed).max(WAL_RECYCLED_MAX);
+
+        self.recycled.drain(kept.min(self.recycled.len())..).collect()
     }
 
     /// Does one step towards a file of this length: opens a recycled segment or creates a file, extends it,
@@ -90,11 +99,12 @@ impl<F> SegmentPool<F> {
         sync_bytes: u64,
     ) -> Result<NextSegment, WriteError> {
         let Some(prepared) = &mut self.preparing else {
-            let file = match self.recycled.pop_front() {
+            self.preparing = match self.recycled.pop_front() {
                 Some(number) => open_recycled(disk, number)?,
-                None => PreparedFile { file: create(disk, length)?, length: 0, written: 0, unsynced: 0 },
+                None => {
+                    Some(PreparedFile { file: create(disk, length)?, length: 0, written: 0, unsynced: 0 })
+                }
             };
-            self.preparing = Some(file);
             return Ok(NextSegment::Preparing);
         };
         if prepared.length < length && prepared.unsynced < sync_bytes {
@@ -150,13 +160,20 @@ fn create<D: Disk>(disk: &mut D, length: u64) -> Result<D::File, WriteError> {
 }
 
 /// Turns a recycled segment into the file in preparation. It needs no zeros: its blocks are allocated, and
-/// its old records do not match a new header.
-fn open_recycled<D: Disk>(disk: &mut D, number: SegmentNumber) -> Result<PreparedFile<D::File>, DiskFailure> {
+/// its old records do not match a new header. `None`: an operator has deleted the file.
+fn open_recycled<D: Disk>(
+    disk: &mut D,
+    number: SegmentNumber,
+) -> Result<Option<PreparedFile<D::File>>, DiskFailure> {
     let name = number.recycled_name();
-    disk.rename(&name, PREPARED_NAME).during("rename", &name)?;
+    match disk.rename(&name, PREPARED_NAME) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        renamed => renamed.during("rename", &name)?,
+    }
+
     let file = disk.open(PREPARED_NAME).during("open", PREPARED_NAME)?;
     let length = disk.length(&file).during("read the length of", PREPARED_NAME)?;
-    Ok(PreparedFile { file, length, written: length, unsynced: 0 })
+    Ok(Some(PreparedFile { file, length, written: length, unsynced: 0 }))
 }
 
 /// Converts a failed operation that needed this many bytes. Distinguishes a full disk from other failures.

@@ -397,6 +397,24 @@ impl<D: Disk> Writer<D> {
         }
     }
 
+    /// Lets old segments that wait for recycling use this many bytes of the disk, and deletes the others. A
+    /// few are kept in any case; see [`WAL_RECYCLED_MAX`](quorate_base::limits::WAL_RECYCLED_MAX).
+    ///
+    /// # Errors
+    ///
+    /// [`WriteError::Failed`].
+    #[doc(hidden)]
+    pub fn limit_recycled(&mut self, bytes: u64) -> Result<(), WriteError> {
+        self.check_failed()?;
+        let previous = mem::replace(&mut self.segment_pool.recycled_bytes_max, bytes);
+        if bytes >= previous {
+            return Ok(());
+        }
+
+        let removed = self.remove_surplus(Vec::new()).map_err(WriteError::from);
+        self.remember_failure(removed)
+    }
+
     /// Whether the next segment is ready.
     pub fn is_next_segment_ready(&self) -> bool {
         self.segment_pool.is_ready(self.options.segment_bytes)
@@ -535,8 +553,10 @@ impl<D: Disk> Writer<D> {
     }
 
     /// Deletes or recycles segments that are not needed. A segment is not needed if the following one begins
-    /// at or before the first entry of the log: its own entries have then been deleted or replaced. A segment
-    /// for a large record is not recycled, because it would waste space.
+    /// at or before the first entry of the log: its own entries have then been deleted or replaced.
+    ///
+    /// Only segments of the present size are recycled. One for a large record would waste space, and a
+    /// smaller one would have to grow while others wait.
     fn purge(&mut self) -> Result<(), DiskFailure> {
         let first_entry = self.state.start.index.next();
         let (mut removed, mut recycled) = (Vec::new(), Vec::new());
@@ -553,22 +573,31 @@ impl<D: Disk> Writer<D> {
                 continue;
             }
             renamed.during("rename", &file)?;
-            let is_large = oldest.length > self.options.segment_bytes;
-            if !is_large && recycled.len() < self.segment_pool.recycled_room() {
+            if oldest.length == self.options.segment_bytes {
                 recycled.push(number);
             } else {
-                removed.push(number.recycled_name());
+                removed.push(number);
             }
             self.sealed.pop_front();
         }
-        if !removed.is_empty() {
-            self.disk.remove_later(&removed).during("remove", "old segments")?;
+        if removed.is_empty() && recycled.is_empty() {
+            return Ok(());
         }
-        if !removed.is_empty() || !recycled.is_empty() {
-            self.disk.sync_directory().during("sync", "the log's directory")?;
-        }
+
+        self.disk.sync_directory().during("sync", "the log's directory")?;
         self.segment_pool.add_recycled(recycled);
-        Ok(())
+        self.remove_surplus(removed)
+    }
+
+    /// Deletes the recycled segments that the pool gives up, together with these old segments.
+    fn remove_surplus(&mut self, mut removed: Vec<SegmentNumber>) -> Result<(), DiskFailure> {
+        removed.extend(self.segment_pool.take_surplus(self.sealed.len() + 1, self.options.segment_bytes));
+        if removed.is_empty() {
+            return Ok(());
+        }
+
+        let names: Vec<String> = removed.into_iter().map(SegmentNumber::recycled_name).collect();
+        self.disk.remove_later(&names).during("remove", "old segments")
     }
 }
 

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use quorate_base::limits::WAL_RECYCLED_MAX;
+
 use crate::backups::backup::{program, succeed};
 use crate::client::{Client, Reply, command};
 use crate::commands::subscriber_counts::{in_script, next_payload, subscriber};
@@ -173,6 +175,57 @@ fn overwriting_little_data_does_not_fill_a_small_disk() {
         });
     }
     assert!(nodes.files(1, "snapshots", ".snapshot").len() >= 2, "there is space for the previous one");
+    drop(nodes);
+}
+
+/// A node with 20 MB of data, whose log has more recycled segments than it keeps in any case.
+fn with_recycled_segments(name: &str) -> Option<(Nodes, Vec<Mount>)> {
+    let (nodes, mounts) = on_disks(name, &[300])?;
+    let nodes = nodes.with(&["--snapshot-bytes", "1m"]).with_election_timeout(20_000).started();
+    let mut client = nodes.client(1);
+
+    // Segments have 4 MiB, and about ten of them lie between two snapshots.
+    let has_many = (0..200).step_by(10).cycle().take(400).any(|first| {
+        assert_eq!(write(&mut client, first..first + 10), []);
+        wait_until("no snapshot is in progress", || nodes.info(1, "rdb_bgsave_in_progress") == "0");
+        recycled_segments(&nodes) >= 2 * WAL_RECYCLED_MAX
+    });
+    assert!(has_many, "no snapshot has freed the segments of a whole interval");
+    Some((nodes, mounts))
+}
+
+fn recycled_segments(nodes: &Nodes) -> usize {
+    nodes.files(1, "log", ".old").len()
+}
+
+#[test]
+fn recycled_segments_yield_to_another_program_before_the_previous_snapshot() {
+    let Some((nodes, mounts)) = with_recycled_segments("recycled-shared") else { return };
+
+    // The next snapshot and an eighth of the room only fit without the recycled segments.
+    let found = rustix::fs::statvfs(&mounts[0].0).unwrap();
+    let ballast = File::create(mounts[0].0.join("ballast")).unwrap();
+    let bytes = found.f_bavail * found.f_frsize - 36_000_000;
+    rustix::fs::fallocate(ballast, rustix::fs::FallocateFlags::empty(), 0, bytes).unwrap();
+
+    wait_until("the node has deleted them", || recycled_segments(&nodes) == WAL_RECYCLED_MAX);
+    assert_eq!(nodes.files(1, "snapshots", ".snapshot").len(), 2);
+    assert_eq!(write(&mut nodes.client(1), 0..200), []);
+    drop(nodes);
+}
+
+#[test]
+fn recycled_segments_are_deleted_with_the_data_even_if_an_operator_was_faster() {
+    let Some((mut nodes, _mounts)) = with_recycled_segments("recycled-flushed") else { return };
+    fs::remove_file(nodes.files(1, "log", ".old").iter().max().unwrap()).unwrap();
+
+    assert_eq!(nodes.client(1).run(&["FLUSHALL"]), Reply::ok());
+    wait_until("the node has deleted them", || recycled_segments(&nodes) == WAL_RECYCLED_MAX);
+
+    assert_eq!(write(&mut nodes.client(1), 0..200), []);
+    nodes.kill(1);
+    nodes.restart(1);
+    assert_eq!(nodes.client(1).run(&["DBSIZE"]), Reply::Integer(200));
     drop(nodes);
 }
 

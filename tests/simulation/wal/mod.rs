@@ -3,6 +3,7 @@
 
 mod model;
 mod reading;
+mod recycling;
 
 use std::io::ErrorKind;
 use std::sync::Arc;

@@ -41,6 +41,8 @@ pub(crate) enum Step {
     Compact(LogStart),
     /// Prepares the next segment.
     Prepare,
+    /// Allows this many bytes of recycled segments.
+    LimitRecycled(u64),
 }
 
 impl Model {
@@ -190,6 +192,7 @@ impl Progress {
                 }
                 done
             }
+            Step::LimitRecycled(bytes) => writer.limit_recycled(*bytes).is_ok(),
             Step::Prepare => loop {
                 match writer.prepare() {
                     Ok(NextSegment::Preparing) => {}
@@ -360,6 +363,26 @@ pub(crate) fn large_script() -> Vec<Step> {
                 after: script.model.position(Index(script.model.next().0 - 4)),
                 keeps_tail: true,
             });
+        }
+    }
+    script.steps
+}
+
+/// Intervals between snapshots that fill these numbers of segments, on a large disk. Like a node, the log
+/// keeps the entries after the previous snapshot.
+pub(crate) fn interval_script(intervals: &[usize]) -> Vec<Step> {
+    let mut script = Script::default();
+    script.steps.push(Step::LimitRecycled(u64::MAX));
+    script.batch(vec![voted(1, 2), script.model.entries_at(Index(1), 1, &[30])]);
+
+    let mut previous_snapshot = None;
+    for segments in intervals {
+        // Each entry needs a segment of its own. Their ends differ, so that old records remain behind them.
+        (0..*segments).for_each(|number| script.append(1, &[400 - number % 3 * 60]));
+
+        let snapshot = script.model.position(script.model.next().previous());
+        if let Some(after) = previous_snapshot.replace(snapshot) {
+            script.compact(LogStart { after, keeps_tail: true });
         }
     }
     script.steps

@@ -1,6 +1,6 @@
 //! The content of an index: the records of its keys, and their postings.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::definition::{Definition, Kind};
 use crate::record::{self, Record, Source};
+use crate::record_map::{RecordMap, memory_of};
 
 /// An attribute with more distinct values gets only the posting [`ANY`], which bounds the memory for a key.
 const POSTINGS_MAX: usize = 2_048;
@@ -15,11 +16,8 @@ const POSTINGS_MAX: usize = 2_048;
 /// The term under which a record is a candidate for every value. No number has it.
 const ANY: Term = Term(u64::MAX);
 
-/// The memory of a record in a tree whose nodes are half full, beside its bytes. That is the worst case, so
-/// an index needs no more when it is loaded from a snapshot.
-const RECORD_BYTES: usize = 64;
-
-/// The memory of a posting in such a tree, in bytes.
+/// The memory of a posting in a tree whose nodes are half full, in bytes. That is the worst case, so an index
+/// needs no more when it is loaded from a snapshot.
 const POSTING_BYTES: usize = 40;
 
 /// The steps to add or remove a record or a posting.
@@ -34,15 +32,11 @@ impl Group {
     pub(crate) fn of(key: &[u8]) -> Group {
         Group((xxh3_64(key) >> 32) as u32)
     }
-
-    fn ids(self) -> RangeInclusive<Id> {
-        Id(self, 0)..=Id(self, u32::MAX)
-    }
 }
 
 /// The group of a record, and its position among the keys of this group. So all nodes have the same order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Id(Group, u32);
+pub(crate) struct Id(pub(crate) Group, pub(crate) u32);
 
 /// The hash of a tag or a stem, or a number in a form that keeps its order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -63,24 +57,31 @@ impl Term {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Content {
     definition: Arc<Definition>,
-    records: BTreeMap<Id, Box<[u8]>>,
-    /// For each attribute, its terms with the records that have them.
-    postings: Vec<BTreeSet<(Term, Id)>>,
+    records: RecordMap,
+    postings: Postings,
     totals: Totals,
 }
 
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Postings {
+    /// For each attribute, its terms with the records that have them.
+    sets: Vec<BTreeSet<(Term, Id)>>,
+    count: usize,
+}
+
+/// Sums over all records.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 struct Totals {
     invalid_records: usize,
     record_bytes: usize,
-    postings: usize,
+    record_memory: usize,
 }
 
 impl Content {
     /// An index without keys.
     pub fn new(definition: Arc<Definition>) -> Content {
-        let postings = vec![BTreeSet::new(); definition.attributes.len()];
-        Content { definition, records: BTreeMap::new(), postings, totals: Totals::default() }
+        let postings = Postings { sets: vec![BTreeSet::new(); definition.attributes.len()], count: 0 };
+        Content { definition, records: RecordMap::default(), postings, totals: Totals::default() }
     }
 
     /// The definition.
@@ -100,12 +101,12 @@ impl Content {
 
     /// The number of postings.
     pub fn posting_count(&self) -> usize {
-        self.totals.postings
+        self.postings.count
     }
 
     /// About the memory of the records and the postings, in bytes.
     pub fn bytes(&self) -> usize {
-        RECORD_BYTES * self.records.len() + self.totals.record_bytes + POSTING_BYTES * self.totals.postings
+        self.totals.record_memory + POSTING_BYTES * self.postings.count
     }
 
     /// The part of [`Content::bytes`] that the deletion of a key frees.
@@ -116,7 +117,7 @@ impl Content {
             .filter(|(attribute, _)| !attribute.has("NOINDEX"))
             .map(|(attribute, content)| terms(&attribute.kind, content.unwrap_or_default()).len())
             .sum();
-        RECORD_BYTES + allocated(record.0.len()) + POSTING_BYTES * postings
+        memory_of(record.0.len()) + POSTING_BYTES * postings
     }
 
     /// The average size of a record, in bytes.
@@ -126,70 +127,91 @@ impl Content {
 
     /// The keys that a search can find.
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.records.values().map(|bytes| Record(bytes)).filter(|it| it.is_valid()).map(Record::key)
+        self.records_from(Group(0)).map(|(_, record)| record).filter(|it| it.is_valid()).map(Record::key)
     }
 
     /// Replaces the record of a key that the definition covers. `source` is its new value, if that is a hash
     /// or a document. Returns the steps.
     pub fn update(&mut self, key: &[u8], source: Option<Source<'_>>) -> usize {
-        let mut steps = TREE_STEPS;
-        let source = source.filter(|source| source.key_type() == self.definition.key_type);
-        let new = source.map(|source| record::encode(&self.definition, key, source, &mut steps));
-
+        let Content { definition, records, postings, totals } = self;
         let group = Group::of(key);
-        let id = Id(group, self.count_records(group, |other| other < key));
-        let old = self.records.get(&id).filter(|bytes| Record(bytes).key() == key);
-        if old == new.as_ref() {
+        let position: u32 = records.of_group(group).map(|record| u32::from(record.key() < key)).sum();
+        let mut later: Vec<Record<'_>> = records.of_group(group).skip(position as usize).collect();
+        let old = later.first().copied().filter(|record| record.key() == key);
+
+        let mut steps = TREE_STEPS;
+        let source = source.filter(|source| source.key_type() == definition.key_type);
+        let encoded = source.map(|source| record::encode(definition, key, source, old, &mut steps));
+        let new = encoded.as_deref().map(Record);
+        if old == new {
             return steps;
         }
 
-        let is_added = old.is_none();
-        let is_removed = new.is_none();
-        let later = id.1..self.count_records(group, |_| true);
-        if is_added {
-            steps += later.clone().rev().map(|at| self.move_record(group, at, at + 1)).sum::<usize>();
+        // When a record is added or removed, the later ones of its group get other ids.
+        let (old_count, new_count) = (u32::from(old.is_some()), u32::from(new.is_some()));
+        later.drain(..if old_count == new_count { later.len() } else { old_count as usize });
+        for (record, at) in later.iter().zip(position + old_count..) {
+            steps += postings.replace(definition, Id(group, at), Some(*record), None);
         }
-        steps += self.replace(id, new).1;
-        if is_removed {
-            steps += later.skip(1).map(|at| self.move_record(group, at, at - 1)).sum::<usize>();
+        steps += postings.replace(definition, Id(group, position), old, new);
+        for (record, at) in later.iter().zip(position + new_count..) {
+            steps += postings.replace(definition, Id(group, at), None, Some(*record));
         }
+
+        totals.replace(old, new);
+        records.splice(Id(group, position), old_count as usize, encoded);
         steps
     }
 
-    fn count_records(&self, group: Group, has_key: impl Fn(&[u8]) -> bool) -> u32 {
-        self.records_of(group).map(|record| u32::from(has_key(record.key()))).sum()
-    }
-
-    /// Gives a record another position in its group, which must be free. Returns the steps.
-    fn move_record(&mut self, group: Group, from: u32, to: u32) -> usize {
-        let (record, steps) = self.replace(Id(group, from), None);
-        steps + self.replace(Id(group, to), record).1
-    }
-
-    /// Returns the old record, and the steps.
-    fn replace(&mut self, id: Id, new: Option<Box<[u8]>>) -> (Option<Box<[u8]>>, usize) {
-        let old = self.records.remove(&id);
-        let steps = TREE_STEPS * (1 + self.replace_postings(id, old.as_deref(), new.as_deref()));
-
-        if let Some(old) = &old {
-            self.totals.invalid_records -= usize::from(!Record(old).is_valid());
-            self.totals.record_bytes -= allocated(old.len());
+    /// Frees about `count` records and postings of an index that was dropped. Returns whether all are free.
+    pub fn free_some(&mut self, count: usize) -> bool {
+        let sets = &mut self.postings.sets;
+        for _ in 0..count {
+            sets.pop_if(|postings| postings.pop_first().is_none());
         }
-        if let Some(new) = new {
-            self.totals.invalid_records += usize::from(!Record(&new).is_valid());
-            self.totals.record_bytes += allocated(new.len());
-            self.records.insert(id, new);
-        }
-        (old, steps)
+        self.records.free_some(count) && sets.is_empty()
     }
 
-    /// Returns the number of the postings that were removed or added.
-    fn replace_postings(&mut self, id: Id, old: Option<&[u8]>, new: Option<&[u8]>) -> usize {
-        let mut count = 0;
-        let mut old_contents = Record(old.unwrap_or_default()).attributes();
-        let mut new_contents = Record(new.unwrap_or_default()).attributes();
+    /// The records from this group on, in the order of their groups.
+    pub(crate) fn records_from(&self, group: Group) -> impl Iterator<Item = (Group, Record<'_>)> {
+        self.records.iter_from(group)
+    }
 
-        for (attribute, postings) in self.definition.attributes.iter().zip(&mut self.postings) {
+    pub(crate) fn records_of(&self, group: Group) -> impl Iterator<Item = Record<'_>> {
+        self.records.of_group(group)
+    }
+
+    /// The groups of the records in which an attribute may have one of these terms, with repetitions.
+    pub(crate) fn groups_with(
+        &self,
+        attribute: usize,
+        terms: RangeInclusive<Term>,
+    ) -> impl Iterator<Item = Group> {
+        let first = (*terms.start(), Id(Group(0), 0));
+        let postings = self.postings.sets[attribute].range(first..);
+        postings.take_while(move |(term, _)| term <= terms.end()).map(|(_, id)| id.0)
+    }
+
+    /// The groups of the records in which an attribute has too many terms for postings.
+    pub(crate) fn groups_with_any(&self, attribute: usize) -> impl Iterator<Item = Group> {
+        self.groups_with(attribute, ANY..=ANY)
+    }
+}
+
+impl Postings {
+    /// Replaces the postings of a record. Returns the steps, with those for the record itself.
+    fn replace(
+        &mut self,
+        definition: &Definition,
+        id: Id,
+        old: Option<Record<'_>>,
+        new: Option<Record<'_>>,
+    ) -> usize {
+        let mut steps = TREE_STEPS;
+        let mut old_contents = old.unwrap_or_default().attributes();
+        let mut new_contents = new.unwrap_or_default().attributes();
+
+        for (attribute, postings) in definition.attributes.iter().zip(&mut self.sets) {
             let old = old_contents.next().flatten();
             let new = new_contents.next().flatten();
             if old == new || attribute.has("NOINDEX") {
@@ -202,46 +224,25 @@ impl Content {
                 postings.remove(&(*term, id));
             }
             postings.extend(new.iter().map(|term| (*term, id)));
-            self.totals.postings = self.totals.postings - old.len() + new.len();
-            count += old.len() + new.len();
+            self.count = self.count - old.len() + new.len();
+            steps += TREE_STEPS * (old.len() + new.len());
         }
-        count
+        steps
     }
+}
 
-    /// Frees up to `count` records and postings of an index that was dropped. Returns whether all are free.
-    pub fn free_some(&mut self, count: usize) -> bool {
-        for _ in 0..count {
-            self.records.pop_first();
-            if self.postings.last_mut().is_some_and(|postings| postings.pop_first().is_none()) {
-                self.postings.pop();
-            }
+impl Totals {
+    fn replace(&mut self, old: Option<Record<'_>>, new: Option<Record<'_>>) {
+        if let Some(old) = old {
+            self.invalid_records -= usize::from(!old.is_valid());
+            self.record_bytes -= old.0.len();
+            self.record_memory -= memory_of(old.0.len());
         }
-        self.records.is_empty() && self.postings.is_empty()
-    }
-
-    /// The records from this group on, in the order of their groups.
-    pub(crate) fn records_from(&self, group: Group) -> impl Iterator<Item = (Group, Record<'_>)> {
-        self.records.range(Id(group, 0)..).map(|(id, bytes)| (id.0, Record(bytes)))
-    }
-
-    pub(crate) fn records_of(&self, group: Group) -> impl Iterator<Item = Record<'_>> {
-        self.records.range(group.ids()).map(|(_, bytes)| Record(bytes))
-    }
-
-    /// The groups of the records in which an attribute may have one of these terms, with repetitions.
-    pub(crate) fn groups_with(
-        &self,
-        attribute: usize,
-        terms: RangeInclusive<Term>,
-    ) -> impl Iterator<Item = Group> {
-        let first = (*terms.start(), Id(Group(0), 0));
-        let postings = self.postings[attribute].range(first..);
-        postings.take_while(move |(term, _)| term <= terms.end()).map(|(_, id)| id.0)
-    }
-
-    /// The groups of the records in which an attribute has too many terms for postings.
-    pub(crate) fn groups_with_any(&self, attribute: usize) -> impl Iterator<Item = Group> {
-        self.groups_with(attribute, ANY..=ANY)
+        if let Some(new) = new {
+            self.invalid_records += usize::from(!new.is_valid());
+            self.record_bytes += new.0.len();
+            self.record_memory += memory_of(new.0.len());
+        }
     }
 }
 
@@ -264,9 +265,4 @@ fn terms(kind: &Kind, content: &[u8]) -> BTreeSet<Term> {
         }
     }
     terms
-}
-
-/// The size of the block that the allocator provides for this many bytes.
-fn allocated(bytes: usize) -> usize {
-    bytes.next_multiple_of((bytes.next_power_of_two() / 8).clamp(16, 16 << 10))
 }

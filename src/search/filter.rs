@@ -7,7 +7,7 @@ use crate::definition::{Definition, KeyType};
 use crate::limits::SEARCH_STEPS_MAX;
 use crate::record::{self, BYTES_PER_STEP, Record};
 use crate::search::Values;
-use crate::vector::{COMPONENT_BYTES, Metric, Vector};
+use crate::vector::{COMPONENT_BYTES, Metric, SIDE_BY_SIDE, Vector};
 
 /// The steps to check a condition with a short attribute.
 const CONDITION_STEPS: usize = 3;
@@ -105,6 +105,19 @@ impl Filter {
                     })
             }
             Filter::Near(target, radius) => target.distance(record, context).is_some_and(|it| it <= *radius),
+        }
+    }
+
+    /// Removes a [`Filter::Near`] that every match must fulfil, if it is the last condition.
+    pub(crate) fn take_range(&mut self) -> Option<(Target, f32)> {
+        match self {
+            Filter::And(all) => all.last_mut()?.take_range(),
+            Filter::Near(target, radius) => {
+                let range = (target.clone(), *radius);
+                *self = Filter::ALL;
+                Some(range)
+            }
+            _ => None,
         }
     }
 
@@ -234,32 +247,53 @@ impl Target {
 
     /// The distance to the nearest vector of a record. `None` if it has none.
     pub(crate) fn distance(&self, record: Record<'_>, context: &mut Context<'_>) -> Option<f32> {
-        let in_hash = self.components_in_hash(record, context);
-        self.distance_with(record, in_hash, context)
+        self.distances(&[record], context)[0]
     }
 
-    /// The components of the vector of a record, if a hash has them. The index keeps no copy of those.
-    pub(crate) fn components_in_hash<'a>(
-        &self,
-        record: Record<'_>,
-        context: &Context<'a>,
-    ) -> Option<&'a [u8]> {
-        let field = &context.definition.attributes[self.attribute].field;
-        let is_hash = context.definition.key_type == KeyType::Hash;
-        is_hash.then(|| context.values.field(record.key(), &field.identifier)).flatten()
+    /// The [`Target::distance`] of each record. That is much faster than one after the other.
+    pub(crate) fn distances(&self, records: &[Record<'_>], context: &mut Context<'_>) -> Vec<Option<f32>> {
+        // The index keeps no copy of the components in a hash.
+        let name = &context.definition.attributes[self.attribute].field.identifier;
+        let in_hashes = match context.definition.key_type {
+            KeyType::Hash => {
+                let keys: Vec<&[u8]> = records.iter().map(|record| record.key()).collect();
+                context.values.stored_fields(&keys, name)
+            }
+            KeyType::Json => Vec::new(),
+        };
+
+        let mut nearest = vec![None; records.len()];
+        let mut pending = Vec::with_capacity(SIDE_BY_SIDE);
+        for (at, record) in records.iter().enumerate() {
+            let content = record.attribute(self.attribute).unwrap_or_default();
+            for mut vector in record::vectors(content, self.bytes.len() / COMPONENT_BYTES) {
+                vector.bytes = in_hashes.get(at).unwrap_or(&vector.bytes);
+                if !context.spend(self.steps()) || vector.bytes.len() != self.bytes.len() {
+                    break;
+                }
+
+                pending.push((at, vector));
+                if let Some(full) = pending.first_chunk::<SIDE_BY_SIDE>() {
+                    self.measure(full, &mut nearest);
+                    pending.clear();
+                }
+            }
+        }
+
+        for single in pending {
+            self.measure(&[single], &mut nearest);
+        }
+        nearest
     }
 
-    /// Like [`Target::distance`], with the result of [`Target::components_in_hash`].
-    pub(crate) fn distance_with(
-        &self,
-        record: Record<'_>,
-        in_hash: Option<&[u8]>,
-        context: &mut Context<'_>,
-    ) -> Option<f32> {
+    /// Lowers some distances in `nearest`. Each vector comes with the position of its record.
+    fn measure<const N: usize>(&self, vectors: &[(usize, Vector<'_>); N], nearest: &mut [Option<f32>]) {
         let own = Vector { bytes: &self.bytes, squares: self.squares };
-        let vectors = record::vectors(record.attribute(self.attribute)?, self.bytes.len() / COMPONENT_BYTES);
-        let vectors = vectors.map(|vector| Vector { bytes: in_hash.unwrap_or(vector.bytes), ..vector });
-        let vectors = vectors.take_while(|_| context.spend(self.steps()));
-        vectors.map(|vector| own.distance(vector, self.metric)).min_by(f32::total_cmp)
+        let distances = own.distances(vectors.map(|(_, vector)| vector), self.metric);
+        for ((at, _), distance) in vectors.iter().zip(distances) {
+            if nearest[*at].is_none_or(|earlier| distance < earlier) {
+                nearest[*at] = Some(distance);
+            }
+        }
     }
 }

@@ -25,6 +25,7 @@ mod filter;
 pub mod limits;
 mod query;
 mod record;
+mod record_map;
 mod request;
 mod results;
 mod search;

@@ -30,6 +30,8 @@ const TUNING: [&str; 6] =
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(crate) filter: Filter,
+    /// The matches must also have at most this distance. Unlike the filter, it is checked for many at once.
+    pub(crate) range: Option<(Target, f32)>,
     /// Only this many of the matches count: those that are nearest to the target.
     pub(crate) nearest: Option<(usize, Target)>,
     /// The distances that the reply can have, with their names.
@@ -73,7 +75,10 @@ pub(crate) fn parse(definition: &Definition, text: &[u8], options: &QueryOptions
     if parser.peek().is_some() {
         return Err(parser.error());
     }
-    Ok(Query { filter: filter.unwrap_or(Filter::NOTHING), nearest, distances: parser.distances })
+
+    let mut filter = filter.unwrap_or(Filter::NOTHING);
+    let range = filter.take_range();
+    Ok(Query { filter, range, nearest, distances: parser.distances })
 }
 
 struct Parser<'a> {

@@ -18,7 +18,7 @@ use quorate_json::{Budget, Document, Json, Kind as JsonKind, Path};
 use crate::arguments::parse_number;
 use crate::definition::{Attribute, Definition, KeyType, Kind};
 use crate::limits::{RECORD_BYTES_MAX, RECORD_STEPS_MAX};
-use crate::text::{stem, words};
+use crate::text::{next_word, stem};
 use crate::vector::{COMPONENT_BYTES, Vector};
 
 /// The steps to find an attribute in a value, or to add a tag or a number.
@@ -134,7 +134,7 @@ impl<'a> Item<'a> {
 }
 
 /// An encoded record.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Record<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Record<'a> {
@@ -182,12 +182,22 @@ pub(crate) struct Token<'a> {
 }
 
 /// The words in the content of an attribute.
-pub(crate) fn tokens(content: &[u8]) -> impl Iterator<Item = Token<'_>> + Clone {
-    let mut parts = Parts(content);
-    std::iter::from_fn(move || {
-        let word = parts.next()?;
-        Some(Token { word, stem: parts.next().filter(|stem| !stem.is_empty()).unwrap_or(word) })
-    })
+pub(crate) fn tokens(content: &[u8]) -> Tokens<'_> {
+    Tokens(Parts(content))
+}
+
+/// See [`tokens`].
+#[derive(Clone)]
+pub(crate) struct Tokens<'a>(Parts<'a>);
+
+impl<'a> Iterator for Tokens<'a> {
+    type Item = Token<'a>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Token<'a>> {
+        let word = self.0.next()?;
+        Some(Token { word, stem: self.0.next().filter(|stem| !stem.is_empty()).unwrap_or(word) })
+    }
 }
 
 /// The vectors in the content of an attribute. For a hash, their bytes are empty.
@@ -198,20 +208,24 @@ pub(crate) fn vectors(content: &[u8], dimensions: usize) -> impl Iterator<Item =
     })
 }
 
-/// Encodes the record of a key.
+/// Encodes the record of a key. Its `old` record only saves time: neither the result nor the steps depend
+/// on it.
 pub(crate) fn encode(
     definition: &Definition,
     key: &[u8],
     source: Source<'_>,
+    old: Option<Record<'_>>,
     steps: &mut usize,
 ) -> Box<[u8]> {
     let mut record = Vec::new();
     add_part(&mut record, key);
     let key_bytes = record.len();
     let steps_end = steps.saturating_add(source.steps_max());
+    let mut old_contents = old.unwrap_or_default().attributes();
 
     for attribute in &definition.attributes {
-        let mut writer = Writer { definition, attribute, content: Vec::new(), steps: 0 };
+        let old_tokens = tokens(old_contents.next().flatten().unwrap_or_default());
+        let mut writer = Writer { definition, attribute, old_tokens, content: Vec::new(), steps: 0 };
         let is_valid =
             attribute.field.select(source, steps).and_then(|items| writer.add_all(&items)).is_some();
         *steps += writer.steps;
@@ -230,6 +244,8 @@ pub(crate) fn encode(
 struct Writer<'a> {
     definition: &'a Definition,
     attribute: &'a Attribute,
+    /// For a text: the words that the old record has from this place on.
+    old_tokens: Tokens<'a>,
     content: Vec<u8>,
     steps: usize,
 }
@@ -267,22 +283,39 @@ impl Writer<'_> {
         tags.try_for_each(|tag| self.add_part(&tag))
     }
 
-    fn add_text(&mut self, text: &[u8]) -> Option<()> {
+    fn add_text(&mut self, mut text: &[u8]) -> Option<()> {
         self.count(text)?;
+        let is_empty = text.is_empty();
         let has_stems = !self.attribute.has("NOSTEM");
-        for word in words(text) {
+
+        let mut buffer = Vec::new();
+        while let Some(word) = next_word(&mut text, buffer) {
             self.steps += WORD_STEPS;
-            if self.definition.is_stop_word(&word) {
-                continue;
-            }
-            let stem = if has_stems { stem(&word) } else { Cow::Borrowed(&*word) };
-            self.add_part(&word)?;
-            self.add_part(if *stem == *word { &[] } else { &stem })?;
+            self.add_word(&word, has_stems)?;
+            buffer = word;
         }
 
         // The "stem" of the end says whether the string was empty.
+        self.old_tokens.find(|token| token.word.is_empty());
         self.add_part(&[])?;
-        self.add_part(if text.is_empty() { &[] } else { b"." })
+        self.add_part(if is_empty { &[] } else { b"." })
+    }
+
+    fn add_word(&mut self, word: &[u8], has_stem: bool) -> Option<()> {
+        // Most writes leave a text as it is, and stems take most of the time.
+        let old = self.old_tokens.clone().next().filter(|token| !token.word.is_empty());
+        let stem = match old {
+            Some(old) if old.word == word => Cow::Borrowed(old.stem),
+            _ if self.definition.is_stop_word(word) => return Some(()),
+            _ if has_stem => stem(word),
+            _ => Cow::Borrowed(word),
+        };
+        if old.is_some() {
+            self.old_tokens.next();
+        }
+
+        self.add_part(word)?;
+        self.add_part(if *stem == *word { &[] } else { &stem })
     }
 
     fn add_vectors(&mut self, item: Item<'_>, dimensions: usize) -> Option<()> {

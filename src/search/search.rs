@@ -14,7 +14,7 @@ use quorate_json::Document;
 use crate::content::{Content, Group};
 use crate::definition::{Definition, KeyType};
 use crate::error::SearchError;
-use crate::filter::{Context, LOOKUP_STEPS};
+use crate::filter::{Context, LOOKUP_STEPS, Target};
 use crate::record::{self, Record};
 use crate::request::{Request, SortKey};
 use crate::results::{Best, Loader, Rank, Results, too_many_steps, with_source};
@@ -31,12 +31,9 @@ const RECORD_STEPS: usize = 5;
 /// A search in steps keeps this many more matches than it needs, in place of those that become stale.
 const SPARE_HITS: usize = 256;
 
-/// The vectors of this many hashes are found before their distances are computed, so that the processor
-/// waits for the memory of all of them at once.
-const BATCH_LENGTH: usize = 16;
-
-/// The size of a line in the caches of a processor, in bytes.
-const CACHE_LINE_BYTES: usize = 64;
+/// The vectors of this many matches are found together, so that the processor waits for the memory of all of
+/// them at once.
+const BATCH_LENGTH: usize = 64;
 
 /// The matches may always use this much memory while they are sorted, in bytes.
 const HIT_BYTES_MIN: usize = 4 << 20;
@@ -48,6 +45,10 @@ pub type FieldVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), SearchError> +
 pub trait Values {
     /// The value of a field, if the key has a hash.
     fn field(&self, key: &[u8], name: &[u8]) -> Option<&[u8]>;
+
+    /// The value of a field in the hash of each key, even if it has expired. It is empty if the hash lacks
+    /// the field. The keys must be stored.
+    fn stored_fields(&self, keys: &[&[u8]], name: &[u8]) -> Vec<&[u8]>;
 
     /// Calls `visit` with each name and value, if the key has a hash.
     ///
@@ -95,7 +96,7 @@ pub struct Search {
 struct Progress {
     remaining: Remaining,
     stale: BTreeSet<Group>,
-    /// The group of each match, in order.
+    /// The group of each match, in order. It stays empty for `KNN`, whose total is that of its hits.
     matched: Vec<Group>,
     best: Best,
 }
@@ -141,9 +142,9 @@ impl Search {
             (Some((_, target)), _) | (_, Some(SortKey::Distance(target))) => target.steps(),
             _ => RECORD_STEPS,
         };
-        count.saturating_mul(
-            query.filter.steps(content.average_bytes()).saturating_add(visit_steps + rank_steps),
-        )
+        let range_steps = query.range.as_ref().map_or(0, |(target, _)| target.steps());
+        let filter_steps = query.filter.steps(content.average_bytes());
+        count.saturating_mul(filter_steps.saturating_add(visit_steps + range_steps + rank_steps))
     }
 
     /// Must be called for each key that changes between two steps.
@@ -308,23 +309,23 @@ impl<'a> Visit<'a> {
             && self.context.values.may_read(record.key())
     }
 
-    /// Moves a batch of matches to `matched` and `best`.
+    /// Empties a batch of records that pass the filter, and adds the matches to `matched` and `best`.
     fn rank(
         &mut self,
         batch: &mut Vec<(Group, Record<'_>)>,
         matched: &mut Vec<Group>,
         best: &mut Best,
     ) -> Result<(), SearchError> {
-        if let Some((_, target)) = &self.request.query.nearest {
-            let mut components = [None; BATCH_LENGTH];
-            for (found, (_, record)) in components.iter_mut().zip(&*batch) {
-                *found = target.components_in_hash(*record, &self.context);
-            }
-            prefetch(&components);
+        let query = &self.request.query;
+        if let Some((target, radius)) = &query.range {
+            let mut distances = self.distances(target, batch).into_iter();
+            batch.retain(|_| distances.next().flatten().is_some_and(|distance| distance <= *radius));
+        }
 
-            for ((group, record), in_hash) in batch.drain(..).zip(components) {
-                if let Some(distance) = target.distance_with(record, in_hash, &mut self.context) {
-                    matched.push(group);
+        if let Some((_, target)) = &query.nearest {
+            let distances = self.distances(target, batch);
+            for ((_, record), distance) in batch.drain(..).zip(distances) {
+                if let Some(distance) = distance {
                     best.add(Rank::Number(distance.into()), record.key());
                 }
             }
@@ -333,8 +334,14 @@ impl<'a> Visit<'a> {
         for (group, record) in batch.drain(..) {
             matched.push(group);
             best.add(self.sort_value(record), record.key());
+            self.check_size(best)?;
         }
         self.check_size(best)
+    }
+
+    fn distances(&mut self, target: &Target, batch: &[(Group, Record<'_>)]) -> Vec<Option<f32>> {
+        let records: Vec<Record<'_>> = batch.iter().map(|(_, record)| *record).collect();
+        target.distances(&records, &mut self.context)
     }
 
     fn sort_value<'r>(&mut self, record: Record<'r>) -> Rank<'r> {
@@ -380,7 +387,7 @@ impl<'a> Visit<'a> {
         match self.context.values.state(key) {
             KeyState::Partial if definition.key_type == KeyType::Hash => {
                 with_source(key, &mut self.context, |source, steps| {
-                    Cow::Owned(record::encode(definition, key, source, steps).into())
+                    Cow::Owned(record::encode(definition, key, source, Some(record), steps).into())
                 })
             }
             KeyState::Whole | KeyState::Partial => Some(Cow::Borrowed(record.0)),
@@ -420,16 +427,4 @@ impl<'a> Visit<'a> {
         }
         Ok(Some(Results { total, found }))
     }
-}
-
-/// Reads a byte of each line of the vectors, which loads them into the caches of the processor side by side.
-fn prefetch(vectors: &[Option<&[u8]>; BATCH_LENGTH]) {
-    let length = vectors.iter().flatten().next().map_or(0, |bytes| bytes.len());
-    let mut sum = 0;
-    for at in (0..length).step_by(CACHE_LINE_BYTES) {
-        for bytes in vectors.iter().flatten() {
-            sum ^= bytes.get(at).unwrap_or(&0);
-        }
-    }
-    std::hint::black_box(sum);
 }

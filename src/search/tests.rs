@@ -7,6 +7,7 @@ use quorate_base::prng::Prng;
 use quorate_json::Document;
 
 use crate::content::Group;
+use crate::record::Record;
 use crate::{
     Content, Definition, FieldVisitor, KeyState, Request, Results, Search, SearchError, Source, Values,
 };
@@ -22,6 +23,10 @@ struct Keys {
 impl Values for Keys {
     fn field(&self, key: &[u8], name: &[u8]) -> Option<&[u8]> {
         self.hashes.get(key)?.get(name).map(Vec::as_slice)
+    }
+
+    fn stored_fields(&self, keys: &[&[u8]], name: &[u8]) -> Vec<&[u8]> {
+        keys.iter().map(|key| self.field(key, name).unwrap_or_default()).collect()
     }
 
     fn visit_fields(&self, key: &[u8], visit: &mut FieldVisitor<'_>) -> Result<(), SearchError> {
@@ -433,8 +438,74 @@ fn equal_vectors_have_the_cosine_distance_0() {
     for _ in 0..200 {
         let bytes = vector(&[(); 21].map(|()| f32::from(small(&mut prng)) / 7.0));
         let vector = crate::vector::Vector::new(&bytes, 21).unwrap();
-        assert_eq!(vector.distance(vector, crate::Metric::Cosine), 0.0);
+        assert_eq!(vector.distances([vector], crate::Metric::Cosine), [0.0]);
     }
+}
+
+/// Log entries depend on these bits, so vector instructions must not change the order of the additions.
+#[test]
+fn a_distance_has_the_bits_of_16_partial_sums() {
+    let mut prng = Prng::new(1);
+    for dimensions in [1, 15, 16, 17, 50, 384] {
+        let mut random = || (0..dimensions).map(|_| f32::from(small(&mut prng)) / 7.0).collect();
+        let all: [Vec<f32>; 8] = std::array::from_fn(|_| random());
+        let bytes = all.each_ref().map(|components| vector(components));
+        let vectors = bytes.each_ref().map(|bytes| crate::vector::Vector::new(bytes, dimensions).unwrap());
+
+        let sum = |other: &[f32], term: fn(f32, f32) -> f32| {
+            let terms: Vec<f32> = all[0].iter().zip(other).map(|(one, other)| term(*one, *other)).collect();
+            let (rows, rest) = terms.as_chunks::<16>();
+            let lanes = (0..16).map(|lane| rows.iter().fold(0.0, |sum, row| sum + row[lane]));
+            lanes.chain(rest.iter().copied()).fold(0.0, |total, sum| total + sum)
+        };
+        let squares = all.each_ref().map(|other| sum(other, |one, other| (one - other) * (one - other)));
+        let products = all.each_ref().map(|other| 1.0 - sum(other, |one, other| one * other));
+
+        for (metric, expected) in [(crate::Metric::L2, squares), (crate::Metric::InnerProduct, products)] {
+            let singles = vectors.map(|other| vectors[0].distances([other], metric)[0]);
+            for found in [vectors[0].distances(vectors, metric), singles] {
+                assert_eq!(found.map(f32::to_bits), expected.map(f32::to_bits), "{dimensions}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_document_with_many_vectors_has_the_distance_of_its_nearest() {
+    let mut index =
+        Index::new("i ON JSON SCHEMA $.v AS v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2");
+    for (key, nearest) in [("a", 1), ("b", 2), ("c", 3)] {
+        let vectors: Vec<[usize; 2]> = (0..7).map(|at| [1, nearest + (at + 2 * nearest) % 7]).collect();
+        index.set_json(key, &format!("{{\"v\":{vectors:?}}}"));
+    }
+    assert_eq!(index.find("*=>[KNN 2 @v $q AS d]", "RETURN 1 d"), "a d 1 b d 4");
+    assert_eq!(index.find("@v:[VECTOR_RANGE 4 $q]", "NOCONTENT"), "a b");
+}
+
+#[test]
+fn an_unchanged_word_keeps_the_stem_of_the_old_record() {
+    let definition = Definition::parse(&split("i SCHEMA t TEXT")).unwrap();
+    let encode = |text: &'static [u8], old: Option<&[u8]>| {
+        let mut steps = 0;
+        let source = Source::Hash(&|_| Some(text));
+        let record = crate::record::encode(&definition, b"k", source, old.map(Record), &mut steps);
+        (String::from_utf8(record.into()).unwrap(), steps)
+    };
+    let (old, _) = encode(b"cats and memories", None);
+    let (new, steps) = encode(b"The dogs, memories and birds", None);
+
+    // The stemmer would not return this stem.
+    let mark = |record: String| record.replace("\x06memori", "\x06MEMORI");
+    let reused = encode(b"The dogs, memories and birds", Some(mark(old).as_bytes()));
+    assert!(reused.0.contains("MEMORI"));
+    assert_eq!(reused, (mark(new), steps));
+}
+
+#[test]
+fn the_index_of_a_vector_in_a_hash_needs_less_than_32_bytes() {
+    let mut index = Index::new("i SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 384 DISTANCE_METRIC IP");
+    index.set_hash("v:99999", &[("v", &vector(&[1.0; 384]))]);
+    assert!(index.content.key_count() == 1 && index.content.bytes() < 32, "{}", index.content.bytes());
 }
 
 #[test]

@@ -22,6 +22,11 @@ pub(crate) fn is_in_word(byte: u8) -> bool {
 /// Removes the word at the start of a text, and returns it without backslashes. It is empty if there is none.
 pub(crate) fn take_word(text: &mut &[u8]) -> Vec<u8> {
     let mut word = Vec::new();
+    move_word(text, &mut word);
+    word
+}
+
+fn move_word(text: &mut &[u8], word: &mut Vec<u8>) {
     loop {
         match *text {
             [b'\\', byte, rest @ ..] => {
@@ -32,22 +37,26 @@ pub(crate) fn take_word(text: &mut &[u8]) -> Vec<u8> {
                 word.push(*byte);
                 *text = rest;
             }
-            _ => return word,
+            _ => return,
         }
     }
 }
 
 /// The words of a text, in lower case.
 pub(crate) fn words(mut text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    std::iter::from_fn(move || {
-        loop {
-            let word = take_word(&mut text);
-            if !word.is_empty() {
-                return Some(lower_case(word));
-            }
-            text.split_off_first()?;
+    std::iter::from_fn(move || next_word(&mut text, Vec::new()))
+}
+
+/// Removes the next of the [`words`] from a text, and returns it in the memory of `word`.
+pub(crate) fn next_word(text: &mut &[u8], mut word: Vec<u8>) -> Option<Vec<u8>> {
+    word.clear();
+    loop {
+        move_word(text, &mut word);
+        if !word.is_empty() {
+            return Some(lower_case(word));
         }
-    })
+        text.split_off_first()?;
+    }
 }
 
 /// Converts the letters of the Latin, Greek, Cyrillic and Armenian alphabets. Unicode still adds letters to

@@ -2,11 +2,22 @@
 //!
 //! Each sum has a fixed order, so all processors get the same result, with or without vector instructions.
 
+use wide::f32x4;
+
 /// The size of a component, in bytes.
 pub(crate) const COMPONENT_BYTES: usize = 4;
 
 /// The number of partial sums, which a processor computes side by side.
 const LANES: usize = 16;
+
+/// The number of lanes in a register that all processors have.
+const REGISTER_LANES: usize = 4;
+
+/// The distances to this many vectors are computed together. The vectors lie far apart in memory, and the
+/// processor then waits for all of them at once.
+pub(crate) const SIDE_BY_SIDE: usize = 8;
+
+type Component = [u8; COMPONENT_BYTES];
 
 /// How the distance between two vectors is measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,53 +53,77 @@ pub(crate) struct Vector<'a> {
 impl<'a> Vector<'a> {
     /// `None` unless the bytes are that many finite numbers.
     pub(crate) fn new(bytes: &'a [u8], dimensions: usize) -> Option<Vector<'a>> {
-        let is_finite = |component: &[u8; COMPONENT_BYTES]| f32::from_le_bytes(*component).is_finite();
+        let is_finite = |component: &Component| f32::from_le_bytes(*component).is_finite();
         let is_valid =
             bytes.len() == dimensions * COMPONENT_BYTES && bytes.as_chunks().0.iter().all(is_finite);
-        is_valid.then(|| Vector { bytes, squares: sum(bytes, bytes, |one, other| one * other) })
+        is_valid.then(|| Vector { bytes, squares: sums(bytes, [bytes], |one, other| one * other)[0] })
     }
 
-    /// The distance to a vector of the same length. It is infinite if a sum overflows.
-    pub(crate) fn distance(self, other: Vector<'_>, metric: Metric) -> f32 {
-        let product = || sum(self.bytes, other.bytes, |one, other| one * other);
+    /// The distances to vectors of the same length. A distance is infinite if a sum overflows.
+    pub(crate) fn distances<const N: usize>(self, others: [Vector<'_>; N], metric: Metric) -> [f32; N] {
+        let components = others.map(|other| other.bytes);
+        let sums = match metric {
+            Metric::L2 => sums(self.bytes, components, |one, other| (one - other) * (one - other)),
+            Metric::InnerProduct | Metric::Cosine => sums(self.bytes, components, |one, other| one * other),
+        };
+
+        std::array::from_fn(|at| {
+            let distance = match metric {
+                Metric::L2 => sums[at],
+                Metric::InnerProduct => 1.0 - sums[at],
+                Metric::Cosine => self.cosine_distance(others[at], sums[at]),
+            };
+            // The bits of a NaN differ between processors.
+            if distance.is_nan() { f32::INFINITY } else { distance }
+        })
+    }
+
+    fn cosine_distance(self, other: Vector<'_>, product: f32) -> f32 {
         // With more digits, the root of a square is exact. So equal vectors have the distance 0.
         #[expect(clippy::cast_possible_truncation, reason = "it lies between the two sums")]
         let norms = (f64::from(self.squares) * f64::from(other.squares)).sqrt() as f32;
-        let distance = match metric {
-            Metric::L2 => sum(self.bytes, other.bytes, |one, other| (one - other) * (one - other)),
-            Metric::InnerProduct => 1.0 - product(),
+        match norms {
             // A vector of zeros has no direction.
-            Metric::Cosine if norms == 0.0 => 1.0,
-            Metric::Cosine => (1.0 - product() / norms).max(0.0),
-        };
-
-        // The bits of a NaN differ between processors.
-        let has_overflow = distance.is_nan() || metric == Metric::Cosine && !norms.is_finite();
-        if has_overflow { f32::INFINITY } else { distance }
+            0.0 => 1.0,
+            _ if !norms.is_finite() => f32::INFINITY,
+            _ => (1.0 - product / norms).max(0.0),
+        }
     }
 }
 
-/// The sum of `term` for all pairs of components.
-#[inline]
-fn sum(one: &[u8], other: &[u8], term: impl Fn(f32, f32) -> f32) -> f32 {
-    let (ones, last_ones) = one.as_chunks::<COMPONENT_BYTES>().0.as_chunks::<LANES>();
-    let (others, last_others) = other.as_chunks::<COMPONENT_BYTES>().0.as_chunks::<LANES>();
+/// For each of the `others`, the sum of `term` for all pairs of components. None may be shorter than `one`.
+fn sums<const N: usize>(one: &[u8], others: [&[u8]; N], term: impl Fn(f32x4, f32x4) -> f32x4) -> [f32; N] {
+    let (rows, last_ones) = one.as_chunks::<COMPONENT_BYTES>().0.as_chunks::<LANES>();
+    let others = others.map(|other| other[..one.len()].as_chunks::<COMPONENT_BYTES>().0.as_chunks::<LANES>());
 
-    let mut sums = [0.0; LANES];
-    for (one, other) in ones.iter().zip(others) {
-        for lane in 0..LANES {
-            sums[lane] += term(f32::from_le_bytes(one[lane]), f32::from_le_bytes(other[lane]));
+    let mut partial = [[f32x4::ZERO; LANES / REGISTER_LANES]; N];
+    for (at, row) in rows.iter().enumerate() {
+        for (registers, (other_rows, _)) in partial.iter_mut().zip(&others) {
+            let other_row = &other_rows[at];
+            for (number, register) in registers.iter_mut().enumerate() {
+                *register += term(load(row, number), load(other_row, number));
+            }
         }
     }
 
-    let mut total = 0.0;
-    for sum in sums {
-        total += sum;
-    }
-    for (one, other) in last_ones.iter().zip(last_others) {
-        total += term(f32::from_le_bytes(*one), f32::from_le_bytes(*other));
-    }
-    total
+    let splat = |component: &Component| f32x4::splat(f32::from_le_bytes(*component));
+    std::array::from_fn(|at| {
+        let mut total = 0.0;
+        for register in partial[at] {
+            total = register.to_array().into_iter().fold(total, |total, sum| total + sum);
+        }
+        for (one, other) in last_ones.iter().zip(others[at].1) {
+            total += term(splat(one), splat(other)).to_array()[0];
+        }
+        total
+    })
+}
+
+/// The components of a row for the register with this number.
+#[inline]
+fn load(row: &[Component; LANES], number: usize) -> f32x4 {
+    let lane = |at: usize| f32::from_le_bytes(row[number * REGISTER_LANES + at]);
+    f32x4::from_array([lane(0), lane(1), lane(2), lane(3)])
 }
 
 /// A distance with twelve significant digits, like `%.12g` in C.

@@ -2,7 +2,9 @@
 
 use quorate_search::Definition;
 
-pub use crate::keys::keyspace::indexes::{Creation, all, count_copies, find, remove, visit_expired};
+pub use crate::keys::keyspace::indexes::{
+    Creation, all, count_copies, find, remove, stored_fields, visit_expired,
+};
 use crate::keys::keyspace::indexes::{are_current, exist_in, fit, take_steps_of};
 use crate::{Database, Store};
 

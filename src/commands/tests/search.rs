@@ -2,7 +2,7 @@
 
 use quorate_base::lower_limits;
 use quorate_base::prng::Prng;
-use quorate_store::{Room, UserId, indexes};
+use quorate_store::{Key, Room, UserId, indexes};
 
 use super::scripts::of_words;
 use super::snapshots::{restore, snapshot};
@@ -221,6 +221,39 @@ fn what_does_not_fit_into_an_index_is_refused_and_leaves_nothing() {
     lower_limits::set(None, Some(150_000));
     refuse(&mut shell, parse("ft.create j schema n numeric g tag").unwrap());
     assert_eq!(shell.ask("ft._list"), "[again i]");
+}
+
+#[test]
+fn vectors_are_found_in_every_form_of_a_hash_and_among_equal_hashes_of_keys() {
+    let mut all: Vec<_> = (0..200_000).map(|it| (Key::hash_of(it.to_string().as_bytes()), it)).collect();
+    all.sort_unstable();
+    let twins = all.windows(2).filter(|pair| pair[0].0 == pair[1].0).flatten().map(|it| it.1);
+    let keys: Vec<String> = twins.chain(0..70).map(|it| it.to_string()).collect();
+
+    let mut shell = Shell::new();
+    shell.ask("ft.create i schema v vector flat 6 type float32 dim 1 distance_metric l2");
+    let mut expected = Vec::new();
+    for (number, key) in (0_u16..).zip(&keys) {
+        let (count, length) = [(0, 0), (20, 20), (1, 300), (3, 3_000), (600, 1)][usize::from(number) % 5];
+        for field in 0..count {
+            shell.execute(&format!("hset {key} f{field} {}", "x".repeat(length)));
+        }
+        let mut batch = Batch::default();
+        let words: [&[u8]; 4] = [b"hset", key.as_bytes(), b"v", &f32::from(number).to_le_bytes()];
+        batch.push(find(&words).unwrap(), &words[1..]).unwrap();
+        shell.execute_batch(&batch);
+        if number % 3 == 0 {
+            shell.execute(&format!("hexpire {key} 100 fields 1 v"));
+        }
+        expected.push(format!("{key} [d {}]", number * number));
+    }
+
+    let options = "return 1 d sortby d limit 0 200 params 2 q \0\0\0\0";
+    for query in ["*=>[KNN 200 @v $q AS d]", "@v:[VECTOR_RANGE 1e9 $q]=>{$YIELD_DISTANCE_AS: d}"] {
+        let words: Vec<&str> = ["ft.search", "i", query].into_iter().chain(options.split(' ')).collect();
+        let reply = text_of(&shell.execute_batch(&of_words(&words)));
+        assert_eq!(reply, format!("[{} {}]", keys.len(), expected.join(" ")));
+    }
 }
 
 #[test]

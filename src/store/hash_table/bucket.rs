@@ -118,6 +118,14 @@ impl Bucket {
         self.listed_slots().get(at).copied().filter(|_| self.hashes[at] == hash)
     }
 
+    /// The slot of the only key with this hash. `None` if there are several, or if there is a tree.
+    #[inline]
+    pub(crate) fn only_slot(&self, hash: u32) -> Option<Slot> {
+        let at = self.count_below(hash);
+        let is_only = self.hashes.get(at) == Some(&hash) && self.hashes.get(at + 1) != Some(&hash);
+        self.listed_slots().get(at).copied().filter(|_| is_only)
+    }
+
     /// The position of a key that is not in a tree, or as an error the position at which it can be inserted.
     #[inline]
     fn position(&self, key: KeyRef<'_>, slots: &Slots) -> Result<usize, usize> {

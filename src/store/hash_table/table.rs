@@ -138,6 +138,19 @@ impl Table {
         std::hint::black_box(slots.fold(0, |sum, slot| sum ^ self.slots.prefetch(slot)));
     }
 
+    /// The entries of keys that must be stored. It waits for the memory of all at once, like
+    /// [`Table::prefetch`], and compares only keys whose hashes are shared.
+    pub(crate) fn get_stored(&self, keys: &[&[u8]]) -> impl Iterator<Item = Option<EntryRef<'_>>> + use<'_> {
+        let hashes: Vec<u32> = keys.iter().map(|key| Key::hash_of(key)).collect();
+        let bucket = |hash: u32| self.bucket_at(self.cell_of(hash));
+        std::hint::black_box(hashes.iter().fold(0, |sum, hash| sum ^ bucket(*hash).prefetch()));
+
+        let find = |(key, hash)| bucket(hash).only_slot(hash).or_else(|| self.find(&Key::new(key)));
+        let slots: Vec<Option<Slot>> = keys.iter().copied().zip(hashes).map(find).collect();
+        std::hint::black_box(slots.iter().flatten().fold(0, |sum, slot| sum ^ self.slots.prefetch(*slot)));
+        slots.into_iter().map(|slot| Some(self.at(slot?)))
+    }
+
     /// Calls `change` with the entry of a key, which has this slot.
     #[inline]
     pub(crate) fn change<R>(&mut self, key: &Key, slot: Slot, change: impl FnOnce(&mut Entry) -> R) -> R {

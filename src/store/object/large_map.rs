@@ -3,6 +3,7 @@
 //! Usually the elements are in the order of these keys. Up to [`LISTED_MAX`] elements can have any other
 //! order. They are found by a list with 16 bits of each hash.
 
+use std::hint::black_box;
 use std::ops::Range;
 
 use smallvec::SmallVec;
@@ -160,9 +161,22 @@ impl LargeMap {
 
     /// The value of a name.
     pub(super) fn get(&self, name: &[u8]) -> Option<&[u8]> {
-        let key = to_tree_key(name);
-        let element = if self.is_sorted() { self.tree.element_with(&key) } else { self.find(&key).1 };
+        self.get_by_key(&to_tree_key(name))
+    }
+
+    /// The value for a result of [`to_tree_key`].
+    #[inline]
+    pub(super) fn get_by_key(&self, key: &[u8]) -> Option<&[u8]> {
+        let element = if self.is_sorted() { self.tree.element_with(key) } else { self.find(key).1 };
         element.map(|element| element.value)
+    }
+
+    /// Loads into the CPU caches what a search in short maps reads. Each loop follows one pointer of every
+    /// map, so that the CPU waits for all of them at the same time.
+    pub(super) fn prefetch(maps: &[&LargeMap]) {
+        black_box(maps.iter().fold(0, |sum, map| sum ^ map.tags.len()));
+        black_box(maps.iter().fold(0, |sum, map| sum ^ map.tags.first().unwrap_or(&0)));
+        Tree::prefetch(maps.iter().map(|map| &map.tree));
     }
 
     /// The place of a key with its element. If it does not exist: its place in a sorted map, or the end.

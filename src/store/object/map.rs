@@ -274,6 +274,23 @@ impl<'a> MapRef<'a> {
         }
     }
 
+    /// The value of a name in each map; it is empty if it is missing. Faster than [`MapRef::get`] for each,
+    /// if the maps are not in the CPU caches.
+    pub(crate) fn get_in_each(maps: &[Option<MapRef<'a>>], name: &[u8]) -> Vec<&'a [u8]> {
+        let large = maps.iter().filter_map(|map| match map.as_ref()?.0 {
+            Form::Large(large) => Some(large),
+            Form::Small(_) | Form::Medium(_) => None,
+        });
+        LargeMap::prefetch(&large.collect::<Vec<_>>());
+
+        let key = to_tree_key(name);
+        let get = |map: MapRef<'a>| match map.0 {
+            Form::Large(large) => large.get_by_key(&key),
+            Form::Small(_) | Form::Medium(_) => map.get(name),
+        };
+        maps.iter().map(|map| map.and_then(get).unwrap_or_default()).collect()
+    }
+
     /// Whether the name exists.
     pub fn contains(self, name: &[u8]) -> bool {
         self.get(name).is_some()

@@ -25,6 +25,7 @@ use path::Path;
 mod comparison;
 mod digests;
 mod path;
+mod prefetch;
 mod reallocation;
 mod removal;
 mod search;

@@ -122,6 +122,10 @@ impl Values for LiveKeys<'_> {
         value.filter(|_| !hidden.is_some_and(|hash| hash.has_expired(name, self.space.clock())))
     }
 
+    fn stored_fields(&self, keys: &[&[u8]], name: &[u8]) -> Vec<&[u8]> {
+        indexes::stored_fields(self.space, keys, name)
+    }
+
     fn visit_fields(&self, key: &[u8], visit: &mut FieldVisitor<'_>) -> Result<(), SearchError> {
         let Some(entry) = self.space.peek(&Key::new(key)) else { return Ok(()) };
         let hidden = self.space.with_hidden_fields(entry);

@@ -23,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::Keyspace;
 use crate::memory::sizes::Sizes;
-use crate::{Bytes, ClusterTime, Databases, Document, EntryRef, Hash, Key};
+use crate::{Bytes, ClusterTime, Databases, Document, EntryRef, Hash, Key, MapRef};
 
 /// An unfinished index is dropped if no log entry continues it for this long, in milliseconds.
 const BUILD_TIMEOUT: u64 = 30_000;
@@ -122,6 +122,13 @@ pub fn remove(space: &mut Keyspace, name: &[u8], deletes_keys: bool) -> bool {
 pub(crate) fn take_steps_of(space: &mut Keyspace) -> usize {
     let indexes = space.indexes.as_mut();
     indexes.map_or(0, |indexes| mem::take(&mut indexes.steps))
+}
+
+/// The value of a field in the hash of each key, even if it has expired. It is empty if the hash lacks the
+/// field. The keys must be stored.
+pub fn stored_fields<'a>(space: &'a Keyspace, keys: &[&[u8]], name: &[u8]) -> Vec<&'a [u8]> {
+    let hashes: Vec<_> = space.entries.get_stored(keys).map(|entry| entry?.collection::<Hash>()).collect();
+    MapRef::get_in_each(&hashes, name)
 }
 
 /// Whether the indexes of `space` would grow by at most this much if it had the keys of `other`.

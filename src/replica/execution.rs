@@ -8,7 +8,7 @@ use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{self as commands, Attempt, Batch, Commands, Update};
 use quorate_raft::{Committed, Index, Payload, Position, Term};
-use quorate_store::{BlockingEvent, Store, Value};
+use quorate_store::{BlockingEvent, Store, Value, indexes};
 
 use crate::attempts::OwnEntry;
 use crate::events::{ReplyTo, Request, RequestNumber, Response};
@@ -182,9 +182,14 @@ impl Replica {
             commands::prefetch(&self.store, updates.iter().map(|(.., update)| update.commands));
 
         for (index, term, bytes, update) in updates {
+            let index_steps_before = indexes::steps(&self.store);
             if !self.apply_entry(Position { term, index }, bytes, &update, may_be_large) {
                 return false;
             }
+
+            // No estimate includes the work of the search indexes.
+            let index_steps = indexes::steps(&self.store).saturating_sub(index_steps_before);
+            self.large.turn_steps = self.large.turn_steps.saturating_add(index_steps);
 
             // An entry with a memory limit (its *room*) may have used much memory. After a long execution,
             // the node must measure its memory before it continues. Exceeding the turn's budget of steps ends

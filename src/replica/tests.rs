@@ -74,6 +74,28 @@ fn a_command_that_is_too_new_for_the_cluster_is_rejected_until_its_version_is_ac
 }
 
 #[test]
+fn a_turn_ends_after_long_work_of_the_search_indexes() {
+    let mut replica = replica();
+    work(&mut replica, 0..1_000);
+    let now = Now { monotonic: Instant(1_000_000), wall: WallClock(1_000) };
+    let text = "a ".repeat(50_000);
+    let create = Batch::one(&["ft.create", "i", "schema", "t", "text"]);
+    let writes = ["x", "y", "z"].map(|key| Batch::one(&["hset", key, "t", &text]));
+    for (number, batch) in (1..).zip([create].into_iter().chain(writes)) {
+        let request = Request { once: None, batch, reply_bytes_max: 100 };
+        replica.on(now, Event::Request(ReplyTo::Local(RequestNumber(number)), request));
+    }
+
+    let mut keys = vec![0];
+    for time in 1_001..1_020 {
+        work(&mut replica, time..time + 1);
+        keys.push(replica.store().databases().get(quorate_store::Database::default()).len());
+    }
+    keys.dedup();
+    assert_eq!(keys, [0, 1, 2, 3]);
+}
+
+#[test]
 fn a_failed_transfer_of_the_leadership_is_explained() {
     let mut replica = replica();
     work(&mut replica, 0..1_000);

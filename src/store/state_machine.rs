@@ -412,9 +412,11 @@ impl Store {
         let lacks_memory = self.room_usage.take().is_some_and(|usage| usage.is_exceeded);
         if result.is_ok() {
             self.databases.forget_old_entries();
+            self.databases.spaces[0].complete_indexes();
             return (result, true);
         }
         let is_undone = self.databases.undo();
+        self.databases.spaces[0].complete_indexes();
         if is_undone {
             // Restoring the keys must not cause keyspace notifications.
             self.take_changes(None);

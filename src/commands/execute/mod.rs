@@ -144,21 +144,22 @@ fn replace_unstorable(replies: &mut [Value]) {
 /// The work of scripts and of search indexes for the commands of one log entry. It is equal on all nodes.
 struct EntrySteps {
     of_earlier_scripts: u64,
-    of_indexes: u64,
+    of_earlier_indexing: usize,
 }
 
 impl EntrySteps {
     #[inline]
-    fn begin(store: &mut Store) -> EntrySteps {
-        // The earlier steps of the indexes depend on when this node has loaded its snapshot.
-        indexes::take_steps(store);
-        EntrySteps { of_earlier_scripts: store.interpreter().steps(), of_indexes: 0 }
+    fn begin(store: &Store) -> EntrySteps {
+        EntrySteps {
+            of_earlier_scripts: store.interpreter().steps(),
+            of_earlier_indexing: indexes::steps(store),
+        }
     }
 
     #[inline]
-    fn exceed_limit(&mut self, store: &mut Store) -> bool {
-        self.of_indexes = self.of_indexes.saturating_add(indexes::take_steps(store) as u64);
-        self.of_indexes.max(store.interpreter().steps() - self.of_earlier_scripts) > SCRIPT_STEPS_PER_ENTRY
+    fn exceed_limit(&self, store: &Store) -> bool {
+        let of_indexes = indexes::steps(store).saturating_sub(self.of_earlier_indexing) as u64;
+        of_indexes.max(store.interpreter().steps() - self.of_earlier_scripts) > SCRIPT_STEPS_PER_ENTRY
     }
 }
 
@@ -176,7 +177,7 @@ fn execute_some<'a>(
     let value_reply_max = version.value_bytes_max() + Value::OWN_BYTES;
     // The commands that have no reply yet, including the present one.
     let mut rest = commands;
-    let mut steps = EntrySteps::begin(store);
+    let steps = EntrySteps::begin(store);
     while let Some(mut invocation) = commands.next() {
         let is_first = replies.is_empty();
         // A write cannot be undone, so there must be room for its reply before it is executed. Most commands

@@ -107,7 +107,8 @@ fn execute_and_measure(store: &mut Store, invocation: &Invocation<'_>, execute: 
         && fits(store, invocation)
         && count_copies(store, invocation)
     {
-        let outcome = allowance::within(allowance_of(store, invocation), || execute(store, invocation));
+        let allowance = allowance_of(store, invocation);
+        let outcome = allowance::within(allowance, || with_limited_indexes(store, invocation, execute));
         store.count_command(message_bytes(store, invocation) + history_bytes(store, invocation));
         let is_refused = outcome.as_ref().is_err_and(|error| *error == does_not_fit());
         if !is_refused
@@ -119,6 +120,21 @@ fn execute_and_measure(store: &mut Store, invocation: &Invocation<'_>, execute: 
     }
     store.change_room_usage(|usage| usage.is_exceeded = true);
     Err(does_not_fit())
+}
+
+/// Executes a command, and refuses it as soon as the search indexes have taken the free memory. Many indexes
+/// can cover one key, so together they could need more than the machine has.
+#[inline]
+fn with_limited_indexes(store: &mut Store, invocation: &Invocation<'_>, execute: Execute) -> Outcome {
+    let may_fill =
+        indexes::exist(store) && matches!(invocation.command.run, Run::Write(_) | Run::WriteDatabases(_));
+    match may_fill.then(|| free_bytes(store)).flatten() {
+        Some(free) => {
+            let outcome = indexes::within(store, free, |store| execute(store, invocation));
+            outcome.unwrap_or_else(|| Err(does_not_fit()))
+        }
+        None => execute(store, invocation),
+    }
 }
 
 /// Counts what a command will copy because of the undo. Returns whether that fits.
@@ -181,9 +197,12 @@ fn must_be_attempted(store: &Store, invocation: &Invocation<'_>) -> bool {
 /// Whether the search indexes may need much more memory than the arguments of a write.
 fn may_fill_indexes(store: &Store, invocation: &Invocation<'_>) -> bool {
     indexes::exist(store)
-        && (index_memory::enters_index(store, invocation)
-            || argument_bytes(invocation) > UNCHECKED_BYTES_MAX
-                && index_memory::copies_of_field(store, invocation) > 0)
+        && (index_memory::enters_index(store, invocation) || may_have_many_copies(store, invocation))
+}
+
+/// Whether the copies of the arguments in the search indexes can exceed [`UNCHECKED_BYTES_MAX`].
+fn may_have_many_copies(store: &Store, invocation: &Invocation<'_>) -> bool {
+    argument_bytes(invocation) * index_memory::copies_of_field(store, invocation) > UNCHECKED_BYTES_MAX
 }
 
 /// Whether there is room for what a command is known to need.

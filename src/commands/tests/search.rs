@@ -224,6 +224,29 @@ fn what_does_not_fit_into_an_index_is_refused_and_leaves_nothing() {
 }
 
 #[test]
+fn a_write_under_many_indexes_ends_when_they_have_taken_the_free_memory() {
+    let mut shell = Shell::new();
+    for number in 0..40 {
+        shell.execute(&format!("ft.create i{number} schema g tag"));
+    }
+    shell.ask("hset k g old");
+
+    // Each index takes half a step for each byte of a tag.
+    let large = "x".repeat(1 << 20);
+    let script = of_words(&["eval", "redis.pcall('hset', 'k', 'g', ARGV[1]) return 1", "0", &large]);
+    let write = of_words(&["hset", "k", "g", &large]);
+    let short = of_words(&["hset", "k", "g", &large[..8_000]]);
+    for batch in [transaction(&[], &write).unwrap(), write, script, short] {
+        let steps = indexes::steps(&shell.store);
+        let room = Room::from_pool(&shell.store, 8 << 20, 60 << 10, u64::MAX);
+        let reply = shell.propose(&batch, Some(room)).unwrap();
+        assert!(reply.contains("OOM nothing was done"), "{reply}");
+        assert!(indexes::steps(&shell.store) - steps < 10 * large.len() / 2);
+        assert_eq!(shell.ask("ft.search i39 @g:{old} nocontent"), "[1 k]");
+    }
+}
+
+#[test]
 fn vectors_are_found_in_every_form_of_a_hash_and_among_equal_hashes_of_keys() {
     let mut all: Vec<_> = (0..200_000).map(|it| (Key::hash_of(it.to_string().as_bytes()), it)).collect();
     all.sort_unstable();

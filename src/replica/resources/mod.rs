@@ -45,8 +45,8 @@ use self::reports::Bounds;
 use self::write_window::WriteWindow;
 use crate::{Replica, Request};
 
-/// Larger writes are undone if they do not fit into the search indexes, which can need several times their
-/// size. In bytes.
+/// Each search index can need several times the size of a write. If that size times the number of indexes is
+/// larger than this, in bytes, the write is undone unless it fits.
 const INDEXED_BYTES_MIN: usize = 16 << 10;
 
 /// What waits on a node while one of its tasks frees memory. No result depends on it.
@@ -356,7 +356,7 @@ impl Replica {
         // Only an entry with a room shortens etcd's history of changes, so every entry gets one while that
         // history is too large.
         let needs_room = batch.needs_room() || self.resources.drops_history;
-        let needs_room = needs_room || batch.size() > INDEXED_BYTES_MIN && indexes::exist(&self.store);
+        let needs_room = needs_room || batch.size() * indexes::count(&self.store) > INDEXED_BYTES_MIN;
         let needs_room = needs_room && self.version().has(Rule::EntryRooms);
 
         // Two kinds of writes may add `growth_min` bytes even if no memory is free. The first kind wakes a

@@ -296,11 +296,12 @@ impl<'a, 'b> ScriptHost<'a, 'b> {
             (Access::Write(store), None) => {
                 let before = store.databases().counted_bytes();
                 store.change_room_usage(|usage| usage.ignores_maxmemory = self.allows_oom);
-                indexes::take_steps(store);
+                let index_steps_before = indexes::steps(store);
                 let outcome = execute::execute(store, invocation);
                 let steps =
                     work::of_memory_change(store.version(), before, store.databases().counted_bytes());
-                self.work = self.work.saturating_add(steps).saturating_add(indexes::take_steps(store));
+                let index_steps = indexes::steps(store).saturating_sub(index_steps_before);
+                self.work = self.work.saturating_add(steps).saturating_add(index_steps);
                 outcome
             }
             (Access::Read(store), None) => match execute::read(store, invocation) {

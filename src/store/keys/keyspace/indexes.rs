@@ -11,7 +11,6 @@
 //! * SWAPDB builds all indexes at once. So does the undo of a transaction or a script that has created or
 //!   dropped one, or has flushed or swapped database 0.
 
-use std::mem;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -38,8 +37,12 @@ pub(crate) struct Indexes {
     all: Vec<Index>,
     /// The indexes before the present script or transaction, once it has changed them.
     before_attempt: Option<Vec<IndexState>>,
-    /// See [`take_steps_of`].
+    /// See [`steps`](crate::indexes::steps).
     steps: usize,
+    /// By how many bytes they may still grow; see [`within`](crate::indexes::within).
+    growth_limit: Option<usize>,
+    /// The keys that some indexes lack, because these did not fit.
+    left_out: Vec<Key>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -90,8 +93,8 @@ pub fn find<'a>(space: &'a Keyspace, name: &[u8]) -> Option<&'a Content> {
 }
 
 #[inline]
-pub(crate) fn exist_in(space: &Keyspace) -> bool {
-    !space.index_list().is_empty()
+pub(crate) fn count_in(space: &Keyspace) -> usize {
+    space.index_list().len()
 }
 
 /// How many times the indexes can have a field of a key, including unfinished ones. With `except`, those
@@ -119,9 +122,8 @@ pub fn remove(space: &mut Keyspace, name: &[u8], deletes_keys: bool) -> bool {
 }
 
 #[inline]
-pub(crate) fn take_steps_of(space: &mut Keyspace) -> usize {
-    let indexes = space.indexes.as_mut();
-    indexes.map_or(0, |indexes| mem::take(&mut indexes.steps))
+pub(crate) fn steps_of(space: &Keyspace) -> usize {
+    space.indexes.as_ref().map_or(0, |indexes| indexes.steps)
 }
 
 /// The value of a field in the hash of each key, even if it has expired. It is empty if the hash lacks the
@@ -247,15 +249,43 @@ impl Keyspace {
 
     #[cold]
     fn update_each_index(&mut self, key: &Key) {
-        let Some(Indexes { all, steps, .. }) = self.indexes.as_deref_mut() else { return };
+        let Some(Indexes { all, steps, growth_limit, left_out, .. }) = self.indexes.as_deref_mut() else {
+            return;
+        };
         for index in all {
             *steps = steps.saturating_add(index.content.definition().prefixes.len());
-            if index.follows(key) {
-                self.sizes -= sizes_of(index.content.bytes());
-                *steps =
-                    steps.saturating_add(update(&mut index.content, key.as_bytes(), self.entries.get(key)));
-                self.sizes += sizes_of(index.content.bytes());
+            if !index.follows(key) {
+                continue;
             }
+
+            let mut entry = self.entries.get(key);
+            if *growth_limit == Some(0) && entry.take().is_some() && left_out.last() != Some(key) {
+                left_out.push(key.clone());
+            }
+
+            let old_bytes = index.content.bytes();
+            *steps = steps.saturating_add(update(&mut index.content, key.as_bytes(), entry));
+            let new_bytes = index.content.bytes();
+            self.sizes -= sizes_of(old_bytes);
+            self.sizes += sizes_of(new_bytes);
+            if let Some(left @ 1..) = growth_limit {
+                *left = left.saturating_add(old_bytes).saturating_sub(new_bytes);
+            }
+        }
+    }
+
+    /// Sets or removes the limit for the growth of the indexes, in bytes. Returns whether they lack keys.
+    pub(crate) fn limit_index_growth(&mut self, bytes: Option<usize>) -> bool {
+        let Some(indexes) = &mut self.indexes else { return false };
+        indexes.growth_limit = bytes;
+        !indexes.left_out.is_empty()
+    }
+
+    /// Adds the keys that were left out at the limit. An undo has usually restored them already.
+    #[inline]
+    pub(crate) fn complete_indexes(&mut self) {
+        while let Some(key) = self.indexes.as_mut().and_then(|indexes| indexes.left_out.pop()) {
+            self.update_each_index(&key);
         }
     }
 
@@ -435,6 +465,6 @@ impl Databases {
             space.sizes += sizes_of(index.bytes());
             steps = steps.saturating_add(KEY_STEPS * space.entries.len() + index.content.bytes());
         }
-        space.indexes = Some(Box::new(Indexes { all, before_attempt, steps }));
+        space.indexes = Some(Box::new(Indexes { all, before_attempt, steps, ..Indexes::default() }));
     }
 }

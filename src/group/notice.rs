@@ -47,6 +47,7 @@ pub enum Notice {
     ClockWrong { seconds: u64, is_ahead: bool },
     ClockRight,
     AmbiguousRdbFile { warning: Box<str> },
+    RdbFileLacksIndex { name: Box<[u8]> },
     PasswordIgnored,
     PasswordReset,
     PasswordNotReset { error: Box<str> },
@@ -152,6 +153,7 @@ impl Notice {
                 | Notice::SubscribersLost { cause: SubscriberLoss::Slow | SubscriberLoss::OtherShard, .. }
                 | Notice::ClockWrong { .. }
                 | Notice::AmbiguousRdbFile { .. }
+                | Notice::RdbFileLacksIndex { .. }
                 | Notice::PasswordNotReset { .. }
                 | Notice::Incident(_)
                 | Notice::Diverged { .. }
@@ -464,6 +466,10 @@ impl Notice {
             Notice::AmbiguousRdbFile { warning } => {
                 format!("a client has read all keys with SYNC. {warning}")
             }
+            Notice::RdbFileLacksIndex { name } => format!(
+                "a client has read all keys with SYNC. Its RDB file lacks the search index \"{}\"",
+                name.escape_ascii()
+            ),
             Notice::HttpClient { address } => format!(
                 "possible security attack: disconnected the client at {address}, because it sent an HTTP \
                  request to the port for Redis clients; a website may have sent it through a browser. \

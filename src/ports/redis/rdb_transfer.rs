@@ -177,6 +177,12 @@ impl RdbTransfer {
             notices.push(Notice::AmbiguousRdbFile { warning: warning.into() });
         }
 
+        // The protocol has no way to tell the client what the file lacks.
+        if matches!(self.pass, Pass::Sending(_)) && !self.omits_keys {
+            let names = self.reader.take_index_names().into_iter();
+            notices.extend(names.map(|name| Notice::RdbFileLacksIndex { name: name.into() }));
+        }
+
         // `must_restart`: a value has needed another RDB format. The new writer uses that format from the
         // start. `end` has the last bytes of the file.
         let must_restart = self.writer.must_restart();

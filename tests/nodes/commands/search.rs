@@ -52,13 +52,33 @@ fn every_node_finds_confirmed_writes_also_after_a_failover() {
 }
 
 #[test]
-fn a_backup_has_the_definitions_and_an_export_names_them() {
+fn a_backup_has_the_definitions_and_an_export_or_sync_names_them() {
     let nodes = Nodes::new("search-export", 1).started();
     assert_eq!(ask(&mut nodes.client(1), "FT.CREATE products SCHEMA n NUMERIC"), "OK");
     succeed(&nodes, &["backup", "copy", "--connect", "unix:c1"]);
 
     let (code, text) = program(&nodes, &["export", "dump.rdb", "--backup", "copy"]);
     assert!(code == Some(1) && text.contains("the search index \"products\""), "{code:?}: {text}");
+
+    let mut client = nodes.client(1);
+    client.send(&command(&["SYNC"])).expect("the node runs");
+    nodes.await_log(1, "Its RDB file lacks the search index \"products\"");
+}
+
+#[test]
+fn rename_into_an_index_is_refused_near_maxmemory() {
+    const MAXMEMORY: usize = 8 << 20;
+    let nodes = Nodes::new("search-rename", 1).with(&["--maxmemory", &MAXMEMORY.to_string()]).started();
+    let mut client = nodes.client(1);
+    assert_eq!(ask(&mut client, "FT.CREATE i PREFIX 1 in: SCHEMA t TEXT NOSTEM"), "OK");
+    (0..20).for_each(|part| drop(write_hashes(&mut client, part * 100..(part + 1) * 100, 300)));
+
+    // The index for all these keys would need three times the limit. Scripts may exceed it by a quarter, too.
+    let replies: Vec<_> = (0..2_000).map(|at| ask(&mut client, &format!("RENAME k:{at} in:{at}"))).collect();
+    assert!(replies[0] == "OK" && replies[1_999].contains("OOM"), "{}", replies[1_999]);
+    let used: usize = nodes.info(1, "used_memory").parse().expect("a number");
+    assert!(used < MAXMEMORY + MAXMEMORY / 4 + (128 << 10), "{used}");
+    assert_eq!(ask(&mut client, "RENAME in:0 in:again"), "OK");
 }
 
 #[test]
@@ -91,4 +111,27 @@ fn a_node_of_128_mib_survives_being_filled_with_indexed_documents() {
     assert_eq!(ask(&mut client, "FT._LIST"), "[i]");
     assert_eq!(ask(&mut client, "FT.DROPINDEX i"), "OK");
     assert_eq!(ask(&mut client, "FT.CREATE small SCHEMA n NUMERIC"), "OK");
+}
+
+#[test]
+fn a_node_of_128_mib_survives_a_large_write_under_many_indexes() {
+    let Some(group) = ControlGroup::new("search-many", 128 << 20) else { return };
+    let mut nodes = Nodes::new("search-many", 1).in_group(&group.processes()).started();
+    let mut client = nodes.client(1);
+    for number in 0..100 {
+        assert_eq!(ask(&mut client, &format!("FT.CREATE i{number} SCHEMA g TAG")), "OK");
+    }
+    assert_eq!(ask(&mut client, "HSET k g old"), "1");
+
+    // The indexes would need 200 MiB for this value. In a script, the leader cannot foresee that.
+    let large = "x".repeat(2 << 20);
+    let script = "return redis.call('HSET', 'k', 'g', string.rep('x', 2097152))";
+    for words in [["HSET", "k", "g", &large].as_slice(), &["EVAL", script, "0"]] {
+        let reply = format!("{:?}", client.run(words));
+        assert!(reply.contains("OOM"), "{reply}");
+    }
+
+    nodes.kill(1);
+    nodes.restart(1);
+    assert_eq!(ask(&mut nodes.client(1), "FT.SEARCH i99 @g:{old} NOCONTENT"), r#"[1, "k"]"#);
 }

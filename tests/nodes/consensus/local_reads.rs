@@ -36,6 +36,28 @@ fn local_reads(nodes: &Nodes, id: u16) -> u64 {
     nodes.info(id, "local_reads").parse().expect("a number")
 }
 
+#[test]
+fn a_local_search_finds_every_confirmed_write() {
+    let nodes = start(Nodes::new("local-search", 3), 10_000);
+    let mut clients = [1, 2, 3].map(|id| nodes.client(id));
+    assert_eq!(run(&mut clients[0], "FT.CREATE i SCHEMA n NUMERIC"), Reply::ok());
+
+    let before = local_reads(&nodes, 3);
+    let mut number = 0;
+    wait_until("node 3 has answered searches by itself", || {
+        for writer in [0, 1].repeat(10) {
+            number += 1;
+            run(&mut clients[writer], &format!("HSET k n {number}"));
+            // The second search has no write in progress beside it.
+            for _ in 0..2 {
+                let found = run(&mut clients[2], &format!("FT.SEARCH i @n:[{number}] NOCONTENT"));
+                assert_eq!(found, Reply::Array(vec![Reply::Integer(1), Reply::bulk("k")]));
+            }
+        }
+        local_reads(&nodes, 3) >= before + number / 2
+    });
+}
+
 /// The time of a write, in milliseconds.
 fn time_of_write(nodes: &Nodes, id: u16) -> u128 {
     let start = Instant::now();

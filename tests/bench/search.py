@@ -75,9 +75,17 @@ def tags(client: Any, count: int) -> None:
     row(f"a rare tag among {count:,} documents, against a tenth", measure(count // 10, count), few,
         "µs", 2)
 
-    start = time.perf_counter()
-    wait = longest_wait_ms(client, lambda: client.execute_command("FT.CREATE", "again", *schema))
-    print(f"FT.CREATE took {time.perf_counter() - start:.1f} s, and a GET up to {wait:.0f} ms")
+    def report(name: str, *words: object) -> None:
+        start = time.perf_counter()
+        wait = longest_wait_ms(client, lambda: client.execute_command(*words))
+        print(f"{name} took {time.perf_counter() - start:.1f} s, and a GET up to {wait:.0f} ms")
+
+    report("FT.CREATE", "FT.CREATE", "again", *schema)
+    client.execute_command("FT.DROPINDEX", "again")
+    client.execute_command("SWAPDB", 0, 1)
+    report("SWAPDB into the index", "SWAPDB", 0, 1)
+    report("FT.DROPINDEX with DD", "FT.DROPINDEX", "tags", "DD")
+    assert client.dbsize() == 0
 
 
 def vectors(client: Any, count: int) -> None:

@@ -64,12 +64,13 @@ impl Eligibility {
     /// `is_transfer`: the leader has requested the election. After a vote of this process, that leader either
     /// has all entries that the log may have lost, or has served without them. So reports do not count.
     pub(super) fn may_vote_for(&self, last: Position, candidate: Position, is_transfer: bool) -> bool {
+        // A damaged log counts as if it were complete (R38), so it is not empty even if no entry is left.
+        let promised = last.max(self.lost_end.unwrap_or_default());
         let abstains = match self.abstention {
             Abstention::Never => false,
-            Abstention::WhileEmpty => last == Position::default(),
+            Abstention::WhileEmpty => promised == Position::default(),
             Abstention::Always => true,
         };
-        let promised = last.max(self.lost_end.unwrap_or_default());
         let satisfies_reports = candidate >= self.reported_commit || is_transfer && self.has_voted;
 
         !abstains && candidate >= promised && satisfies_reports

@@ -159,9 +159,7 @@ def _first_tests(tests: list[Test], profile: str) -> Iterator[Job]:
 def _tests_without_installation(tests: list[Test], bug_seed: str, *needs: str) -> Iterator[Job]:
     """Those of the second level that skip themselves if they lack root or a program."""
     yield EXAMPLES
-    # Seed 1054 finds a fault that is not fixed; see "Damage" in docs/limitations.md.
-    yield _run_py("sim --seeds 39 --first 1015 --jobs 1", COMPUTING, CHECKED)
-    yield _run_py("sim --seeds 45 --first 1055 --jobs 1", COMPUTING, CHECKED)
+    yield _run_py("sim --seeds 85 --first 1015 --jobs 1", COMPUTING, CHECKED)
     yield _run_py("sim --seeds 50 --first 1000 --jobs 1 -- --shards 2-5", COMPUTING, CHECKED)
     yield from (job for job in _python("**/test_*.py", *needs) if not job.name.startswith("bench."))
     yield from _python("**/slow_test_*.py")

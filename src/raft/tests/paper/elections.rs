@@ -367,6 +367,28 @@ fn r18_a_node_that_has_lost_its_data_takes_no_part_in_elections() {
     });
 }
 
+/// A node with an outdated log can take it for one with an empty disk, because it has lost its own addition.
+#[test]
+fn r38_a_node_without_any_entry_left_votes_as_before_although_it_is_rejected() {
+    in_each_mode(|| {
+        let lost_end = at(5, 5);
+        for (candidate, may_win) in [(at(0, 0), false), (at(4, 4), false), (lost_end, true)] {
+            let mut node = Node::fresh(3);
+            node.raft.set_lost_end(Some(lost_end));
+            node.raft.data_lost();
+
+            for request in [pre_vote(candidate), vote(candidate)] {
+                node.receive(1, 6, request);
+                node.settle();
+                assert_eq!(is_granted(&mut node), may_win, "{candidate:?}");
+            }
+
+            node.start_election();
+            assert!(node.take_kinds().is_empty(), "it requests no votes");
+        }
+    });
+}
+
 #[test]
 fn r18_a_campaign_ends_when_the_node_learns_that_it_has_lost_its_data() {
     in_each_mode(|| {

@@ -67,7 +67,9 @@ impl Announcements {
         self.awaited.remove(&from);
         self.refusals.remove(&from);
         if let Some(directory) = reply.as_ref().and_then(directory_in) {
-            self.replied.insert(from, directory.generation(from));
+            // Old nodes can name their successor, which then needs the announcement, too.
+            let generation = directory.generation(from).min(shard.directory.generation(from));
+            self.replied.insert(from, generation);
             if !shard.directory.has_replaced(from, &directory) {
                 self.learned.get_or_insert_with(|| shard.directory.clone()).merge(&directory);
             }

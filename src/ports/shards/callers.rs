@@ -12,7 +12,7 @@ use quorate_group::{
     record_shard_call,
 };
 use quorate_store::Value;
-use quorate_store::shards::{Operation, ShardId};
+use quorate_store::shards::{Directory, Operation, ShardId, referral_to_successor};
 use quorate_wire::resp::errors::ErrorKind;
 
 use crate::changes::LockQueue;
@@ -228,12 +228,9 @@ impl Caller {
                 let generation = known_generation(alias(shard), cluster)?;
                 self.reply(Value::Integer(generation.cast_signed()), cluster).map(|()| State::Ready(shard))
             }
-            // Old nodes learn of their replacement, and what only they know does not count.
             (&State::Ready(shard), Message::Request(Operation::Merge(sent)))
-                if let Some(own) = cluster.store().shard()
-                    && own.directory.has_replaced(shard, &sent) =>
+                if let Some(directory) = reply_without_merge(shard, &sent, cluster) =>
             {
-                let directory = Value::Bytes(codec::encode(&own.directory).into());
                 self.reply(directory, cluster).map(|()| State::Ready(shard))
             }
             // It may still exchange directories, and so learn of its removal.
@@ -257,6 +254,18 @@ impl Caller {
             _ => Err(UNEXPECTED.to_owned()),
         }
     }
+}
+
+/// The reply to an announcement that is not merged, because the nodes on one of its sides were replaced.
+fn reply_without_merge(caller: ShardId, sent: &Directory, cluster: &ClusterView<'_>) -> Option<Value> {
+    let own = cluster.store().shard()?;
+    let directory = if own.directory.has_replaced(caller, sent) {
+        // Old nodes learn of their replacement, and what only they know does not count.
+        codec::encode(&own.directory)
+    } else {
+        codec::encode(&referral_to_successor(own, caller, sent)?)
+    };
+    Some(Value::Bytes(directory.into()))
 }
 
 /// The reply to a probe of this shard. An error says why this node does not work.

@@ -45,7 +45,7 @@ pub use items::{Item, ItemName, Version, Versions};
 pub use operations::Operation;
 pub use part::Part;
 pub use patch::Patch;
-pub use recovery::Recovery;
+pub use recovery::{Recovery, referral_to_successor};
 pub(crate) use relay::{Relay, RelayPositions};
 pub use relay::{RelayPosition, RelayedMessage};
 pub use sharing::{Exchange, Items, Summary};

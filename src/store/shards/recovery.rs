@@ -126,6 +126,22 @@ impl Shard {
     }
 }
 
+/// The reply of replaced nodes to the announcement of a removed shard that does not know their successor: the
+/// directory that it has `sent`, with the claim of the successor. What only old nodes know does not count, so
+/// the reply has nothing else of theirs.
+///
+/// No shard calls a removed one, which may know no other shard to ask. Any other `caller` gets no such reply:
+/// an earlier release would take it for that of the new nodes, and end its join or its recovery.
+pub fn referral_to_successor(own: &Shard, caller: ShardId, sent: &Directory) -> Option<Directory> {
+    if !own.recovery.is_replaced || sent.contains(caller) || !own.directory.has_replaced(own.id, sent) {
+        return None;
+    }
+
+    let mut referral = sent.clone();
+    referral.set_claim(own.id, own.directory.claim(own.id)?.clone());
+    Some(referral)
+}
+
 impl Store {
     /// Prepares the data of a shard for nodes that replace all its old ones. Returns whether they wait for
     /// the other shards, which needs cluster version 7.
@@ -169,5 +185,33 @@ impl Store {
     pub fn check_not_replaced(&self) -> Result<(), ShardError> {
         let replaced = self.shard().filter(|shard| shard.recovery.is_replaced);
         replaced.and_then(|shard| shard.recovery_problem()).map_or(Ok(()), |text| Err(ShardError::new(text)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::directory::Claim;
+    use super::super::state::SetId;
+    use super::*;
+
+    #[test]
+    fn replaced_nodes_tell_only_a_removed_shard_and_only_of_their_successor() {
+        let [own, caller] = [0, 1].map(ShardId);
+        let mut of_member = Directory::of_first(own);
+        of_member.set_claim(caller, Claim::default());
+        let mut of_removed = of_member.clone();
+        of_removed.set_claim(caller, Claim { counter: 1, has_left: true, nodes: Vec::new() });
+
+        // Only the old nodes know of this move.
+        let mut old = Shard::new(own, SetId(7), of_member.clone());
+        old.directory.assign(&SlotSet::from_iter([7]), ShardId(2));
+        assert_eq!(referral_to_successor(&old, caller, &of_removed), None, "they are not replaced");
+
+        let mut with_successor = of_removed.clone();
+        with_successor.begin_generation(own, 5);
+        assert!(old.yield_to_successor(&with_successor));
+        assert_eq!(referral_to_successor(&old, caller, &of_removed).as_ref(), Some(&with_successor));
+        assert_eq!(referral_to_successor(&old, caller, &with_successor), None, "it knows the successor");
+        assert_eq!(referral_to_successor(&old, caller, &of_member), None);
     }
 }

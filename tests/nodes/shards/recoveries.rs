@@ -262,6 +262,41 @@ fn a_removed_shard_finds_the_successor_of_old_nodes() {
 }
 
 #[test]
+fn a_removed_shard_that_knows_only_old_nodes_is_referred_to_their_successor() {
+    let (removed, replaced, witness) = (0, 1, 2);
+    let mut set = ShardSet::started("recoveries-referred", 2, 1);
+    set.move_slots(removed, replaced, "0-16383");
+    assert_eq!(run(&mut set.client(removed), "SHARD.LEAVE"), Reply::ok());
+    wait_until("the removal is known", || !set.state(replaced).directory.contains(id(removed)));
+    set.0[removed].kill(1);
+
+    // The removed shard never learns of this one.
+    let known = quorate_base::codec::encode(&set.state(replaced));
+    set.0.push(Nodes::new("recoveries-referred", 1).for_shard().started());
+    wait_until("the join begins", || {
+        set.client(witness).run(&[b"SHARD.JOIN", id(witness).to_string().as_bytes(), &known]) == Reply::ok()
+    });
+    wait_until("it ends", || set.client(witness).run_once(&["ACL", "DELUSER", "none"]) == Reply::Integer(0));
+
+    set.0[replaced].kill(1);
+    let mut new = recovered_copy(&set);
+    start(&mut new);
+    wait_until("the recovery is known", || set.state(witness).directory.generation(id(replaced)) > 0);
+    set.0[replaced].restart(1);
+    wait_until("the old node stops", || {
+        set.client(replaced).run_once(&["SHARD.STATE"]).is_error("ERR these")
+    });
+
+    set.0[removed].restart(1);
+    wait_until("the removed shard has reached the new node", || {
+        let state = set.state(removed);
+        state.directory.generation(id(replaced)) > 0
+            && state.directory.contains(id(witness))
+            && state.problem.is_empty()
+    });
+}
+
+#[test]
 fn a_recovered_sender_serves_no_slots_that_it_has_given_away() {
     let mut set = after_missed_move("recoveries-sender", 0);
     set.0[1].kill(1);

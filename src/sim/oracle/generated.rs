@@ -2,12 +2,12 @@
 //!
 //! The reference is a store that executes each committed entry once, without restarts, snapshots or jobs. A
 //! write must be in the log as it was sent, take effect once, and have the reply of this store. A read must
-//! have the reply that this store would have given at some time while the client waited.
+//! have the reply that this store would have given to its user at some time while the client waited.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_commands::{Batch, Invocation, Update, read};
-use quorate_store::{DEFAULT_USER, Store, UserId, Value, indexes};
+use quorate_store::{Store, UserId, Value, indexes};
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::violation::{Checked, Violation, fail};
@@ -28,6 +28,8 @@ pub(crate) struct GeneratedReplies {
 
 struct Expected {
     batch: Batch,
+    /// The user of the client. A search leaves out the keys that this user may not read.
+    user: &'static str,
     /// The right replies. A write can have several errors, because it is executed again after some of them.
     replies: Vec<Value>,
     /// Whether the client was told that the request is never executed.
@@ -49,21 +51,15 @@ impl Expected {
     }
 
     fn allow_state(&mut self, store: &Store) {
-        let mut invocation = self.invocation();
-        invocation.user = Some(UserId { name: DEFAULT_USER, created: 0 });
-        let mut replies = vec![read(store, &invocation)];
+        // Until its user exists, a client cannot log in.
+        let Some(user) = store.users().get(self.user) else { return };
 
-        // Other commands fail without a permission, but a search leaves out the keys that its user may not
-        // read. The oracle does not know as which user the client has sent it.
-        if invocation.command.name == "ft.search" {
-            for (name, user) in store.users().iter() {
-                invocation.user = Some(UserId { name, created: user.created });
-                replies.push(read(store, &invocation));
-            }
-        }
+        let mut invocation = self.invocation();
+        invocation.user = Some(UserId { name: self.user, created: user.created });
+        let reply = read(store, &invocation);
 
         drop(invocation);
-        replies.iter().for_each(|reply| self.allow(reply));
+        self.allow(&reply);
     }
 
     fn success(&self) -> Option<&Value> {
@@ -89,10 +85,10 @@ impl Expected {
 }
 
 impl GeneratedReplies {
-    /// Records a new request. `store` has executed all committed entries.
-    pub(crate) fn add(&mut self, number: u64, batch: Batch, store: &Store) {
+    /// Records a new request of a user. `store` has executed all committed entries.
+    pub(crate) fn add(&mut self, number: u64, batch: Batch, user: &'static str, store: &Store) {
         let mut expected =
-            Expected { batch, replies: Vec::new(), is_rejected: false, is_ahead_of_log: false };
+            Expected { batch, user, replies: Vec::new(), is_rejected: false, is_ahead_of_log: false };
         if expected.batch.is_read_only() {
             expected.allow_state(store);
             self.reads.insert(number, expected);
@@ -195,4 +191,35 @@ fn is_refusal(reply: &Value) -> bool {
     let Value::Error(text) = reply else { return false };
     let reason = text.trim_start_matches("EXECABORT Transaction discarded because of: ");
     REFUSALS.iter().any(|refusal| reason.starts_with(refusal))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_store::{DEFAULT_USER, SupportedVersions};
+
+    use super::*;
+
+    #[test]
+    fn a_search_must_have_the_reply_for_its_own_user() {
+        let batch = |line: &str| Batch::one(&line.split(' ').collect::<Vec<_>>());
+        let mut store = Store::with_version(SupportedVersions::default().latest);
+        for line in ["ft.create index schema color tag", "hset key color red", "acl|setuser keyless on +@all"]
+        {
+            let batch = batch(line);
+            let update = Update { commands: batch.commands(), ..Update::default() };
+            assert!(!quorate_commands::apply(&mut store, &update).iter().any(is_error), "{line}");
+        }
+
+        let mut expected = GeneratedReplies::default();
+        for (number, user) in [(0, DEFAULT_USER), (1, "keyless")] {
+            expected.add(number, batch("ft.search index * nocontent"), user, &store);
+        }
+
+        let with_key = Value::Array(vec![Value::Integer(1), Value::Bytes("key".into())]);
+        let without_key = Value::Array(vec![Value::Integer(0)]);
+        for (number, right, wrong) in [(0, &with_key, &without_key), (1, &without_key, &with_key)] {
+            assert!(matches!(expected.check_reply(number, right), Ok(true)));
+            assert!(expected.check_reply(number, wrong).is_err());
+        }
+    }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use quorate_base::time::{Instant, Span};
-use quorate_store::Value;
+use quorate_store::{DEFAULT_USER, Value};
 
 use super::bugs::confirms_by_bug;
 use super::links::ShardWire;
@@ -134,7 +134,7 @@ impl ShardSet {
         let tag = self.prng.place(self.settings.tags);
         let ((replies, store), prefix) = (self.checker.generated_for(tag), workload::key(tag, ""));
         let GeneratedRequest { commands, batch } = mix.request(&mut self.prng, store, Some(&prefix), number);
-        replies.add(number, batch, store);
+        replies.add(number, batch, DEFAULT_USER, store);
         self.checker.coverage.note(Feature::AllCommands);
         Request { tag, commands, kind: Kind::Generated }
     }

@@ -15,7 +15,7 @@ use quorate_base::limits::VALUE_BYTES_MAX_V3;
 use quorate_base::time::Span;
 use quorate_commands as commands;
 use quorate_commands::Batch;
-use quorate_store::{SupportedVersions, Value};
+use quorate_store::{DEFAULT_USER, SupportedVersions, Value};
 
 use super::generated::GeneratedRequest;
 use super::read_context::{ExpiredValue, LearningLeader};
@@ -226,7 +226,8 @@ impl World {
                 Some(batch) => GeneratedRequest::with_token(batch, number),
                 None => mix.request(&mut self.prng, store, None, number),
             };
-            replies.add(number, batch.clone(), store);
+            let user = if self.settings.clients.has_users && !is_administrator { USER } else { DEFAULT_USER };
+            replies.add(number, batch.clone(), user, store);
             (batch, RequestKind::Generated(commands))
         } else if let Some(batch) = permissions {
             (batch, RequestKind::Once)

@@ -17,6 +17,7 @@ use smallvec::SmallVec;
 use super::peers::{PeerMessage, Peers};
 use crate::disk::archive::Archives;
 use crate::disk::backup::{self, Backups};
+use crate::disk::snapshot_turns::SnapshotTurns;
 use crate::members::commit_reports::OpenReport;
 use crate::members::leadership::Leadership;
 use crate::members::member_checks::MemberChecks;
@@ -58,6 +59,8 @@ pub struct Group {
     pub silence: Silence,
     /// When snapshots are taken.
     pub snapshots: SnapshotSchedule,
+    /// What this node reports about them.
+    pub(crate) snapshot_turns: SnapshotTurns,
     pub(crate) backups: Backups,
     pub(crate) archives: Archives,
     /// The setting `cluster-version-max`.
@@ -83,7 +86,8 @@ pub struct Group {
     pub output: Output,
     /// Whether the last [`Group::flush`] has called `Replica::flush`, so that `Replica::apply` must follow.
     pub(crate) has_flushed: bool,
-    /// Whether a request was submitted since the replica's last turn began, so that it needs another turn.
+    /// Whether a request was submitted since the replica's last turn began, or a snapshot may begin, so that
+    /// it needs another turn.
     pub(crate) has_new_requests: bool,
     pub(crate) shard_holds: ShardHolds,
     /// The clock reading of this turn. Every message to another replica contains it.
@@ -133,6 +137,7 @@ impl Group {
             lease_use: LeaseUse::default(),
             silence: Silence::default(),
             snapshots,
+            snapshot_turns: SnapshotTurns::default(),
             backups: Backups::default(),
             archives: Archives::default(),
             held_version: None,
@@ -349,6 +354,7 @@ impl Group {
             PeerMessage::HasCaches(has_any) => self.records.record(from, Report::HasCaches(has_any)),
             PeerMessage::UncountedSubscribers(it) => self.records.record(from, Report::Uncounted(it)),
             PeerMessage::VersionMax(it) => self.records.record(from, Report::VersionMax(it)),
+            PeerMessage::SnapshotTurns(it) => self.records.record(from, Report::SnapshotTurns(it)),
             PeerMessage::Executed(index) => self.records.record(from, Report::Executed(index)),
             PeerMessage::NoLeases(term) => self.replica.record_term_without_leases(term),
             PeerMessage::Shards(index, digest) => {
@@ -478,6 +484,7 @@ impl Group {
         }
         if let Some(SnapshotRequest::Begin(..)) = next {
             self.snapshots.times.begin(now.monotonic);
+            self.snapshots.progress_at = now.monotonic;
         }
         storage.snapshots.extend(next);
     }
@@ -612,6 +619,7 @@ impl Group {
     #[inline]
     fn inform_peers(&mut self, now: Instant, peers: &mut Peers) {
         self.record_acknowledgements();
+        self.take_turns_with_snapshots(now, peers);
         self.update_records(now, peers);
 
         // A node that was down when it was removed does not know it.

@@ -103,13 +103,18 @@ impl Raft {
         self.disk_late_at(priority).map_or(latest, |at| at.clamp(began + interval, latest))
     }
 
-    /// Whether a majority exists without the follower with this priority, and no leadership transfer waits
-    /// for it. Never during a change of the voters, when two majorities are needed.
+    /// Whether a majority exists without the follower with this priority and the nodes that write snapshots,
+    /// and no leadership transfer waits for it. Never during a change of the voters, when two majorities are
+    /// needed.
     fn can_batch(&self, leader: &Leader, priority: usize) -> bool {
         let voters = self.memberships.voters();
         let is_successor =
             leader.transfer.is_some_and(|transfer| transfer.to == leader.followers[priority].id);
-        let is_needed = replicating(&leader.followers[..priority]).count() < voters.needed_others();
+
+        let earlier = replicating(&leader.followers[..priority]).map(|(_, follower)| follower.id);
+        let free = earlier.chain([self.config.id]).filter(|id| !self.busy_disks.contains(id)).count();
+        let is_needed = free <= voters.needed_others();
+
         !is_needed && !is_successor && !voters.is_joint()
     }
 

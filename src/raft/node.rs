@@ -43,6 +43,8 @@ pub struct Raft {
     pub(super) last_applicable: Index,
     /// See [`Raft::enable_low_latency`].
     pub(super) is_low_latency: bool,
+    /// The voters that write snapshots; see [`set_busy_disks`](super::set_busy_disks).
+    pub(super) busy_disks: Vec<NodeId>,
     /// See [`Raft::committed_before_start`].
     pub(super) committed_before_start: Option<Index>,
     /// The last progress that a leader has sent (R35).
@@ -198,6 +200,7 @@ impl Raft {
             applied,
             last_applicable: applied,
             is_low_latency: false,
+            busy_disks: Vec::new(),
             committed_before_start: None,
             leader_progress: LeaderProgress::default(),
             committed_bytes_max: usize::MAX,

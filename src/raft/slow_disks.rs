@@ -29,6 +29,12 @@ pub(super) struct SlowDisk {
     was_slow: bool,
 }
 
+/// Names the voters whose disks are slow for a while, because they write snapshots. A leader does not rely on
+/// these disks for its majority (R10), and does not hand over because its own is among them (R36).
+pub fn set_busy_disks(raft: &mut Raft, voters: Vec<NodeId>) {
+    raft.busy_disks = voters;
+}
+
 impl Raft {
     /// Spends messages and memory to keep disks out of the path of requests. Reads are confirmed in
     /// overlapping rounds that wait for no log write, and no follower gets batches while a disk is late.
@@ -77,10 +83,18 @@ impl Raft {
             && (is_late || self.log.pending_bytes() > UNSYNCED_BYTES_MAX)
     }
 
+    /// Whether this node writes a snapshot, which explains why its oldest log write has not ended. The next
+    /// leader would soon write one, too.
+    fn is_delayed_by_snapshot(&self, now: Instant) -> bool {
+        self.busy_disks.contains(&self.config.id)
+            && self.log.oldest_write_expected_by().is_some_and(|at| now < at + self.config.election_timeout)
+    }
+
     /// Counts the time since the last flush of a leader as one with a slow or a fast disk.
     pub(super) fn measure_disk(&mut self, now: Instant) {
         let Role::Leader(leader) = &self.role else { return };
-        let is_slow = leader.followers.iter().any(|follower| self.is_much_faster(now, follower));
+        let is_slow = leader.followers.iter().any(|follower| self.is_much_faster(now, follower))
+            && !self.is_delayed_by_snapshot(now);
         let SlowDisk { total, checked_at, was_slow } = leader.slow_disk;
         let elapsed = (now - checked_at).min(self.config.heartbeat);
         let total = match was_slow {

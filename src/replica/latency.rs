@@ -8,6 +8,11 @@ use quorate_store::{Database, Rule};
 use crate::Replica;
 use crate::leadership::Proposal;
 
+/// See [`quorate_raft::set_busy_disks`].
+pub fn set_busy_disks(replica: &mut Replica, voters: Vec<NodeId>) {
+    quorate_raft::set_busy_disks(&mut replica.raft, voters);
+}
+
 impl Replica {
     /// See [`Raft::enable_low_latency`](quorate_raft::Raft::enable_low_latency).
     pub fn enable_low_latency(&mut self) {

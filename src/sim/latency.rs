@@ -85,7 +85,17 @@ impl TimedCluster {
         })
     }
 
-    fn with_settings(profile: Profile, adjust: fn(&mut Settings)) -> TimedCluster {
+    /// The same with a snapshot after this many bytes of log. Each of its steps stalls the disk for `step`.
+    pub fn start_with_snapshots(profile: Profile, bytes: u64, step: Span) -> TimedCluster {
+        let mut cluster = TimedCluster::with_settings(profile, |settings| {
+            like_server(settings);
+            settings.snapshot_bytes = bytes;
+        });
+        cluster.world.machines.iter_mut().for_each(|machine| machine.exact_snapshot_step = Some(step));
+        cluster
+    }
+
+    fn with_settings(profile: Profile, adjust: impl Fn(&mut Settings)) -> TimedCluster {
         let options = RunOptions { nodes: Some(3), faults: Some(Vec::new()), ..RunOptions::default() };
         let mut cluster = TimedCluster { world: World::adjusted(&options, Trace::new(None), adjust) };
         for at in 0..3 {
@@ -109,6 +119,11 @@ impl TimedCluster {
     /// The term and the leader, if all nodes agree on them.
     pub fn term_and_leader(&self) -> Option<(u64, u16)> {
         self.world.leader_of(&[0, 1, 2]).map(|(term, leader)| (term.0, leader.0))
+    }
+
+    /// How many snapshots the nodes have completed.
+    pub fn snapshots_taken(&self) -> u64 {
+        self.world.sometimes.snapshots_taken
     }
 
     fn step(&mut self, end: Instant) -> bool {

@@ -310,5 +310,7 @@ rules! {
         JsonDocuments,
         /// Database 0 can have search indexes, and ACL rules can name `@search`.
         SearchIndexes,
+        /// Voters report their snapshots, and the leader lets them take turns.
+        SnapshotTurns,
     }
 }

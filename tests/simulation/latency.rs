@@ -94,6 +94,21 @@ fn a_leader_hands_over_only_if_its_disk_alone_stays_slow() {
 }
 
 #[test]
+fn voters_take_turns_so_that_snapshots_delay_no_write_and_change_no_leader() {
+    for node in [0, 1] {
+        let mut cluster = TimedCluster::start_with_snapshots(CLOUD, 100_000, Span::milliseconds(400));
+        let mut writes = Vec::new();
+        while cluster.snapshots_taken() < 6 {
+            writes.extend(cluster.run(Load { node, rate: 30, writes: 1_000, ..LIGHT }).writes);
+        }
+
+        writes.sort_unstable();
+        check("SET", &writes, 100, 2.0, CLOUD.sync + CLOUD.round_trip.times(2));
+        assert_eq!(cluster.term_and_leader(), Some((1, 0)));
+    }
+}
+
+#[test]
 fn a_read_needs_two_messages_and_a_write_four() {
     let times = TimedCluster::start(CLOUD).run(LIGHT);
     // Ten for each follower, with their replies, and the replies to copies.

@@ -14,11 +14,15 @@
 //! A short entry can contain a long script, which a restart executes again. So the steps of scripts count in
 //! the same way as bytes, with a minimum of their own. So does the time that entries of any kind have taken,
 //! beyond what is usual for their size.
+//!
+//! A snapshot that is due for one of these amounts waits for its turn (see `snapshot_turns`), until the
+//! amount has grown by a further quarter. One that was requested, or that the disk needs, does not wait. So
+//! on a small disk, a node asks for its turn that much earlier if its last snapshot has collided with others.
 
 use std::collections::VecDeque;
 
 use quorate_base::limits::SNAPSHOT_CHUNK_BYTES;
-use quorate_base::time::{Now, Span};
+use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Condition;
 use quorate_commands::SaveTimes;
 use quorate_raft::{Index, LogWrite, Position, Status};
@@ -26,6 +30,7 @@ use quorate_replica::Replica;
 
 use crate::disk::disk_plan::{DiskPlan, DiskRecord, DiskRecordFile, MeasureDisk, Waiting};
 use crate::disk::recovery::ReplicatedState;
+use crate::disk::snapshot_turns::SnapshotStage;
 use crate::workers::{SnapshotReport, SnapshotRequest};
 
 /// Growth of the log that triggers a snapshot, as a multiple of the size of the last one. A larger factor
@@ -46,6 +51,15 @@ const LOG_BYTES_PER_MICROSECOND: u64 = 5;
 
 /// The speed at which a slow machine writes a snapshot.
 const SNAPSHOT_BYTES_PER_MICROSECOND: u64 = 30;
+
+/// A snapshot stops waiting for its turn when what has made it due has grown by this fraction.
+const DELAY_DIVISOR: u64 = 4;
+
+/// Clients hardly feel a smaller snapshot, so it is never taken early.
+const EARLY_SNAPSHOT_BYTES_MIN: u64 = 32 << 20;
+
+/// Other nodes do not wait for a snapshot of which no block was written for this long.
+const PROGRESS_TIMEOUT: Span = Span::milliseconds(5_000);
 
 /// Decides when snapshots are taken, and passes the store to the snapshot worker block by block.
 #[derive(Debug)]
@@ -93,6 +107,12 @@ pub struct SnapshotSchedule {
     /// backup clears it, and fails if that snapshot would have been sufficient.
     cancelled: Option<Index>,
     state: SnapshotState,
+    /// Whether the snapshot that waits for its turn may begin.
+    pub(crate) has_turn: bool,
+    /// Whether so many voters wrote snapshots at the time of the last one that clients had to wait.
+    pub(crate) has_collided: bool,
+    /// When the present snapshot has made its last progress.
+    pub(crate) progress_at: Instant,
     /// Whether a copy of the diverged store is to be written, and whether the present snapshot is that copy.
     needs_copy: bool,
     is_copy: bool,
@@ -104,10 +124,32 @@ pub struct SnapshotSchedule {
 enum SnapshotState {
     /// No snapshot is being taken.
     Idle,
+    /// A snapshot is due, and waits for its turn.
+    Due,
     /// The worker is writing.
     Writing,
     /// The worker waits for the next block.
     Ready,
+}
+
+/// How soon the next snapshot is needed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Need {
+    Later,
+    /// It can wait for its turn.
+    Soon,
+    Now,
+}
+
+impl Need {
+    /// The need that follows from an amount, such as the growth of the log, and the limit that makes it due.
+    fn of(amount: u64, limit: u64) -> Need {
+        match amount.checked_sub(limit) {
+            None => Need::Later,
+            Some(excess) if excess < limit / DELAY_DIVISOR => Need::Soon,
+            Some(_) => Need::Now,
+        }
+    }
 }
 
 impl SnapshotSchedule {
@@ -138,6 +180,9 @@ impl SnapshotSchedule {
             requested: None,
             cancelled: None,
             state: SnapshotState::Idle,
+            has_turn: false,
+            has_collided: false,
+            progress_at: Instant(0),
             needs_copy: false,
             is_copy: false,
             times: SaveTimes::default(),
@@ -202,11 +247,18 @@ impl SnapshotSchedule {
         is_short
     }
 
-    /// Whether the entries since the last snapshot have taken much longer than their size suggests.
-    fn has_slow_entries(&self, replica: &Replica) -> bool {
+    /// The need that follows from the steps of the scripts since the last snapshot.
+    fn need_for_scripts(&self, replica: &Replica) -> Need {
+        let steps = replica.entry_steps - self.steps_at_start;
+        Need::of(steps, self.steps_min.max(GROWTH_FACTOR * self.last_bytes))
+    }
+
+    /// The need that follows from entries that have taken much longer than their size suggests.
+    fn need_for_slow_entries(&self, replica: &Replica) -> Need {
         let time = self.recovery_time.0 + replica.entry_time.total.0 - self.time_at_start.0;
         let usual = (self.log_bytes - self.log_bytes_at_start) / LOG_BYTES_PER_MICROSECOND;
-        time >= usual + TIME_MIN.0.max(GROWTH_FACTOR * self.last_bytes / SNAPSHOT_BYTES_PER_MICROSECOND)
+        let limit = TIME_MIN.0.max(GROWTH_FACTOR * self.last_bytes / SNAPSHOT_BYTES_PER_MICROSECOND);
+        Need::of(time.saturating_sub(usual), limit)
     }
 
     /// Called when a snapshot makes it unnecessary to execute the entries until now again.
@@ -279,6 +331,8 @@ impl SnapshotSchedule {
         // Writes wait only if `limit_writes` says so again below.
         self.set_waiting(Waiting::Nothing, replica);
         if !self.is_in_progress() {
+            // Likewise, `begin_if_due` says again whether a snapshot is due.
+            self.state = SnapshotState::Idle;
             self.disk.is_log_stopped = self.disk.must_stop_log(memory_of(replica));
         }
 
@@ -292,12 +346,7 @@ impl SnapshotSchedule {
             return self.next_in_doubt(replica);
         }
 
-        // A restart executes the log again, so slow entries make a snapshot due before their size would.
-        let Status { applied, snapshot, durable, .. } = replica.status();
-        let steps = replica.entry_steps - self.steps_at_start;
-        let has_long_scripts = steps >= self.steps_min.max(GROWTH_FACTOR * self.last_bytes);
-        let is_expensive = has_long_scripts || self.has_slow_entries(replica);
-
+        let durable = replica.status().durable;
         let memory = memory_of(replica);
         self.record_store_size(memory);
         // `awaited` is the last entry in the snapshot. The snapshot waits until the log has that entry on the
@@ -317,13 +366,32 @@ impl SnapshotSchedule {
                 self.may_have_older = false;
                 Some(SnapshotRequest::DeleteOlder { pinned: Vec::new() })
             }
-            SnapshotState::Idle => {
-                let is_due = is_expensive || self.is_due(applied, memory);
-                // Without newly applied entries, as just after a restart, another snapshot would be equal to
-                // the last one. That is only useful if the last one is damaged, and so was `requested` again.
-                let is_useful = applied > snapshot || self.requested == Some(snapshot);
-                (is_due && is_useful).then(|| self.begin_regular(replica, memory, has_long_scripts))
+            SnapshotState::Idle | SnapshotState::Due => self.begin_if_due(replica, memory),
+        }
+    }
+
+    /// Begins a snapshot if one is due, and need not wait for its turn.
+    fn begin_if_due(&mut self, replica: &mut Replica, memory: u64) -> Option<SnapshotRequest> {
+        let Status { applied, snapshot, .. } = replica.status();
+        let has_turn = std::mem::take(&mut self.has_turn);
+
+        // Without newly applied entries, as just after a restart, another snapshot would be equal to the last
+        // one. That is only useful if the last one is damaged, and so was `requested` again.
+        if applied <= snapshot && self.requested != Some(snapshot) {
+            return None;
+        }
+
+        // A restart executes the log again, so slow entries make a snapshot due before their size would.
+        let for_scripts = self.need_for_scripts(replica);
+        let for_restart = for_scripts.max(self.need_for_slow_entries(replica));
+
+        match for_restart.max(self.need_for_log(applied, memory)) {
+            Need::Later => None,
+            Need::Soon if !has_turn && !self.disk.is_short(memory) => {
+                self.state = SnapshotState::Due;
+                None
             }
+            Need::Soon | Need::Now => Some(self.begin_regular(replica, memory, for_scripts != Need::Later)),
         }
     }
 
@@ -347,6 +415,7 @@ impl SnapshotSchedule {
         self.log_bytes_at_start = self.log_bytes;
         self.reset_work(replica);
         self.begun_for_scripts += u64::from(has_long_scripts);
+        self.has_collided = false;
         self.requested = None;
         self.cancelled = None;
         self.memory_at_start = Some(memory);
@@ -380,16 +449,30 @@ impl SnapshotSchedule {
         }
     }
 
-    /// Whether the log has grown enough for the next snapshot, or one was requested. `memory`: the size of
-    /// the store, in bytes.
-    fn is_due(&self, applied: Index, memory: u64) -> bool {
+    /// The need that follows from the growth of the log, from the disk, and from requests. `memory`: the size
+    /// of the store, in bytes.
+    fn need_for_log(&self, applied: Index, memory: u64) -> Need {
+        let growth = self.log_bytes - self.log_bytes_at_start;
+        if self.disk.needs_snapshot(growth, memory) || self.requested.is_some_and(|index| index <= applied) {
+            return Need::Now;
+        }
+
         let loaded = memory.saturating_sub(self.memory_at_start.unwrap_or(memory));
         let is_loading = loaded >= LOADED_BYTES_MIN && self.disk.is_known();
         let bytes = if is_loading { loaded } else { 0 };
-        let growth = self.log_bytes - self.log_bytes_at_start;
-        growth >= self.growth_min.max(GROWTH_FACTOR * bytes.max(self.last_bytes))
-            || self.disk.needs_snapshot(growth, memory)
-            || self.requested.is_some_and(|index| index <= applied)
+        match Need::of(growth, self.growth_min.max(GROWTH_FACTOR * bytes.max(self.last_bytes))) {
+            Need::Later if self.asks_early(growth, memory) => Need::Soon,
+            need => need,
+        }
+    }
+
+    /// Whether to ask for a turn because the disk will soon need a snapshot, which could then not wait. One
+    /// early snapshot sets the voters apart, because each counts the growth from the start of its own.
+    fn asks_early(&self, growth: u64, memory: u64) -> bool {
+        self.has_collided
+            && self.last_bytes >= EARLY_SNAPSHOT_BYTES_MIN
+            && !self.disk.is_short(memory)
+            && self.disk.needs_snapshot(growth + growth / DELAY_DIVISOR, memory)
     }
 
     /// Handles a report of the snapshot worker: about the snapshot that this node takes (`Ready`, `Taken`,
@@ -408,6 +491,7 @@ impl SnapshotSchedule {
     ) -> Option<SnapshotRequest> {
         match report {
             SnapshotReport::Ready => {
+                self.progress_at = now.monotonic;
                 // The snapshot may have been cancelled since the worker wrote the block.
                 if self.state == SnapshotState::Writing {
                     self.state = SnapshotState::Ready;
@@ -509,7 +593,18 @@ impl SnapshotSchedule {
 
     /// Whether a snapshot is being taken.
     pub fn is_in_progress(&self) -> bool {
-        self.state != SnapshotState::Idle
+        matches!(self.state, SnapshotState::Writing | SnapshotState::Ready)
+    }
+
+    /// What the other nodes are told.
+    pub(crate) fn stage(&self, now: Instant) -> SnapshotStage {
+        match self.state {
+            SnapshotState::Due => SnapshotStage::Waiting,
+            SnapshotState::Writing | SnapshotState::Ready if now < self.progress_at + PROGRESS_TIMEOUT => {
+                SnapshotStage::Writing
+            }
+            _ => SnapshotStage::Idle,
+        }
     }
 }
 
@@ -537,7 +632,7 @@ mod tests {
         let mut schedule = SnapshotSchedule::new(16 << 20, 0, 0);
         schedule.disk.set_space(DiskSpace { free: room << 20, used: 0 }, 0);
         schedule.log_written(log << 20);
-        schedule.is_due(Index(1), loaded << 20)
+        schedule.need_for_log(Index(1), loaded << 20) != Need::Later
     }
 
     #[test]
@@ -550,6 +645,39 @@ mod tests {
     fn a_snapshot_does_not_wait_if_the_free_space_is_small_or_unknown() {
         assert!(!is_due(110, 100, 8 * 110) && is_due(111, 100, 8 * 110));
         assert!(is_due(110, 100, 0) && !is_due(15, 100, 0));
+    }
+
+    #[test]
+    fn a_snapshot_waits_for_its_turn_for_a_further_quarter_unless_it_is_needed() {
+        let need = |log: u64, room: u64, is_requested| {
+            let mut schedule = SnapshotSchedule::new(16 << 20, 0, 0);
+            schedule.disk.set_space(DiskSpace { free: room << 20, used: 0 }, 0);
+            schedule.log_written(log << 20);
+            if is_requested {
+                schedule.request(Index(1));
+            }
+            schedule.need_for_log(Index(1), 0)
+        };
+
+        let needs = [15, 16, 19, 20].map(|log| need(log, 9_000, false));
+        assert_eq!(needs, [Need::Later, Need::Soon, Need::Soon, Need::Now]);
+        assert_eq!(need(16, 9_000, true), Need::Now);
+        assert_eq!(need(17, 8 * 16, false), Need::Now, "the log has used its share of the disk");
+    }
+
+    #[test]
+    fn on_a_small_disk_only_a_large_snapshot_that_has_collided_is_followed_by_an_early_one() {
+        let need = |log: u64, snapshot: u64, has_collided| {
+            let mut schedule = SnapshotSchedule::new(1 << 30, snapshot << 20, 0);
+            schedule.disk.set_snapshot(snapshot << 20, snapshot << 20);
+            schedule.disk.set_space(DiskSpace { free: 800 << 20, used: 0 }, snapshot << 20);
+            schedule.has_collided = has_collided;
+            schedule.log_written(log << 20);
+            schedule.need_for_log(Index(1), snapshot << 20)
+        };
+
+        assert_eq!([80, 81, 101].map(|log| need(log, 100, true)), [Need::Later, Need::Soon, Need::Now]);
+        assert_eq!([need(100, 100, false), need(100, 10, true)], [Need::Later; 2]);
     }
 
     #[test]

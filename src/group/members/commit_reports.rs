@@ -173,7 +173,7 @@ impl Group {
     }
 
     /// Whether the log of this node has a voter with this id.
-    fn has_voter(&self, id: NodeId) -> bool {
+    pub(crate) fn has_voter(&self, id: NodeId) -> bool {
         self.replica.membership().get(id).is_some_and(|member| !member.role.is_learner())
     }
 }

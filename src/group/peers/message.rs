@@ -16,6 +16,7 @@ use super::clients_message::ClientsMessage;
 use super::cluster_key::Mac;
 use super::handshake::Greeting;
 use crate::StateReport;
+use crate::disk::snapshot_turns::SnapshotTurns;
 
 /// A message between two nodes. It is sent in a frame.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -142,6 +143,9 @@ pub enum PeerMessage {
     /// The highest cluster version that the sender lets the leader activate. Sent on every new connection.
     /// Needs cluster version 10.
     VersionMax(ClusterVersion),
+    /// Whether the sender waits for a snapshot or writes one, and whose turn it is if the sender leads. Sent
+    /// on every new connection, and after a change. Needs cluster version 10.
+    SnapshotTurns(SnapshotTurns),
 }
 
 /// A message about the repair of a log.

@@ -49,10 +49,16 @@ impl World {
             self.enqueue(duration, Event::LogStepDone(at, number));
         }
         let machine = &mut self.machines[at];
-        let Some(Process { workers, .. }) = &mut machine.process else { return };
+        let Some(Process { workers, node, .. }) = &mut machine.process else { return };
         if !machine.snapshots_are_busy && !workers.snapshot_requests.is_empty() {
             machine.snapshots_are_busy = true;
-            let duration = up_to(&mut self.prng, disk.sync + disk.step);
+            let duration = match (machine.exact_snapshot_step, &mut machine.exact_disk) {
+                (Some(step), Some((_, stalls_until))) if node.group.snapshots.is_in_progress() => {
+                    *stalls_until = self.now + step;
+                    step
+                }
+                _ => up_to(&mut self.prng, disk.sync + disk.step),
+            };
             self.enqueue(duration, Event::SnapshotStepDone(at, number));
         }
     }

@@ -73,6 +73,8 @@ pub(crate) struct Machine {
     pub(crate) is_slow: bool,
     /// The time of every sync of the log, and until when the disk stalls, if these are not random.
     pub(crate) exact_disk: Option<(Span, Instant)>,
+    /// For how long each step of a snapshot stalls that disk.
+    pub(crate) exact_snapshot_step: Option<Span>,
     /// Whether the machine is without power. Then it does not respond to packets.
     pub(crate) is_powered_off: bool,
     /// The bit on one of its disks that has flipped permanently. The node may not have read it yet.
@@ -197,6 +199,7 @@ impl Machine {
             busy: None,
             is_slow: false,
             exact_disk: None,
+            exact_snapshot_step: None,
             is_powered_off: false,
             flipped_bit: None,
             was_damaged: false,

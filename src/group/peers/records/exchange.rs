@@ -130,6 +130,7 @@ impl Group {
             unresponsive,
             // The highest cluster version to which this node allows an upgrade.
             version_max: Some(version_max),
+            snapshot_turns: Some(self.snapshot_turns.clone()),
         };
 
         // A fact counts as sent only if the output had room for it, so the next call repeats the others. The
@@ -167,6 +168,7 @@ fn message(fact: Fact<'_>, supported: ClusterVersion, active: ClusterVersion) ->
         Fact::Memory(report) => (Rule::MemoryPool, PeerMessage::Memory(report)),
         Fact::Unresponsive(it) => (Rule::UnresponsiveReports, PeerMessage::Unresponsive(it.to_vec())),
         Fact::VersionMax(it) => (Rule::HeldVersions, PeerMessage::VersionMax(it)),
+        Fact::SnapshotTurns(it) => (Rule::SnapshotTurns, PeerMessage::SnapshotTurns(it.clone())),
     };
     supported.has(rule).then_some(message)
 }

@@ -5,6 +5,8 @@ use quorate_raft::{NodeId, Term};
 use quorate_replica::MemoryReport;
 use quorate_store::ClusterVersion;
 
+use crate::disk::snapshot_turns::SnapshotTurns;
+
 /// The capacity of a disk is sent again when it has changed by more than this fraction.
 const DISK_TOLERANCE_DIVISOR: u64 = 64;
 
@@ -18,6 +20,7 @@ pub(super) enum Fact<'a> {
     Memory(MemoryReport),
     Unresponsive(&'a [NodeId]),
     VersionMax(ClusterVersion),
+    SnapshotTurns(&'a SnapshotTurns),
 }
 
 /// The facts about a node, or the last of each kind that another node has got. `None` stands for none.
@@ -30,6 +33,7 @@ pub(super) struct Facts {
     pub(super) memory: Option<MemoryReport>,
     pub(super) unresponsive: Option<Unresponsive>,
     pub(super) version_max: Option<ClusterVersion>,
+    pub(super) snapshot_turns: Option<SnapshotTurns>,
 }
 
 /// The followers from which a leader gets no replies.
@@ -56,6 +60,7 @@ impl Facts {
         update(&mut self.memory, &present.memory, |it| send(Fact::Memory(*it)));
         update(&mut self.unresponsive, &present.unresponsive, |it| send(Fact::Unresponsive(&it.nodes)));
         update(&mut self.version_max, &present.version_max, |it| send(Fact::VersionMax(*it)));
+        update(&mut self.snapshot_turns, &present.snapshot_turns, |it| send(Fact::SnapshotTurns(it)));
     }
 }
 

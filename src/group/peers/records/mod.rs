@@ -27,6 +27,7 @@ use quorate_store::ClusterVersion;
 
 use self::facts::Facts;
 use crate::StateReport;
+use crate::disk::snapshot_turns::SnapshotTurns;
 
 /// How often the report of a stalled disk is repeated before it would expire.
 const STALL_REPORTS_PER_LIFETIME: u64 = 4;
@@ -58,6 +59,7 @@ pub(crate) enum Report {
     Acknowledged(Index),
     /// The highest cluster version that it lets the leader activate.
     VersionMax(ClusterVersion),
+    SnapshotTurns(SnapshotTurns),
 }
 
 #[derive(Debug, Default)]
@@ -83,6 +85,7 @@ struct RunningProcess {
     executed: Option<Index>,
     state: Option<Dated<StateReport>>,
     version_max: Option<ClusterVersion>,
+    snapshot_turns: Option<SnapshotTurns>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -102,6 +105,8 @@ struct Uncounted {
 #[derive(Debug, Default)]
 pub(crate) struct PeerRecords {
     records: SmallMap<NodeId, Record>,
+    /// Whether the turns of snapshots may have to change because of another node.
+    pub(crate) has_snapshot_news: bool,
 }
 
 /// Changes.
@@ -110,13 +115,15 @@ impl PeerRecords {
     pub(crate) fn new(nodes: &[NodeId]) -> PeerRecords {
         let mut records = SmallMap::default();
         nodes.iter().for_each(|node| records.insert(*node, Record::default()));
-        PeerRecords { records }
+        PeerRecords { records, has_snapshot_news: false }
     }
 
     pub(crate) fn record(&mut self, node: NodeId, report: Report) {
         if let Report::Unresponsive(_) = report {
             self.forget_unresponsive();
         }
+        self.has_snapshot_news |= matches!(report, Report::SnapshotTurns(_));
+
         let record = self.entry(node);
         match report {
             Report::DiskFull(is_full) => record.process.is_disk_full = is_full,
@@ -130,6 +137,7 @@ impl PeerRecords {
             Report::State(at, value) => record.process.state = Some(Dated { at, value }),
             Report::Acknowledged(index) => record.acknowledged = record.acknowledged.max(Some(index)),
             Report::VersionMax(version) => record.process.version_max = Some(version),
+            Report::SnapshotTurns(turns) => record.process.snapshot_turns = Some(turns),
         }
     }
 
@@ -209,7 +217,7 @@ impl PeerRecords {
         self.nodes(|record| record.uncounted.is_some())
     }
 
-    fn with_stalled_disk(&self, now: Instant, lifetime: Span) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn with_stalled_disk(&self, now: Instant, lifetime: Span) -> impl Iterator<Item = NodeId> {
         self.nodes(move |record| record.stalled_at.is_some_and(|at| now - at < lifetime))
     }
 
@@ -223,6 +231,10 @@ impl PeerRecords {
 
     pub(crate) fn version_max(&self, node: NodeId) -> Option<ClusterVersion> {
         self.records.get(node)?.process.version_max
+    }
+
+    pub(crate) fn snapshot_turns(&self, node: NodeId) -> Option<&SnapshotTurns> {
+        self.records.get(node)?.process.snapshot_turns.as_ref()
     }
 
     pub(crate) fn acknowledged(&self, node: NodeId) -> Option<Index> {

@@ -22,6 +22,7 @@ fn a_fact_is_sent_until_the_connection_has_carried_it() {
     let unresponsive = |term| Some(Unresponsive { term: Term(term), nodes: vec![NODE] });
     let facts = Facts {
         version_max: None,
+        snapshot_turns: None,
         is_disk_full: Some(true),
         has_caches: Some(true),
         has_uncounted: Some(true),

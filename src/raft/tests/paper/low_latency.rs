@@ -2,7 +2,7 @@
 
 use quorate_raft::{
     AppendOutcome, Config, Entry, Index, LeaderProgress, Message, MessageStamp, NodeId, Payload, ReadId,
-    ReadMode, Span, Term,
+    ReadMode, Replication, Span, Term, set_busy_disks,
 };
 
 use super::modes::in_each_mode;
@@ -249,6 +249,32 @@ fn r36_a_leader_hands_over_if_large_entries_accumulate() {
             let mut node = leader(config(3));
             write_large_entries(&mut node, entries_per_write);
             assert_eq!(node.raft.hand_over_if_slow(node.now, |_| true).is_some(), hands_over);
+        }
+    });
+}
+
+#[test]
+fn r36_a_snapshot_excuses_a_slow_disk_but_not_one_that_hangs() {
+    in_each_mode(|| {
+        for (entries_per_write, hands_over) in [(2, false), (1_000, true)] {
+            let mut node = leader(config(3));
+            set_busy_disks(&mut node.raft, vec![NodeId(0)]);
+            write_large_entries(&mut node, entries_per_write);
+            assert_eq!(node.raft.hand_over_if_slow(node.now, |_| true).is_some(), hands_over);
+        }
+    });
+}
+
+#[test]
+fn r10_no_follower_gets_batches_while_it_stands_in_for_a_node_that_writes_a_snapshot() {
+    in_each_mode(|| {
+        let replication = Replication::All { batch_interval: Span::milliseconds(5) };
+        for (busy, receivers) in [(None, 1), (Some(0), 2), (Some(1), 2), (Some(2), 1)] {
+            let mut node = leader(Config { replication, ..with_rounds() });
+            set_busy_disks(&mut node.raft, busy.map(NodeId).into_iter().collect());
+            node.propose("x");
+            node.turn();
+            assert_eq!(node.take_sent().len(), receivers, "{busy:?}");
         }
     });
 }

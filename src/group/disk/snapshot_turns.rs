@@ -1,0 +1,215 @@
+//! Lets the voters take turns with their snapshots.
+//!
+//! A snapshot keeps a disk busy for seconds, and becomes due on all nodes at the same entry. But any majority
+//! can commit, so clients need not feel it as long as enough other disks are free.
+//!
+//! Each node reports the [`SnapshotStage`] of its snapshot, and the leader reports which of the waiting
+//! voters may begin. Nothing depends on these reports for long: `snapshot_schedule` does not ask for a turn
+//! if a snapshot is urgent, and stops waiting when it is overdue.
+
+use quorate_base::time::Instant;
+use quorate_commands::Condition;
+use quorate_raft::{Membership, NodeId};
+use quorate_replica::set_busy_disks;
+use quorate_store::Rule;
+use serde::{Deserialize, Serialize};
+
+use crate::Group;
+use crate::peers::Peers;
+
+/// What a node does about its next snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub(crate) enum SnapshotStage {
+    /// None is due, or the present one makes no progress.
+    #[default]
+    Idle,
+    /// One is due, and waits for its turn.
+    Waiting,
+    Writing,
+}
+
+/// What a node tells the others about snapshots.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub struct SnapshotTurns {
+    pub(crate) stage: SnapshotStage,
+    /// The waiting voters that may begin. Empty unless the sender leads.
+    #[serde(deserialize_with = "quorate_base::bounded::list")]
+    pub(crate) granted: Vec<NodeId>,
+}
+
+/// A voter as this node sees it.
+#[derive(Clone, Copy, Debug)]
+struct Voter {
+    id: NodeId,
+    stage: SnapshotStage,
+    /// Whether it would store a new entry promptly, if it wrote no snapshot.
+    is_available: bool,
+}
+
+/// The voters of a group at one moment.
+struct Voters<'a> {
+    all: Vec<Voter>,
+    membership: &'a Membership,
+}
+
+impl Voters<'_> {
+    fn in_stage(&self, stage: SnapshotStage) -> impl Iterator<Item = NodeId> {
+        self.all.iter().filter(move |it| it.stage == stage).map(|it| it.id)
+    }
+
+    fn is_available(&self, id: NodeId) -> bool {
+        self.all.iter().any(|it| it.id == id && it.is_available)
+    }
+
+    /// Whether the snapshot of `voter` would delay commits only because it coincides with those that are
+    /// being written, or are `granted`.
+    ///
+    /// If every majority needs this voter, clients feel its snapshot in any case. They do so for the shortest
+    /// time if all snapshots are written at once.
+    fn collides(&self, voter: NodeId, granted: &[NodeId]) -> bool {
+        let can_stand_in = |id| id != voter && self.is_available(id);
+        let is_busy = |id| granted.contains(&id) || self.in_stage(SnapshotStage::Writing).any(|it| it == id);
+
+        self.is_available(voter)
+            && self.membership.has_quorum(can_stand_in)
+            && !self.membership.has_quorum(|id| can_stand_in(id) && !is_busy(id))
+    }
+
+    /// The waiting voters that may begin. Those in `earlier` keep their turns: they may have begun already.
+    fn grant_turns(&self, earlier: &[NodeId]) -> Vec<NodeId> {
+        let (mut granted, others): (Vec<NodeId>, Vec<NodeId>) =
+            self.in_stage(SnapshotStage::Waiting).partition(|id| earlier.contains(id));
+
+        for voter in others {
+            if !self.collides(voter, &granted) {
+                granted.push(voter);
+            }
+        }
+        granted
+    }
+}
+
+impl Group {
+    /// Ends a turn of the event loop. Updates what this node reports about snapshots, and lets its own
+    /// snapshot begin if it need not wait.
+    #[inline]
+    pub(crate) fn take_turns_with_snapshots(&mut self, now: Instant, peers: &Peers) {
+        let stage = self.snapshots.stage(now);
+        let is_quiet = stage == SnapshotStage::Idle && self.snapshot_turns == SnapshotTurns::default();
+        if !is_quiet || self.records.has_snapshot_news {
+            self.update_turns(now, stage, peers);
+        }
+    }
+
+    fn update_turns(&mut self, now: Instant, stage: SnapshotStage, peers: &Peers) {
+        let all = self.voters_with_stages(now, stage, peers);
+        let voters = Voters { all, membership: self.replica.membership() };
+
+        let earlier = &self.snapshot_turns.granted;
+        let granted = if self.leads() { voters.grant_turns(earlier) } else { Vec::new() };
+        self.snapshot_turns = SnapshotTurns { stage, granted };
+        self.snapshots.has_collided |= stage == SnapshotStage::Writing && voters.collides(self.id(), &[]);
+
+        // Other nodes can fail or leave without a further report, so the next turn looks again.
+        self.records.has_snapshot_news = voters.all.iter().any(|it| it.stage != SnapshotStage::Idle);
+
+        let writing: Vec<NodeId> = voters.in_stage(SnapshotStage::Writing).collect();
+        set_busy_disks(&mut self.replica, writing);
+
+        if stage == SnapshotStage::Waiting && self.may_begin_snapshot(peers) {
+            self.snapshots.has_turn = true;
+            self.has_new_requests = true;
+        }
+    }
+
+    fn voters_with_stages(&self, now: Instant, own_stage: SnapshotStage, peers: &Peers) -> Vec<Voter> {
+        let voters = self.membership().members().iter().filter(|it| !it.role.is_learner());
+        let describe = |id| {
+            if id == self.id() {
+                let is_available = !self.is_disk_full && !self.replica.is_disk_stalled(now);
+                return Voter { id, stage: own_stage, is_available };
+            }
+            let stage = self.records.snapshot_turns(id).map(|it| it.stage).unwrap_or_default();
+            Voter { id, stage, is_available: self.is_other_voter_available(now, id, peers) }
+        };
+        voters.map(|it| describe(it.id)).collect()
+    }
+
+    fn is_other_voter_available(&self, now: Instant, id: NodeId, peers: &Peers) -> bool {
+        let is_reachable = peers.is_connected(id) && !self.has_stopped_replying(now, id);
+        let has_working_disk = !self.has_full_disk(id)
+            && self.records.with_stalled_disk(now, self.pending.timeout).all(|it| it != id);
+        // A follower that lacks entries of the leader's snapshot needs long to catch up. Only a leader knows.
+        let keeps_up = self.replica.matched(id).is_none_or(|it| it >= self.status().snapshot);
+
+        is_reachable && has_working_disk && keeps_up && self.records.condition_of(id) == Condition::Serving
+    }
+
+    /// Whether this node has the turn, or needs none: it does not vote, or no leader can grant one.
+    fn may_begin_snapshot(&self, peers: &Peers) -> bool {
+        let own = self.id();
+        let turns = match self.status().leader {
+            Some(leader) if leader == own => Some(&self.snapshot_turns),
+            Some(leader) if peers.supports(leader, Rule::SnapshotTurns) => {
+                self.records.snapshot_turns(leader)
+            }
+            _ => None,
+        };
+        !self.has_voter(own) || turns.is_none_or(|it| it.granted.contains(&own))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each letter is a voter that is idle (`i`), waits (`w`) or writes its snapshot (`s`). A capital letter
+    /// is one that is not available. Returns the positions of those that may begin.
+    fn granted(letters: &str, earlier: &[u16]) -> Vec<u16> {
+        let voter = |(id, letter): (u16, char)| {
+            let stage = match letter.to_ascii_lowercase() {
+                'w' => SnapshotStage::Waiting,
+                's' => SnapshotStage::Writing,
+                _ => SnapshotStage::Idle,
+            };
+            Voter { id: NodeId(id), stage, is_available: letter.is_lowercase() }
+        };
+        let all: Vec<Voter> = (0..).zip(letters.chars()).map(voter).collect();
+        let membership = Membership::of_voters(&all.iter().map(|it| it.id).collect::<Vec<_>>());
+        let earlier: Vec<NodeId> = earlier.iter().copied().map(NodeId).collect();
+
+        Voters { all, membership: &membership }.grant_turns(&earlier).iter().map(|it| it.0).collect()
+    }
+
+    #[test]
+    fn as_many_voters_write_as_the_majority_can_spare() {
+        assert_eq!(granted("www", &[]), [0]);
+        assert_eq!(granted("sww", &[0]), [0; 0]);
+        assert_eq!(granted("iww", &[]), [1]);
+        assert_eq!(granted("wwwww", &[]), [0, 1]);
+        assert_eq!(granted("swwww", &[]), [1]);
+        assert_eq!(granted("wwwwI", &[]), [0]);
+        assert_eq!(granted("wwwwwww", &[]), [0, 1, 2]);
+    }
+
+    #[test]
+    fn a_turn_is_not_taken_back() {
+        assert_eq!(granted("www", &[2]), [2]);
+        assert_eq!(granted("sww", &[2]), [2]);
+    }
+
+    #[test]
+    fn nobody_waits_if_the_majority_needs_all_disks() {
+        assert_eq!(granted("w", &[]), [0]);
+        assert_eq!(granted("sw", &[]), [1]);
+        assert_eq!(granted("wwI", &[]), [0, 1]);
+        assert_eq!(granted("swwII", &[]), [1, 2]);
+    }
+
+    #[test]
+    fn a_voter_that_is_not_available_neither_waits_nor_holds_others_up() {
+        assert_eq!(granted("wwS", &[]), [0, 1]);
+        assert_eq!(granted("sswwW", &[]), [4]);
+        assert_eq!(granted("wwwwS", &[]), [0]);
+    }
+}

@@ -111,16 +111,17 @@ def parse(arguments: List[str]) -> argparse.Namespace:
     length.add_argument("--failures", type=at_least(1), default=FAILURES, metavar="N",
                         help="how often each fault happens (default: %d)" % FAILURES)
     length.add_argument("--seconds", type=at_least(10), metavar="N",
-                        help="the same as --failures N/10")
+                        help="the same as --failures N/10; only crashes, unless a fault is named")
     parser.add_argument("--write-docs", action="store_true",
                         help="update the tables in docs/measurements and the README")
     options = parser.parse_args(arguments)
-    if options.write_docs and options.only:
-        raise UsageError("--write-docs needs all faults and systems, without --only")
+    if options.write_docs and (options.only or options.seconds):
+        raise UsageError("--write-docs needs all faults and systems, without --only or --seconds")
 
     if options.seconds:
         options.failures = options.seconds // 10
-    options.faults = [FAULTS[name] for name in FAULTS if name in options.only] or [*FAULTS.values()]
+    usual = [FAULTS["crash"]] if options.seconds else [*FAULTS.values()]
+    options.faults = [FAULTS[name] for name in FAULTS if name in options.only] or usual
     options.systems = [name for name in SYSTEMS if name in options.only] or [*SYSTEMS]
     return options
 

@@ -54,8 +54,9 @@ class Options(unittest.TestCase):
         options = queue_command.parse(["--only", "cut-off"])
         self.assertEqual((options.faults, len(options.systems)), ([FAULTS["cut-off"]], 6))
         options = queue_command.parse(["--only", "valkey-safest", "--seconds", "100"])
-        self.assertEqual((len(options.faults), options.systems, options.failures),
-                         (3, ["valkey-safest"], 10))
+        self.assertEqual((options.faults, options.systems, options.failures),
+                         ([FAULTS["crash"]], ["valkey-safest"], 10))
+        self.assertEqual(len(queue_command.parse([]).faults), 3)
 
     def test_invalid_arguments_are_rejected(self):
         for line in ("--only flood", "--failures 0", "--failures 1 --seconds 10",

@@ -27,8 +27,8 @@ KINDS = {"list": (ListConsumer, "LPUSH {queue}"), "stream": (StreamConsumer, "XA
 # wait for jobs.
 QUEUES = {"slow": 1.1 * INTERVAL, "fast": 0.0}
 # A job that was done is not lost, even if the server forgets it. So one more producer, the writer,
-# appends to a list, which is read at the end. A set would not do: a repeated SADD writes nothing, so
-# WAITAOF would not wait. The writer pauses this long after each reply, in seconds.
+# appends to a list, which is read at the end. A set would not do: a repeated SADD writes nothing,
+# so WAITAOF would not wait. The writer pauses this long after each reply, in seconds.
 WRITER_INTERVAL = 0.01
 
 

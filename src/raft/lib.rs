@@ -149,7 +149,7 @@ pub use node::{ProposalOutcome, Raft, Status};
 pub use quorate_base::time::{Instant, Span};
 pub use reads::next_round_at;
 pub use repair::{LogFragment, LogOutline};
-pub use slow_disks::set_busy_disks;
+pub use slow_disks::{has_log_backlog, set_busy_disks};
 pub use types::{
     Entry, HardState, Index, NodeId, Payload, Position, ReadId, Recovered, Round, SnapshotId, Term,
     WriteSequence,

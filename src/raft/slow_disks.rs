@@ -20,6 +20,12 @@ const SLOW_WRITE_FACTOR: u64 = 4;
 /// Time with a slow disk is forgotten after this many times as long with a fast one.
 const RECOVERY_FACTOR: u64 = 4;
 
+/// A log has a backlog if the writes that wait for the disk exceed this fraction of their limits.
+const BACKLOG_DIVISOR: usize = 4;
+
+/// A snapshot explains that a log write waits for up to this many election timeouts.
+const SNAPSHOT_DELAY_TIMEOUTS: u64 = 4;
+
 /// For how long the disk of a leader has been slow.
 #[derive(Debug, Default)]
 pub(super) struct SlowDisk {
@@ -27,12 +33,20 @@ pub(super) struct SlowDisk {
     /// The last flush, and whether the disk was slow then.
     checked_at: Instant,
     was_slow: bool,
+    /// Whether it was writing a snapshot then, or still had the backlog of one.
+    was_busy: bool,
 }
 
 /// Names the voters whose disks are slow for a while, because they write snapshots. A leader does not rely on
 /// these disks for its majority (R10), and does not hand over because its own is among them (R36).
 pub fn set_busy_disks(raft: &mut Raft, voters: Vec<NodeId>) {
     raft.busy_disks = voters;
+}
+
+/// Whether far more waits for the disk of this node than a short stall leaves behind.
+pub fn has_log_backlog(raft: &Raft) -> bool {
+    raft.log.pending_bytes() > UNSYNCED_BYTES_MAX / BACKLOG_DIVISOR
+        || raft.log.pending_writes() > LOG_REQUESTS_MAX / BACKLOG_DIVISOR
 }
 
 impl Raft {
@@ -83,26 +97,25 @@ impl Raft {
             && (is_late || self.log.pending_bytes() > UNSYNCED_BYTES_MAX)
     }
 
-    /// Whether this node writes a snapshot, which explains why its oldest log write has not ended. The next
-    /// leader would soon write one, too.
-    fn is_delayed_by_snapshot(&self, now: Instant) -> bool {
-        self.busy_disks.contains(&self.config.id)
-            && self.log.oldest_write_expected_by().is_some_and(|at| now < at + self.config.election_timeout)
-    }
-
-    /// Counts the time since the last flush of a leader as one with a slow or a fast disk.
+    /// Counts the time since the last flush of a leader as one with a slow or a fast disk. A disk is not slow
+    /// if a snapshot explains its delay: the next leader would soon write one, too.
     pub(super) fn measure_disk(&mut self, now: Instant) {
         let Role::Leader(leader) = &self.role else { return };
-        let is_slow = leader.followers.iter().any(|follower| self.is_much_faster(now, follower))
-            && !self.is_delayed_by_snapshot(now);
-        let SlowDisk { total, checked_at, was_slow } = leader.slow_disk;
+        let SlowDisk { total, checked_at, was_slow, was_busy } = leader.slow_disk;
+
+        let is_busy = self.busy_disks.contains(&self.config.id) || was_busy && has_log_backlog(self);
+        let delay_max = self.config.election_timeout.times(SNAPSHOT_DELAY_TIMEOUTS);
+        let is_explained =
+            is_busy && self.log.oldest_write_expected_by().is_some_and(|at| now < at + delay_max);
+        let is_slow = !is_explained && leader.followers.iter().any(|it| self.is_much_faster(now, it));
+
         let elapsed = (now - checked_at).min(self.config.heartbeat);
         let total = match was_slow {
             true => (total + elapsed).min(self.config.election_timeout.times(2)),
             false => Span(total.0.saturating_sub(elapsed.0 / RECOVERY_FACTOR)),
         };
         if let Role::Leader(leader) = &mut self.role {
-            leader.slow_disk = SlowDisk { total, checked_at: now, was_slow: is_slow };
+            leader.slow_disk = SlowDisk { total, checked_at: now, was_slow: is_slow, was_busy: is_busy };
         }
     }
 

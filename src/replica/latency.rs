@@ -13,6 +13,11 @@ pub fn set_busy_disks(replica: &mut Replica, voters: Vec<NodeId>) {
     quorate_raft::set_busy_disks(&mut replica.raft, voters);
 }
 
+/// See [`quorate_raft::has_log_backlog`].
+pub fn has_log_backlog(replica: &Replica) -> bool {
+    quorate_raft::has_log_backlog(&replica.raft)
+}
+
 impl Replica {
     /// See [`Raft::enable_low_latency`](quorate_raft::Raft::enable_low_latency).
     pub fn enable_low_latency(&mut self) {

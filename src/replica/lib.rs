@@ -80,7 +80,7 @@ pub use events::{
 };
 pub use execution::{EntryTime, execute_entry};
 pub use health::{Health, Incident, describe, skipped_by};
-pub use latency::set_busy_disks;
+pub use latency::{has_log_backlog, set_busy_disks};
 use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
 use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Now, WallClock};

@@ -111,6 +111,8 @@ pub struct SnapshotSchedule {
     pub(crate) has_turn: bool,
     /// Whether so many voters wrote snapshots at the time of the last one that clients had to wait.
     pub(crate) has_collided: bool,
+    /// By how many bytes the log grew while the last snapshot was written.
+    growth_while_writing: u64,
     /// When the present snapshot has made its last progress.
     pub(crate) progress_at: Instant,
     /// Whether a copy of the diverged store is to be written, and whether the present snapshot is that copy.
@@ -182,6 +184,7 @@ impl SnapshotSchedule {
             state: SnapshotState::Idle,
             has_turn: false,
             has_collided: false,
+            growth_while_writing: 0,
             progress_at: Instant(0),
             needs_copy: false,
             is_copy: false,
@@ -469,7 +472,11 @@ impl SnapshotSchedule {
     /// Whether to ask for a turn because the disk will soon need a snapshot, which could then not wait. One
     /// early snapshot sets the voters apart, because each counts the growth from the start of its own.
     fn asks_early(&self, growth: u64, memory: u64) -> bool {
+        // Under a heavier load, the snapshots of all voters do not fit into an interval one after the other.
+        let do_turns_fit = self.growth_while_writing < growth / DELAY_DIVISOR;
+
         self.has_collided
+            && do_turns_fit
             && self.last_bytes >= EARLY_SNAPSHOT_BYTES_MIN
             && !self.disk.is_short(memory)
             && self.disk.needs_snapshot(growth + growth / DELAY_DIVISOR, memory)
@@ -500,6 +507,7 @@ impl SnapshotSchedule {
             SnapshotReport::Taken(id, keep_after) => {
                 self.complete(id.last, id.bytes);
                 self.times.complete(now.monotonic);
+                self.growth_while_writing = self.log_bytes - self.log_bytes_at_start;
                 // The writes that have waited continue, even if the next snapshot begins at once.
                 self.set_waiting(Waiting::Nothing, replica);
                 self.disk.set_snapshot(self.memory_at_start.unwrap_or(0), id.bytes);
@@ -667,15 +675,18 @@ mod tests {
 
     #[test]
     fn on_a_small_disk_only_a_large_snapshot_that_has_collided_is_followed_by_an_early_one() {
-        let need = |log: u64, snapshot: u64, has_collided| {
+        let need_after = |growth_while_writing: u64, log: u64, snapshot: u64, has_collided| {
             let mut schedule = SnapshotSchedule::new(1 << 30, snapshot << 20, 0);
             schedule.disk.set_snapshot(snapshot << 20, snapshot << 20);
             schedule.disk.set_space(DiskSpace { free: 800 << 20, used: 0 }, snapshot << 20);
             schedule.has_collided = has_collided;
+            schedule.growth_while_writing = growth_while_writing << 20;
             schedule.log_written(log << 20);
             schedule.need_for_log(Index(1), snapshot << 20)
         };
+        let need = |log, snapshot, has_collided| need_after(10, log, snapshot, has_collided);
 
+        assert_eq!(need_after(30, 100, 100, true), Need::Later, "the load is too heavy for turns");
         assert_eq!([80, 81, 101].map(|log| need(log, 100, true)), [Need::Later, Need::Soon, Need::Now]);
         assert_eq!([need(100, 100, false), need(100, 10, true)], [Need::Later; 2]);
     }

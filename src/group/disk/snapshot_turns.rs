@@ -10,7 +10,7 @@
 use quorate_base::time::Instant;
 use quorate_commands::Condition;
 use quorate_raft::{Membership, NodeId};
-use quorate_replica::set_busy_disks;
+use quorate_replica::{has_log_backlog, set_busy_disks};
 use quorate_store::Rule;
 use serde::{Deserialize, Serialize};
 
@@ -105,8 +105,12 @@ impl Group {
         let all = self.voters_with_stages(now, stage, peers);
         let voters = Voters { all, membership: self.replica.membership() };
 
-        let earlier = &self.snapshot_turns.granted;
-        let granted = if self.leads() { voters.grant_turns(earlier) } else { Vec::new() };
+        let granted = match self.leads() {
+            // The load fills the disks, so turns would only leave some of them idle.
+            true if has_log_backlog(&self.replica) => voters.in_stage(SnapshotStage::Waiting).collect(),
+            true => voters.grant_turns(&self.snapshot_turns.granted),
+            false => Vec::new(),
+        };
         self.snapshot_turns = SnapshotTurns { stage, granted };
         self.snapshots.has_collided |= stage == SnapshotStage::Writing && voters.collides(self.id(), &[]);
 

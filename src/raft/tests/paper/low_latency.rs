@@ -2,7 +2,7 @@
 
 use quorate_raft::{
     AppendOutcome, Config, Entry, Index, LeaderProgress, Message, MessageStamp, NodeId, Payload, ReadId,
-    ReadMode, Replication, Span, Term, set_busy_disks,
+    ReadMode, Replication, Span, Term, has_log_backlog, set_busy_disks,
 };
 
 use super::modes::in_each_mode;
@@ -254,14 +254,24 @@ fn r36_a_leader_hands_over_if_large_entries_accumulate() {
 }
 
 #[test]
-fn r36_a_snapshot_excuses_a_slow_disk_but_not_one_that_hangs() {
+fn r36_a_snapshot_and_its_backlog_excuse_a_slow_disk_for_a_while() {
     in_each_mode(|| {
-        for (entries_per_write, hands_over) in [(2, false), (1_000, true)] {
-            let mut node = leader(config(3));
-            set_busy_disks(&mut node.raft, vec![NodeId(0)]);
-            write_large_entries(&mut node, entries_per_write);
-            assert_eq!(node.raft.hand_over_if_slow(node.now, |_| true).is_some(), hands_over);
-        }
+        let mut node = leader(Config { write_timeout: TIMEOUT.times(100), ..config(3) });
+        set_busy_disks(&mut node.raft, vec![NodeId(0)]);
+        write_large_entries(&mut node, 2);
+        assert!(has_log_backlog(&node.raft));
+        set_busy_disks(&mut node.raft, Vec::new());
+
+        // From here on, the disk hangs. Its oldest write is one and a half timeouts old.
+        let mut hands_over_after = |timeouts: u64| {
+            for _ in 0..10 * timeouts {
+                (1..3).for_each(|from| node.reply_to_heartbeat(from));
+                node.advance_without_disk(TIMEOUT.divided(10));
+            }
+            node.raft.hand_over_if_slow(node.now, |_| true).is_some()
+        };
+        assert!(!hands_over_after(2));
+        assert!((0..30).any(|_| hands_over_after(1)));
     });
 }
 

@@ -55,6 +55,10 @@ const SNAPSHOT_BYTES_PER_MICROSECOND: u64 = 30;
 /// A snapshot stops waiting for its turn when what has made it due has grown by this fraction.
 const DELAY_DIVISOR: u64 = 4;
 
+/// A node joins the snapshot of an overloaded leader if its own interval is over by this fraction. Otherwise
+/// the two are close enough already.
+const JOINING_DIVISOR: u64 = 4;
+
 /// Clients hardly feel a smaller snapshot, so it is never taken early.
 const EARLY_SNAPSHOT_BYTES_MIN: u64 = 32 << 20;
 
@@ -109,6 +113,8 @@ pub struct SnapshotSchedule {
     state: SnapshotState,
     /// Whether the snapshot that waits for its turn may begin.
     pub(crate) has_turn: bool,
+    /// Whether the next call of `next` should begin a snapshot at the same time as the leader.
+    joins_leader: bool,
     /// Whether so many voters wrote snapshots at the time of the last one that clients had to wait.
     pub(crate) has_collided: bool,
     /// By how many bytes the log grew while the last snapshot was written.
@@ -183,6 +189,7 @@ impl SnapshotSchedule {
             cancelled: None,
             state: SnapshotState::Idle,
             has_turn: false,
+            joins_leader: false,
             has_collided: false,
             growth_while_writing: 0,
             progress_at: Instant(0),
@@ -288,6 +295,11 @@ impl SnapshotSchedule {
         self.requested = Some(applied);
     }
 
+    /// Requests a snapshot at the same time as the leader's, unless the last one is recent.
+    pub(crate) fn join_leader(&mut self) {
+        self.joins_leader = !self.is_in_progress();
+    }
+
     /// Requests a copy of the store, which has diverged.
     pub(crate) fn keep_copy(&mut self) {
         self.needs_copy = true;
@@ -377,6 +389,7 @@ impl SnapshotSchedule {
     fn begin_if_due(&mut self, replica: &mut Replica, memory: u64) -> Option<SnapshotRequest> {
         let Status { applied, snapshot, .. } = replica.status();
         let has_turn = std::mem::take(&mut self.has_turn);
+        let joins_leader = std::mem::take(&mut self.joins_leader) && self.is_worth_joining(memory);
 
         // Without newly applied entries, as just after a restart, another snapshot would be equal to the last
         // one. That is only useful if the last one is damaged, and so was `requested` again.
@@ -389,12 +402,12 @@ impl SnapshotSchedule {
         let for_restart = for_scripts.max(self.need_for_slow_entries(replica));
 
         match for_restart.max(self.need_for_log(applied, memory)) {
-            Need::Later => None,
-            Need::Soon if !has_turn && !self.disk.is_short(memory) => {
+            Need::Later if !joins_leader => None,
+            Need::Soon if !has_turn && !joins_leader && !self.disk.is_short(memory) => {
                 self.state = SnapshotState::Due;
                 None
             }
-            Need::Soon | Need::Now => Some(self.begin_regular(replica, memory, for_scripts != Need::Later)),
+            _ => Some(self.begin_regular(replica, memory, for_scripts != Need::Later)),
         }
     }
 
@@ -460,13 +473,25 @@ impl SnapshotSchedule {
             return Need::Now;
         }
 
-        let loaded = memory.saturating_sub(self.memory_at_start.unwrap_or(memory));
-        let is_loading = loaded >= LOADED_BYTES_MIN && self.disk.is_known();
-        let bytes = if is_loading { loaded } else { 0 };
-        match Need::of(growth, self.growth_min.max(GROWTH_FACTOR * bytes.max(self.last_bytes))) {
+        match Need::of(growth, self.growth_limit(memory)) {
             Need::Later if self.asks_early(growth, memory) => Need::Soon,
             need => need,
         }
+    }
+
+    /// The growth of the log that makes a snapshot due on a large disk, in bytes.
+    fn growth_limit(&self, memory: u64) -> u64 {
+        let loaded = memory.saturating_sub(self.memory_at_start.unwrap_or(memory));
+        let is_loading = loaded >= LOADED_BYTES_MIN && self.disk.is_known();
+        let bytes = if is_loading { loaded } else { 0 };
+        self.growth_min.max(GROWTH_FACTOR * bytes.max(self.last_bytes))
+    }
+
+    /// Whether enough of the interval is over to begin the next snapshot together with the leader.
+    fn is_worth_joining(&self, memory: u64) -> bool {
+        let growth = (self.log_bytes - self.log_bytes_at_start) * JOINING_DIVISOR;
+        let would_be_due = growth >= self.growth_limit(memory) || self.disk.needs_snapshot(growth, memory);
+        would_be_due && !self.disk.is_short(memory)
     }
 
     /// Whether to ask for a turn because the disk will soon need a snapshot, which could then not wait. One
@@ -689,6 +714,19 @@ mod tests {
         assert_eq!(need_after(30, 100, 100, true), Need::Later, "the load is too heavy for turns");
         assert_eq!([80, 81, 101].map(|log| need(log, 100, true)), [Need::Later, Need::Soon, Need::Now]);
         assert_eq!([need(100, 100, false), need(100, 10, true)], [Need::Later; 2]);
+    }
+
+    #[test]
+    fn a_node_joins_the_leader_after_a_quarter_of_its_interval() {
+        let joins = |log: u64, room: u64| {
+            let mut schedule = SnapshotSchedule::new(64 << 20, 0, 0);
+            schedule.disk.set_space(DiskSpace { free: room << 20, used: 0 }, 0);
+            schedule.log_written(log << 20);
+            schedule.is_worth_joining(0)
+        };
+
+        assert!(!joins(15, 9_000) && joins(16, 9_000));
+        assert!(!joins(8, 8 * 32) && joins(9, 8 * 32), "the disk sets the interval");
     }
 
     #[test]

@@ -6,6 +6,9 @@
 //! Each node reports the [`SnapshotStage`] of its snapshot, and the leader reports which of the waiting
 //! voters may begin. Nothing depends on these reports for long: `snapshot_schedule` does not ask for a turn
 //! if a snapshot is urgent, and stops waiting when it is overdue.
+//!
+//! Turns need disks with time to spare. Under a load that fills them, the cluster would run at the pace of
+//! one busy disk after the other. So if the leader's log falls behind its snapshot, the others *join* it.
 
 use quorate_base::time::Instant;
 use quorate_commands::Condition;
@@ -35,6 +38,8 @@ pub struct SnapshotTurns {
     /// The waiting voters that may begin. Empty unless the sender leads.
     #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub(crate) granted: Vec<NodeId>,
+    /// Whether the leader's log has had a backlog during its present snapshot.
+    pub(crate) is_overloaded: bool,
 }
 
 /// A voter as this node sees it.
@@ -105,13 +110,22 @@ impl Group {
         let all = self.voters_with_stages(now, stage, peers);
         let voters = Voters { all, membership: self.replica.membership() };
 
+        let was_overloaded = self.snapshot_turns.is_overloaded;
+        let is_overloaded = match self.status().leader {
+            Some(leader) if leader == self.id() => {
+                stage == SnapshotStage::Writing && (was_overloaded || has_log_backlog(&self.replica))
+            }
+            leader => {
+                leader.and_then(|it| self.records.snapshot_turns(it)).is_some_and(|it| it.is_overloaded)
+            }
+        };
+
         let granted = match self.leads() {
-            // The load fills the disks, so turns would only leave some of them idle.
-            true if has_log_backlog(&self.replica) => voters.in_stage(SnapshotStage::Waiting).collect(),
+            true if is_overloaded => voters.in_stage(SnapshotStage::Waiting).collect(),
             true => voters.grant_turns(&self.snapshot_turns.granted),
             false => Vec::new(),
         };
-        self.snapshot_turns = SnapshotTurns { stage, granted };
+        self.snapshot_turns = SnapshotTurns { stage, granted, is_overloaded };
         self.snapshots.has_collided |= stage == SnapshotStage::Writing && voters.collides(self.id(), &[]);
 
         // Other nodes can fail or leave without a further report, so the next turn looks again.
@@ -120,6 +134,9 @@ impl Group {
         let writing: Vec<NodeId> = voters.in_stage(SnapshotStage::Writing).collect();
         set_busy_disks(&mut self.replica, writing);
 
+        if is_overloaded && !was_overloaded && stage == SnapshotStage::Idle && self.has_voter(self.id()) {
+            self.snapshots.join_leader();
+        }
         if stage == SnapshotStage::Waiting && self.may_begin_snapshot(peers) {
             self.snapshots.has_turn = true;
             self.has_new_requests = true;

@@ -274,14 +274,16 @@ impl Progress {
         self.has_window(config.inflight_max, config)
     }
 
+    /// Whether the follower has as many bytes to acknowledge as it may have.
+    pub(super) fn has_backlog(&self, config: &Config) -> bool {
+        self.inflight_bytes() >= config.inflight_bytes_max.min(self.inflight_bytes_max)
+    }
+
     /// Whether the limits allow another append, with at most `appends_max` in flight.
     fn has_window(&self, appends_max: usize, config: &Config) -> bool {
         match self.state {
             ProgressState::Probe => self.inflight.is_empty(),
-            ProgressState::Replicate => {
-                let bytes_max = config.inflight_bytes_max.min(self.inflight_bytes_max);
-                self.inflight.len() < appends_max && self.inflight_bytes() < bytes_max
-            }
+            ProgressState::Replicate => self.inflight.len() < appends_max && !self.has_backlog(config),
             ProgressState::Snapshot(_) => false,
         }
     }

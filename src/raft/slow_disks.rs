@@ -43,8 +43,12 @@ pub fn set_busy_disks(raft: &mut Raft, voters: Vec<NodeId>) {
     raft.busy_disks = voters;
 }
 
-/// Whether far more waits for the disk of this node than a short stall leaves behind.
-pub fn has_log_backlog(raft: &Raft) -> bool {
+/// Whether far more waits for the disk of a node than a short stall leaves behind. Only a leader knows that
+/// of other nodes.
+pub fn has_log_backlog(raft: &Raft, node: NodeId) -> bool {
+    if node != raft.config.id {
+        return raft.progress(node).is_some_and(|follower| follower.has_backlog(&raft.config));
+    }
     raft.log.pending_bytes() > UNSYNCED_BYTES_MAX / BACKLOG_DIVISOR
         || raft.log.pending_writes() > LOG_REQUESTS_MAX / BACKLOG_DIVISOR
 }
@@ -103,7 +107,8 @@ impl Raft {
         let Role::Leader(leader) = &self.role else { return };
         let SlowDisk { total, checked_at, was_slow, was_busy } = leader.slow_disk;
 
-        let is_busy = self.busy_disks.contains(&self.config.id) || was_busy && has_log_backlog(self);
+        let own = self.config.id;
+        let is_busy = self.busy_disks.contains(&own) || was_busy && has_log_backlog(self, own);
         let delay_max = self.config.election_timeout.times(SNAPSHOT_DELAY_TIMEOUTS);
         let is_explained =
             is_busy && self.log.oldest_write_expected_by().is_some_and(|at| now < at + delay_max);

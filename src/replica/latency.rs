@@ -14,8 +14,8 @@ pub fn set_busy_disks(replica: &mut Replica, voters: Vec<NodeId>) {
 }
 
 /// See [`quorate_raft::has_log_backlog`].
-pub fn has_log_backlog(replica: &Replica) -> bool {
-    quorate_raft::has_log_backlog(&replica.raft)
+pub fn has_log_backlog(replica: &Replica, node: NodeId) -> bool {
+    quorate_raft::has_log_backlog(&replica.raft, node)
 }
 
 impl Replica {

@@ -55,7 +55,7 @@ const SNAPSHOT_BYTES_PER_MICROSECOND: u64 = 30;
 /// A snapshot stops waiting for its turn when what has made it due has grown by this fraction.
 const DELAY_DIVISOR: u64 = 4;
 
-/// A node joins the snapshot of an overloaded leader if its own interval is over by this fraction. Otherwise
+/// A node joins the snapshot of an overloaded voter if its own interval is over by this fraction. Otherwise
 /// the two are close enough already.
 const JOINING_DIVISOR: u64 = 4;
 
@@ -113,8 +113,8 @@ pub struct SnapshotSchedule {
     state: SnapshotState,
     /// Whether the snapshot that waits for its turn may begin.
     pub(crate) has_turn: bool,
-    /// Whether the next call of `next` should begin a snapshot at the same time as the leader.
-    joins_leader: bool,
+    /// Whether the next call of `next` should begin a snapshot at the same time as other voters.
+    joins_others: bool,
     /// Whether so many voters wrote snapshots at the time of the last one that clients had to wait.
     pub(crate) has_collided: bool,
     /// By how many bytes the log grew while the last snapshot was written.
@@ -189,7 +189,7 @@ impl SnapshotSchedule {
             cancelled: None,
             state: SnapshotState::Idle,
             has_turn: false,
-            joins_leader: false,
+            joins_others: false,
             has_collided: false,
             growth_while_writing: 0,
             progress_at: Instant(0),
@@ -295,9 +295,9 @@ impl SnapshotSchedule {
         self.requested = Some(applied);
     }
 
-    /// Requests a snapshot at the same time as the leader's, unless the last one is recent.
-    pub(crate) fn join_leader(&mut self) {
-        self.joins_leader = !self.is_in_progress();
+    /// Requests a snapshot at the same time as those of other voters, unless the last one is recent.
+    pub(crate) fn join_others(&mut self) {
+        self.joins_others = !self.is_in_progress();
     }
 
     /// Requests a copy of the store, which has diverged.
@@ -389,7 +389,7 @@ impl SnapshotSchedule {
     fn begin_if_due(&mut self, replica: &mut Replica, memory: u64) -> Option<SnapshotRequest> {
         let Status { applied, snapshot, .. } = replica.status();
         let has_turn = std::mem::take(&mut self.has_turn);
-        let joins_leader = std::mem::take(&mut self.joins_leader) && self.is_worth_joining(memory);
+        let joins_others = std::mem::take(&mut self.joins_others) && self.is_worth_joining(memory);
 
         // Without newly applied entries, as just after a restart, another snapshot would be equal to the last
         // one. That is only useful if the last one is damaged, and so was `requested` again.
@@ -402,8 +402,8 @@ impl SnapshotSchedule {
         let for_restart = for_scripts.max(self.need_for_slow_entries(replica));
 
         match for_restart.max(self.need_for_log(applied, memory)) {
-            Need::Later if !joins_leader => None,
-            Need::Soon if !has_turn && !joins_leader && !self.disk.is_short(memory) => {
+            Need::Later if !joins_others => None,
+            Need::Soon if !has_turn && !joins_others && !self.disk.is_short(memory) => {
                 self.state = SnapshotState::Due;
                 None
             }
@@ -487,7 +487,7 @@ impl SnapshotSchedule {
         self.growth_min.max(GROWTH_FACTOR * bytes.max(self.last_bytes))
     }
 
-    /// Whether enough of the interval is over to begin the next snapshot together with the leader.
+    /// Whether enough of the interval is over to begin the next snapshot together with other voters.
     fn is_worth_joining(&self, memory: u64) -> bool {
         let growth = (self.log_bytes - self.log_bytes_at_start) * JOINING_DIVISOR;
         let would_be_due = growth >= self.growth_limit(memory) || self.disk.needs_snapshot(growth, memory);
@@ -717,7 +717,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_joins_the_leader_after_a_quarter_of_its_interval() {
+    fn a_node_joins_others_after_a_quarter_of_its_interval() {
         let joins = |log: u64, room: u64| {
             let mut schedule = SnapshotSchedule::new(64 << 20, 0, 0);
             schedule.disk.set_space(DiskSpace { free: room << 20, used: 0 }, 0);

@@ -8,7 +8,7 @@
 //! if a snapshot is urgent, and stops waiting when it is overdue.
 //!
 //! Turns need disks with time to spare. Under a load that fills them, the cluster would run at the pace of
-//! one busy disk after the other. So if the leader's log falls behind its snapshot, the others *join* it.
+//! one busy disk after the other. So if a voter's log falls behind during its snapshot, the others *join* it.
 
 use quorate_base::time::Instant;
 use quorate_commands::Condition;
@@ -38,7 +38,7 @@ pub struct SnapshotTurns {
     /// The waiting voters that may begin. Empty unless the sender leads.
     #[serde(deserialize_with = "quorate_base::bounded::list")]
     pub(crate) granted: Vec<NodeId>,
-    /// Whether the leader's log has had a backlog during its present snapshot.
+    /// Whether the leader has seen a backlog at a voter that writes a snapshot, since none was written.
     pub(crate) is_overloaded: bool,
 }
 
@@ -113,7 +113,8 @@ impl Group {
         let was_overloaded = self.snapshot_turns.is_overloaded;
         let is_overloaded = match self.status().leader {
             Some(leader) if leader == self.id() => {
-                stage == SnapshotStage::Writing && (was_overloaded || has_log_backlog(&self.replica))
+                let has_backlog = |id| voters.is_available(id) && has_log_backlog(&self.replica, id);
+                voters.in_stage(SnapshotStage::Writing).any(|id| was_overloaded || has_backlog(id))
             }
             leader => {
                 leader.and_then(|it| self.records.snapshot_turns(it)).is_some_and(|it| it.is_overloaded)
@@ -135,7 +136,7 @@ impl Group {
         set_busy_disks(&mut self.replica, writing);
 
         if is_overloaded && !was_overloaded && stage == SnapshotStage::Idle && self.has_voter(self.id()) {
-            self.snapshots.join_leader();
+            self.snapshots.join_others();
         }
         if stage == SnapshotStage::Waiting && self.may_begin_snapshot(peers) {
             self.snapshots.has_turn = true;

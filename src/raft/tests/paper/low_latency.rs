@@ -259,7 +259,7 @@ fn r36_a_snapshot_and_its_backlog_excuse_a_slow_disk_for_a_while() {
         let mut node = leader(Config { write_timeout: TIMEOUT.times(100), ..config(3) });
         set_busy_disks(&mut node.raft, vec![NodeId(0)]);
         write_large_entries(&mut node, 2);
-        assert!(has_log_backlog(&node.raft));
+        assert_eq!([0, 1].map(|id| has_log_backlog(&node.raft, NodeId(id))), [true, false]);
         set_busy_disks(&mut node.raft, Vec::new());
 
         // From here on, the disk hangs. Its oldest write is one and a half timeouts old.

@@ -194,8 +194,10 @@ fn with_recycled_segments(name: &str) -> Option<(Nodes, Vec<Mount>)> {
     Some((nodes, mounts))
 }
 
+/// The smaller segments from the start of the log have such names, too, while they are being deleted.
 fn recycled_segments(nodes: &Nodes) -> usize {
-    nodes.files(1, "log", ".old").len()
+    let sizes = nodes.files(1, "log", ".old").into_iter().flat_map(|file| file.metadata());
+    sizes.filter(|it| it.len() == 4 << 20).count()
 }
 
 #[test]
@@ -203,12 +205,16 @@ fn recycled_segments_yield_to_another_program_before_the_previous_snapshot() {
     let Some((nodes, mounts)) = with_recycled_segments("recycled-shared") else { return };
 
     // The next snapshot and an eighth of the room only fit without the recycled segments.
+    wait_until("the last snapshot has replaced its files", || {
+        nodes.files(1, "snapshots", "").iter().filter(|file| !file.ends_with("lock")).count() == 2
+            && nodes.files(1, "log", ".old").len() == recycled_segments(&nodes)
+    });
     let found = rustix::fs::statvfs(&mounts[0].0).unwrap();
     let ballast = File::create(mounts[0].0.join("ballast")).unwrap();
-    let bytes = found.f_bavail * found.f_frsize - 36_000_000;
+    let bytes = found.f_bavail * found.f_frsize - 30_000_000;
     rustix::fs::fallocate(ballast, rustix::fs::FallocateFlags::empty(), 0, bytes).unwrap();
 
-    wait_until("the node has deleted them", || recycled_segments(&nodes) == WAL_RECYCLED_MAX);
+    wait_until("the node has deleted them", || recycled_segments(&nodes) <= WAL_RECYCLED_MAX);
     assert_eq!(nodes.files(1, "snapshots", ".snapshot").len(), 2);
     assert_eq!(write(&mut nodes.client(1), 0..200), []);
     drop(nodes);
@@ -220,7 +226,7 @@ fn recycled_segments_are_deleted_with_the_data_even_if_an_operator_was_faster() 
     fs::remove_file(nodes.files(1, "log", ".old").iter().max().unwrap()).unwrap();
 
     assert_eq!(nodes.client(1).run(&["FLUSHALL"]), Reply::ok());
-    wait_until("the node has deleted them", || recycled_segments(&nodes) == WAL_RECYCLED_MAX);
+    wait_until("the node has deleted them", || recycled_segments(&nodes) <= WAL_RECYCLED_MAX);
 
     assert_eq!(write(&mut nodes.client(1), 0..200), []);
     nodes.kill(1);

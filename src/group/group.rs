@@ -339,11 +339,7 @@ impl Group {
                 let executed = self.records.executed(from);
                 self.pending.receive_response(now.monotonic, (from, attempt), response, executed);
             }
-            PeerMessage::NoSpace(attempt) => {
-                if let Some(number) = self.pending.request_of(attempt, from) {
-                    self.pending.fail(number, DISK_FULL);
-                }
-            }
+            PeerMessage::NoSpace(attempt) => self.fail_for_lack_of_space(from, attempt),
             PeerMessage::InProgress(attempts) => self.restart_timeouts(now.monotonic, from, attempts),
             PeerMessage::Executing => self.wait_for_busy_node(now.monotonic, from, peers),
             PeerMessage::DiskStalled => self.records.record(from, Report::DiskStalled(now.monotonic)),
@@ -385,6 +381,13 @@ impl Group {
             | PeerMessage::Lease(..)
             | PeerMessage::Committed(_)
             | PeerMessage::Raft(..) => {}
+        }
+    }
+
+    /// The leader has refused this attempt, because too many disks are full.
+    fn fail_for_lack_of_space(&mut self, leader: NodeId, attempt: RequestNumber) {
+        if let Some(number) = self.pending.request_of(attempt, leader) {
+            self.pending.fail(number, DISK_FULL);
         }
     }
 

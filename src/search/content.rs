@@ -148,7 +148,8 @@ impl Content {
         }
 
         // When a record is added or removed, the later ones of its group get other ids.
-        let (old_count, new_count) = (u32::from(old.is_some()), u32::from(new.is_some()));
+        let old_count = u32::from(old.is_some());
+        let new_count = u32::from(new.is_some());
         later.drain(..if old_count == new_count { later.len() } else { old_count as usize });
         for (record, at) in later.iter().zip(position + old_count..) {
             steps += postings.replace(definition, Id(group, at), Some(*record), None);

@@ -29,7 +29,9 @@ from .variants import OTHER_BUILD, QUORATE, Variant
 PACE = rounds.Pace(rounds=3, seconds=0.5)
 BUILDS = (QUORATE.name, OTHER_BUILD.name)
 PIPELINES = (1, 16)
-KEY, MEMBER, VALUE = "key:__rand_int__", "member:__rand_int__", letters(VALUE_BYTES)
+KEY = "key:__rand_int__"
+MEMBER = "member:__rand_int__"
+VALUE = letters(VALUE_BYTES)
 LARGE_VALUE = letters(4_000)
 # Neighbours in a list or stream are compressed together, so they must differ. redis-benchmark
 # replaces each placeholder by 12 digits.

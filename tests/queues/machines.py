@@ -17,7 +17,8 @@ from cluster.ports import HOST
 
 DISK_BYTES = 1 << 30
 # From <linux/sched.h>.
-CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
+CLONE_NEWNS = 0x20000
+CLONE_NEWNET = 0x40000000
 
 
 def obstacle() -> str:

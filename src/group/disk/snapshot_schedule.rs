@@ -115,7 +115,7 @@ pub struct SnapshotSchedule {
     pub(crate) has_turn: bool,
     /// Whether the next call of `next` should begin a snapshot at the same time as other voters.
     joins_others: bool,
-    /// Whether so many voters wrote snapshots at the time of the last one that clients had to wait.
+    /// Whether this node's last snapshot overlapped with others, so that no quorum of idle disks was left.
     pub(crate) has_collided: bool,
     /// By how many bytes the log grew while the last snapshot was written.
     growth_while_writing: u64,

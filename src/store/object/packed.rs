@@ -294,7 +294,8 @@ impl<'a> Elements<'a> {
     /// bytes. Stops early at a key of less than eight bytes, and at a long length.
     #[inline]
     pub(super) fn skip_lower(self, prefix: u64) -> (usize, usize) {
-        let (mut count, mut offset) = (0, 0);
+        let mut count = 0;
+        let mut offset = 0;
         while self.layout == Layout::WithKeys
             && let Some(&[key, value, ref first @ ..]) = self.bytes[offset..].first_chunk::<10>()
             && (8..LONG).contains(&key)

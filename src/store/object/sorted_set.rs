@@ -548,7 +548,9 @@ mod tests {
     fn an_update_sees_the_old_score_and_may_leave_it() {
         // A small, a medium and a large set, and one with abbreviated members.
         for (count, width) in [(8, 0), (100, 0), (3_000, 0), (1_000, 70)] {
-            let (mut prng, mut set, mut model) = (Prng::new(count), SortedSet::default(), BTreeMap::new());
+            let mut prng = Prng::new(count);
+            let mut set = SortedSet::default();
+            let mut model = BTreeMap::new();
             for _ in 0..4 * count + 200 {
                 let member = format!("{:0width$}", prng.below(count)).into_bytes();
                 let chosen = Score::new(prng.below(5) as f64).filter(|_| prng.chance(800));

@@ -480,7 +480,8 @@ fn edit_leaf(packed: &mut Packed, len: usize, place: &Place, edit: &Edit<'_>, re
 /// Splits a leaf with `count` elements that is too large. Returns the leaves that follow it.
 #[inline(never)]
 fn split_leaf(packed: &mut Packed, count: usize) -> Vec<Child> {
-    let (bytes, layout) = (packed.as_bytes().len(), packed.layout());
+    let bytes = packed.as_bytes().len();
+    let layout = packed.layout();
     let bytes_max =
         if count <= FEW_ELEMENTS_MAX + 1 { FEW_BYTES_MAX.min(bytes - 1) } else { leaf_bytes_max(layout) };
 

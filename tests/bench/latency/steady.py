@@ -45,7 +45,9 @@ class Servers:
     """A system with its data. The followers that must be down have been killed."""
 
     def __init__(self, system: DelayedSystem, contender: Contender, setup: Setup):
-        self.system, self._contender, self._setup = system, contender, setup
+        self.system = system
+        self._contender = contender
+        self._setup = setup
         self._leader = system.leader()
         self.running = [(self._leader + role) % setup.nodes
                         for role in range(setup.nodes - setup.down)]
@@ -84,7 +86,7 @@ class Servers:
 
 
 def file_bytes(setup: Setup) -> int:
-    """Room for two snapshots and the log, with so much to spare that no server finds it short."""
+    """The disk size: two snapshots, the log, and enough that no server runs low on space."""
     return 8 * setup.megabytes * MEGABYTE + (1 << 30)
 
 
@@ -110,7 +112,8 @@ def steady(servers: Servers, setup: Setup, seconds: float) -> Sample:
     """Returns latencies in milliseconds, the snapshots, and the MB/s of the busiest disk."""
     disks = [servers.system.disks[server].state for server in servers.running]
     time.sleep(min(SETTLE_SECONDS_MAX, seconds / 10))
-    snapshots, before = servers.snapshots(), [disk.bytes for disk in disks]
+    snapshots = servers.snapshots()
+    before = [disk.bytes for disk in disks]
 
     report = servers.write(f"--rate={setup.rate}", f"--clients={STEADY_CLIENTS}",
                            f"--seconds={seconds}", seconds=seconds)
@@ -126,7 +129,8 @@ def steady(servers: Servers, setup: Setup, seconds: float) -> Sample:
 
 def flushes(servers: Servers, setup: Setup, devices: List[LoopDisk]) -> Sample:
     """Counts the syncs and flushes of all servers, for an interval between two snapshots."""
-    before, parts = servers.snapshots(), 8
+    before = servers.snapshots()
+    parts = 8
     for part in range(INTERVALS_MAX * parts):
         if servers.snapshots_since(before) >= SNAPSHOTS_BEFORE_COUNTING:
             break

@@ -263,7 +263,9 @@ fn a_removed_shard_finds_the_successor_of_old_nodes() {
 
 #[test]
 fn a_removed_shard_that_knows_only_old_nodes_is_referred_to_their_successor() {
-    let (removed, replaced, witness) = (0, 1, 2);
+    let removed = 0;
+    let replaced = 1;
+    let witness = 2;
     let mut set = ShardSet::started("recoveries-referred", 2, 1);
     set.move_slots(removed, replaced, "0-16383");
     assert_eq!(run(&mut set.client(removed), "SHARD.LEAVE"), Reply::ok());

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_if_the_majority_needs_all_disks() {
+    fn a_voter_begins_at_once_if_there_is_no_quorum_without_it() {
         assert_eq!(granted("w", &[]), [0]);
         assert_eq!(granted("sw", &[]), [1]);
         assert_eq!(granted("wwI", &[]), [0, 1]);

@@ -27,7 +27,10 @@ impl Tree {
     #[inline(always)]
     pub(super) fn descend(&self, key: &[u8], levels: usize) -> (Place, Option<Element<'_>>) {
         let wanted = prefix(key);
-        let (mut node, mut path, mut level, mut before) = (&self.root, Path::ROOT, 0, 0);
+        let mut node = &self.root;
+        let mut path = Path::ROOT;
+        let mut level = 0;
+        let mut before = 0;
         loop {
             let children = match node {
                 Node::Branch(children) => children,
@@ -194,8 +197,10 @@ mod tests {
     #[test]
     fn a_change_at_the_end_of_a_path_is_like_a_change_at_the_position() {
         for seed in 0..8 {
-            let (mut tree, mut by_position) = (Tree::default(), Tree::default());
-            let (mut expected, mut prng) = (Vec::<(Vec<u8>, Vec<u8>)>::new(), Prng::new(seed));
+            let mut tree = Tree::default();
+            let mut by_position = Tree::default();
+            let mut expected = Vec::<(Vec<u8>, Vec<u8>)>::new();
+            let mut prng = Prng::new(seed);
             let mut old = (tree.clone(), expected.clone());
 
             // The tree grows first and shrinks later. With long values, it gets three levels of branches.
@@ -245,7 +250,8 @@ mod tests {
     fn branches_stay_full_if_keys_are_added_in_order() {
         for order in [|number: u64| number, |number: u64| !number] {
             // Each element fills a leaf.
-            let (mut tree, value) = (Tree::default(), [0; 3_000]);
+            let mut tree = Tree::default();
+            let value = [0; 3_000];
             for number in 0..4 * CHILDREN_MAX as u64 {
                 let key = order(number).to_be_bytes();
                 tree.insert(tree.seek(&key).0, Element { key: &key, value: &value });

@@ -45,6 +45,8 @@ pub struct Raft {
     pub(super) is_low_latency: bool,
     /// The voters that write snapshots; see [`set_busy_disks`](super::set_busy_disks).
     pub(super) busy_disks: Vec<NodeId>,
+    /// The last log write that this node's own snapshot may delay.
+    pub(super) write_behind_snapshot: WriteSequence,
     /// See [`Raft::committed_before_start`].
     pub(super) committed_before_start: Option<Index>,
     /// The last progress that a leader has sent (R35).
@@ -201,6 +203,7 @@ impl Raft {
             last_applicable: applied,
             is_low_latency: false,
             busy_disks: Vec::new(),
+            write_behind_snapshot: WriteSequence::default(),
             committed_before_start: None,
             leader_progress: LeaderProgress::default(),
             committed_bytes_max: usize::MAX,
@@ -563,15 +566,14 @@ impl Raft {
                 let deadline = leader.next_event(&self.config, self.memberships.voters());
                 let others = [self.next_batch_at(), leader.reads.next_round_at(), leader.grants.next_event()];
                 let deadline = others.into_iter().flatten().fold(deadline, Instant::min);
-                let write_expected_by = self.log.oldest_write_expected_by();
-                write_expected_by.map_or(deadline, |at| deadline.min(at + self.config.write_timeout))
+                self.disk_stalls_at().map_or(deadline, |at| deadline.min(at))
             }
         }
     }
 
     /// Whether a log write takes so long that this node should not lead (R8).
     pub fn is_disk_stalled(&self, now: Instant) -> bool {
-        self.log.oldest_write_expected_by().is_some_and(|at| at + self.config.write_timeout <= now)
+        self.disk_stalls_at().is_some_and(|at| at <= now)
     }
 
     /// Whether the current term and vote are on disk.
@@ -749,6 +751,7 @@ impl Raft {
 
         if changed || (self.log.has_pending_writes() && !self.send_after_write.is_empty()) {
             let (sequence, entries) = self.log.start_write(now, self.commit);
+            self.note_log_write(sequence);
 
             // `is_vote_stored` waits for this write.
             if hard_state.is_some() {

@@ -9,7 +9,7 @@ use quorate_base::time::{Instant, Span};
 
 use super::node::{Raft, Role};
 use super::progress::Progress;
-use super::types::{Entry, Index, NodeId, Position};
+use super::types::{Entry, Index, NodeId, Position, WriteSequence};
 
 /// A write that takes less time is never slow.
 const SLOW_WRITE_MIN: Span = Span::milliseconds(10);
@@ -23,8 +23,8 @@ const RECOVERY_FACTOR: u64 = 4;
 /// A log has a backlog if the writes that wait for the disk exceed this fraction of their limits.
 const BACKLOG_DIVISOR: usize = 4;
 
-/// A snapshot explains that a log write waits for up to this many election timeouts.
-const SNAPSHOT_DELAY_TIMEOUTS: u64 = 4;
+/// A log write that shares the disk with a snapshot gets this many more election timeouts (R8, R36).
+const SNAPSHOT_DELAY_TIMEOUTS: u64 = 2;
 
 /// For how long the disk of a leader has been slow.
 #[derive(Debug, Default)]
@@ -33,12 +33,10 @@ pub(super) struct SlowDisk {
     /// The last flush, and whether the disk was slow then.
     checked_at: Instant,
     was_slow: bool,
-    /// Whether it was writing a snapshot then, or still had the backlog of one.
-    was_busy: bool,
 }
 
 /// Names the voters whose disks are slow for a while, because they write snapshots. A leader does not rely on
-/// these disks for its majority (R10), and does not hand over because its own is among them (R36).
+/// these disks for its majority (R10). If its own is among them, its log writes get more time (R8, R36).
 pub fn set_busy_disks(raft: &mut Raft, voters: Vec<NodeId>) {
     raft.busy_disks = voters;
 }
@@ -91,6 +89,31 @@ impl Raft {
         if may_run_ahead { self.commit } else { self.commit.min(durable).max(self.last_applicable) }
     }
 
+    /// Called for each new log write. A snapshot delays it, and so does the backlog that one has left.
+    pub(super) fn note_log_write(&mut self, write: WriteSequence) {
+        let own = self.config.id;
+        if self.busy_disks.contains(&own) || self.is_behind_snapshot() && has_log_backlog(self, own) {
+            self.write_behind_snapshot = write;
+        }
+    }
+
+    fn is_behind_snapshot(&self) -> bool {
+        !self.log.is_confirmed(self.write_behind_snapshot)
+    }
+
+    /// Until when a snapshot explains that the oldest pending log write has not ended.
+    fn delay_explained_until(&self) -> Option<Instant> {
+        let expected_by = self.log.oldest_write_expected_by().filter(|_| self.is_behind_snapshot())?;
+        Some(expected_by + self.config.election_timeout.times(SNAPSHOT_DELAY_TIMEOUTS))
+    }
+
+    /// When the oldest pending log write has taken too long (R8). A snapshot postpones that as much as the
+    /// handover (R36), so that the handover still comes first.
+    pub(super) fn disk_stalls_at(&self) -> Option<Instant> {
+        let late_from = self.delay_explained_until().or(self.log.oldest_write_expected_by())?;
+        Some(late_from + self.config.write_timeout)
+    }
+
     /// Whether the followers have committed entries that this leader is still writing, and this follower
     /// stores entries much faster. Large writes get more time, but not for a backlog that delays reads.
     fn is_much_faster(&self, now: Instant, follower: &Progress) -> bool {
@@ -105,13 +128,9 @@ impl Raft {
     /// if a snapshot explains its delay: the next leader would soon write one, too.
     pub(super) fn measure_disk(&mut self, now: Instant) {
         let Role::Leader(leader) = &self.role else { return };
-        let SlowDisk { total, checked_at, was_slow, was_busy } = leader.slow_disk;
+        let SlowDisk { total, checked_at, was_slow } = leader.slow_disk;
 
-        let own = self.config.id;
-        let is_busy = self.busy_disks.contains(&own) || was_busy && has_log_backlog(self, own);
-        let delay_max = self.config.election_timeout.times(SNAPSHOT_DELAY_TIMEOUTS);
-        let is_explained =
-            is_busy && self.log.oldest_write_expected_by().is_some_and(|at| now < at + delay_max);
+        let is_explained = self.delay_explained_until().is_some_and(|until| now < until);
         let is_slow = !is_explained && leader.followers.iter().any(|it| self.is_much_faster(now, it));
 
         let elapsed = (now - checked_at).min(self.config.heartbeat);
@@ -120,7 +139,7 @@ impl Raft {
             false => Span(total.0.saturating_sub(elapsed.0 / RECOVERY_FACTOR)),
         };
         if let Role::Leader(leader) = &mut self.role {
-            leader.slow_disk = SlowDisk { total, checked_at: now, was_slow: is_slow, was_busy: is_busy };
+            leader.slow_disk = SlowDisk { total, checked_at: now, was_slow: is_slow };
         }
     }
 

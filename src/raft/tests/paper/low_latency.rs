@@ -270,8 +270,37 @@ fn r36_a_snapshot_and_its_backlog_excuse_a_slow_disk_for_a_while() {
             }
             node.raft.hand_over_if_slow(node.now, |_| true).is_some()
         };
-        assert!(!hands_over_after(2));
+        assert!(!hands_over_after(1));
         assert!((0..30).any(|_| hands_over_after(1)));
+    });
+}
+
+#[test]
+fn r8_r36_a_leader_whose_disk_hangs_in_a_snapshot_hands_over_before_it_steps_down() {
+    in_each_mode(|| {
+        let mut node = leader(Config { write_timeout: TIMEOUT.times(2), ..config(3) });
+        set_busy_disks(&mut node.raft, vec![NodeId(0)]);
+        node.raft.propose(Payload::Command(vec![0].into()));
+        node.advance_without_disk(Span::milliseconds(1));
+        (1..3).for_each(|from| node.acknowledge(from, 2));
+        // The write keeps its time when the snapshot ends.
+        set_busy_disks(&mut node.raft, Vec::new());
+
+        let wait = |node: &mut Node, tenths: u64| {
+            for _ in 0..tenths {
+                (1..3).for_each(|from| node.reply_to_heartbeat(from));
+                node.advance_without_disk(TIMEOUT.divided(10));
+            }
+        };
+        wait(&mut node, 25);
+        assert!(node.raft.is_leader());
+        assert_eq!(node.raft.hand_over_if_slow(node.now, |_| true), None);
+
+        wait(&mut node, 10);
+        assert!(node.raft.hand_over_if_slow(node.now, |_| true).is_some());
+
+        wait(&mut node, 10);
+        assert!(!node.raft.is_leader());
     });
 }
 

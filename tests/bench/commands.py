@@ -18,7 +18,7 @@ from .drivers.outcome import LoadFailed
 from .loads import GET, VALUE_BYTES, Load
 from .progress import Progress
 from .report import costs
-from .report.table import Table, figure, rate, spread
+from .report.table import Table, figure, rate, ratio_of_rounds, spread
 from .results import Results
 from .systems.quorate import Quorate
 from .systems.redis import PROGRAM, Redis
@@ -182,11 +182,16 @@ def speedup(results: Results, load: Load) -> Optional[float]:
     return ours / theirs if ours and theirs else None
 
 
+def shown_speedup(results: Results, load: Load) -> str:
+    both = (QUORATE.name, fastest_peer(results, load) or "")
+    return ratio_of_rounds(*(results.values(load.name, name, "rate") for name in both))
+
+
 def row(results: Results, load: Load) -> Sequence[str]:
     peer = fastest_peer(results, load) or "-"
     both = (QUORATE.name, peer)
     return [load.title, rate(results.median(load.name, QUORATE.name, "rate")), peer,
-            figure(speedup(results, load)),
+            shown_speedup(results, load),
             *(figure(results.median(load.name, name, "thread_cpu")) for name in both)]
 
 
@@ -200,7 +205,7 @@ def summary(results: Results) -> Table:
             table.add(load.title, *(cell for each in both for cell in (
                 rate(results.median(each.name, QUORATE.name, "rate"))
                 + spread(results.values(each.name, QUORATE.name, "rate")),
-                figure(speedup(results, each)))))
+                shown_speedup(results, each))))
     return table
 
 
@@ -218,7 +223,7 @@ def report(results: Results) -> Tuple[Table, List[str]]:
     known = [ratio for ratio in found if ratio is not None]
     notes = ["Left out: %s." % reason for reason in results.left_out]
     if len(known) == len(found):
-        notes.append("Geometric mean of all rows: %.2f. Worst row: %.2f." % (
+        notes.append("Geometric mean of all rows: %.1f. Worst row: %.1f." % (
             statistics.geometric_mean(known), min(known)))
     return table, notes
 

@@ -13,7 +13,7 @@ from developer.command_options import BuildFailed, UsageError
 
 from .drivers.outcome import LoadFailed, run_all
 from .progress import Progress
-from .report.table import Table, figure, rate, ratio, spread
+from .report.table import Table, figure, rate, ratio_of_rounds, spread
 from .rounds import Pace
 
 PACKAGE = Path(build.REPOSITORY, "benches", "core")
@@ -118,14 +118,14 @@ def measure(pace: Pace, progress: Progress, run: Callable[[Cell, int], Run] = ru
     return runs
 
 
-def _median_rate(runs: Sequence[Run]) -> float:
-    return statistics.median(run.rate() for run in runs)
+def _rates(runs: Sequence[Run]) -> List[float]:
+    return [run.rate() for run in runs]
 
 
 def _figures(runs: Sequence[Run]) -> Tuple[str, ...]:
     messages = statistics.median(run.messages / run.seconds for run in runs)
     cpu_nanoseconds = statistics.median(1e9 * run.cpu_seconds / run.entries for run in runs)
-    return (rate(_median_rate(runs)) + spread([run.rate() for run in runs]), rate(messages),
+    return (rate(statistics.median(_rates(runs))) + spread(_rates(runs)), rate(messages),
             figure(cpu_nanoseconds, 0))
 
 
@@ -134,17 +134,18 @@ def table(runs: Runs) -> Table:
                  "quorate-raft / this")
     for in_flight in IN_FLIGHT:
         made.heading(f"{in_flight:,} in flight")
-        ours = _median_rate(runs[Cell(OURS, in_flight)])
+        ours = _rates(runs[Cell(OURS, in_flight)])
         for library, title in LIBRARIES.items():
             found = runs[Cell(library, in_flight)]
-            made.add(title, *_figures(found), ratio(ours, _median_rate(found)))
+            made.add(title, *_figures(found), ratio_of_rounds(ours, _rates(found)))
     return made
 
 
 def verdict(runs: Runs) -> str:
     ratios = []
     for in_flight in IN_FLIGHT:
-        rates = {library: _median_rate(runs[Cell(library, in_flight)]) for library in LIBRARIES}
+        rates = {library: _rates(runs[Cell(library, in_flight)]) for library in LIBRARIES}
         ours = rates.pop(OURS)
-        ratios.append(f"{ratio(ours, max(rates.values()))} with {in_flight:,}")
+        fastest = max(rates.values(), key=statistics.median)
+        ratios.append(f"{ratio_of_rounds(ours, fastest)} with {in_flight:,}")
     return f"quorate-raft divided by the fastest other row: {', '.join(ratios)} in flight."

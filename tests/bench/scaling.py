@@ -15,7 +15,7 @@ from . import rounds
 from .compare import prepare_generator
 from .loads import SET_64, Load
 from .progress import Progress
-from .report.table import Table, figure, mebibytes, milliseconds, rate, spread
+from .report.table import Table, figure, mebibytes, milliseconds, rate, spread, within_spread
 from .results import Results
 from .systems.quorate import NODES, Quorate
 from .systems.system import System
@@ -105,6 +105,7 @@ def show(dimension: Dimension, results: Results) -> "tuple[Table, List[str]]":
     table = Table(dimension.name, "per second", "p99 ms", "CPU µs per SET",
                   "per %s / first row" % unit, "MiB per node")
     first, too_much = None, []
+    first_rounds: List[float] = []
     for step in dimension.steps:
         cell = results.cells.get((step.load.name, step.system))
         if not cell:
@@ -113,7 +114,9 @@ def show(dimension: Dimension, results: Results) -> "tuple[Table, List[str]]":
             continue
         cpu = cell.median("cpu")
         cost = dimension.cost(cpu, step.load)
-        first = cost if first is None else first
+        if first is None:
+            first = cost
+            first_rounds = cell.values("cpu")
         if cost > dimension.growth_max * first:
             too_much.append("%s: costs %.2f times as much as the first row, over its limit" % (
                 step.title, cost / first))
@@ -121,5 +124,6 @@ def show(dimension: Dimension, results: Results) -> "tuple[Table, List[str]]":
         table.add(step.title, rate(cell.median("rate")) + spread(cell.values("rate")),
                   milliseconds(cell.median("p99")) + spread(cell.values("p99")),
                   figure(cpu) + spread(cell.values("cpu")),
-                  figure(cost / first), mebibytes(max(memory)))
+                  within_spread(cost / first, cell.values("cpu"), first_rounds),
+                  mebibytes(max(memory)))
     return table, too_much

@@ -17,7 +17,7 @@ from typing import Callable, Dict, List
 from cluster.cluster import Demo
 from cluster.resp import Connection
 
-from .report.table import spread
+from .report.table import ratio_of_rounds, spread
 
 ROUNDS = 3
 TIMEOUT = 60.0
@@ -138,7 +138,7 @@ def main() -> None:
                     trial = Trial(demos[folder], folder, options.seconds, stack)
                     results[folder].append(measure(trial))
             new, old = map(statistics.median, results.values())
-            ratio = f"{new / old:.2f}" if old >= 1 else ""
+            ratio = ratio_of_rounds(*results.values()) if old >= 1 else ""
             new_spread, old_spread = map(spread, results.values())
             print(f"| {name} | {new:,.0f}{new_spread} | {old:,.0f}{old_spread} | {ratio} |",
                   flush=True)

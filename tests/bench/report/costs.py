@@ -6,7 +6,7 @@ from typing import List, Optional, Sequence
 from ..loads import Load
 from ..results import Results
 from ..variants import OTHER_BUILD, QUORATE
-from .table import Table, figure, spread
+from .table import Table, figure, spread, within_spread
 
 # The title and the decimal places of each figure.
 COSTS = {"cpu": ("CPU µs", 1), "instructions": ("instructions", 0),
@@ -36,7 +36,7 @@ def cpu_ratio(results: Results, load: Load) -> str:
     ours, other = (results.values(load.name, variant.name, "cpu")
                    for variant in (QUORATE, OTHER_BUILD))
     rounds = [over / under for over, under in zip(ours, other) if under]
-    return figure(statistics.median(rounds)) + spread(rounds) if rounds else "-"
+    return within_spread(statistics.median(rounds), rounds) + spread(rounds) if rounds else "-"
 
 
 def _counted(results: Results, loads: Sequence[Load]) -> List[str]:

@@ -29,11 +29,37 @@ def ratio(ours: Optional[float], theirs: Optional[float]) -> str:
     return "-" if not ours or not theirs else "%.2f" % (ours / theirs)
 
 
+def _largest_distance(rounds: Sequence[float]) -> Optional[float]:
+    """That of a round from the median, as a share of the median."""
+    if len(rounds) < 2 or not (median := statistics.median(rounds)):
+        return None
+    return max(abs(value / median - 1) for value in rounds)
+
+
 def spread(rounds: Sequence[float]) -> str:
     """A suffix for the median of these rounds: their largest distance from it."""
-    if len(rounds) < 2 or not (median := statistics.median(rounds)):
-        return ""
-    return f" ±{max(abs(value / median - 1) for value in rounds):.0%}"
+    distance = _largest_distance(rounds)
+    return "" if distance is None else f" ±{distance:.0%}"
+
+
+def within_spread(value: Optional[float], *sources: Sequence[float]) -> str:
+    """Formats a ratio with no more digits than the rounds of its `sources` allow.
+
+    The last digit is the first one that their spread changes. There are at most two decimals.
+    """
+    if value is None:
+        return "-"
+    error = value * max(_largest_distance(rounds) or 0 for rounds in sources)
+    if error >= 1:
+        return figure(value, 0 if value >= 1 else 1)
+    return figure(value, 1 if error >= 0.1 else 2)
+
+
+def ratio_of_rounds(ours: Sequence[float], theirs: Sequence[float]) -> str:
+    """The ratio of two medians."""
+    if not ours or not theirs or not (divisor := statistics.median(theirs)):
+        return "-"
+    return within_spread(statistics.median(ours) / divisor, ours, theirs)
 
 
 def mebibytes(value: Optional[float]) -> str:

@@ -62,4 +62,4 @@ class Costs(unittest.TestCase):
         for build, times in (("quorate", (8, 18, 40)), ("other-build", (10, 30, 50))):
             cell = results.cells[GET.name, build] = Measurement()
             cell.samples = [Sample(1, 1, 1, 1, cpu, None) for cpu in times]
-        self.assertEqual(costs.table(results, [GET]).rows[0][-2], "0.80 ±25%")
+        self.assertEqual(costs.table(results, [GET]).rows[0][-2], "0.8 ±25%")

@@ -10,6 +10,7 @@ from xml.etree import ElementTree
 from bench import bench_command, compare, loads, scaling, usage, variants
 from bench.measurement import Measurement, Sample
 from bench.report import comparison, documents, pages, picture, targets
+from bench.report.table import ratio_of_rounds
 from bench.results import Footprint, Results
 from developer.command_options import UsageError
 
@@ -52,6 +53,14 @@ class Comparison(unittest.TestCase):
             found.cells[load.name, "quorate-tls"] = measurement(sample(100))
         self.assertEqual(comparison.loads(found).text().count("TLS"),
                          sum(load.is_alone for load in loads.LOADS))
+
+    def test_a_ratio_has_no_more_digits_than_its_spread_allows(self):
+        steady = [100, 100, 101]
+        self.assertEqual(ratio_of_rounds([122, 123, 124], steady), "1.23")
+        self.assertEqual(ratio_of_rounds([100, 123, 124], steady), "1.2")
+        self.assertEqual(ratio_of_rounds(steady, [60, 81, 82]), "1.2")
+        self.assertEqual(ratio_of_rounds([2_000, 3_208, 3_300], steady), "32")
+        self.assertEqual(ratio_of_rounds([], steady), "-")
 
     def test_ratios_are_of_medians(self):
         text = comparison.loads(results()).text()

@@ -105,25 +105,37 @@ pub(super) fn node_address(matches: &ArgMatches) -> Result<Address, String> {
     text.map_or_else(|| default_addresses().map(|all| all[0].clone()), |text| text.parse())
 }
 
-/// The value of [`node_option`], or all default addresses.
-fn candidates(matches: &ArgMatches) -> Result<Vec<Address>, String> {
-    match matches.contains_id("connect") {
-        true => node_address(matches).map(|address| vec![address]),
-        false => default_addresses(),
+/// The default addresses after the first one, if the backup may come from them instead. With `--one-shard`,
+/// it may not: they can belong to other shards, whose data would replace the backup of this one.
+fn spare_addresses(matches: &ArgMatches) -> Result<Vec<Address>, String> {
+    if matches.contains_id("connect") || matches.get_flag("one-shard") {
+        return Ok(Vec::new());
     }
+    Ok(default_addresses()?.split_off(1))
 }
 
-/// The first node that serves, so that one dead node stops no regular backup. Without one, the first node,
-/// whose error is then reported.
-fn choose_node<'a>(candidates: &'a [Address], access: &Access) -> &'a Address {
-    let serves = |address: &&Address| {
+/// The first node that serves, so that one dead node stops no regular backup. Without one, `first`, whose
+/// error is then reported. Each address has its own credentials, so a spare one cannot make `first` fail.
+fn choose_node(
+    first: Address,
+    spares: Vec<Address>,
+    options: &AccessOptions,
+) -> Result<(Address, Access), Failure> {
+    let serves = |address: &Address, access: &Access| {
         let client = Client::connect(address, access, Some(TIMEOUT));
         client.and_then(|mut client| latest_index(&mut client)).is_ok()
     };
-    match candidates {
-        [only] => only,
-        _ => candidates.iter().find(serves).unwrap_or(&candidates[0]),
+
+    let access = options.read([&first])?;
+    if spares.is_empty() || serves(&first, &access) {
+        return Ok((first, access));
     }
+
+    let serving = spares.into_iter().find_map(|address| {
+        let access = options.read([&address]).ok()?;
+        serves(&address, &access).then_some((address, access))
+    });
+    Ok(serving.unwrap_or((first, access)))
 }
 
 /// How long the node may take to reply.
@@ -144,7 +156,9 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         return follow(&file, matches);
     }
     let place = Place::parse_target(&file);
-    let candidates = candidates(matches).map_err(|message| Failure::usage_of("backup", message))?;
+    let usage = |message| Failure::usage_of("backup", message);
+    let first = node_address(matches).map_err(usage)?;
+    let spares = spare_addresses(matches).map_err(usage)?;
     if file == STDOUT && stdout_is_terminal() {
         return Err(Failure::usage_of("backup", "a backup cannot be shown on a terminal"));
     }
@@ -155,8 +169,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         place => place,
     };
 
-    let access = AccessOptions::of(matches).read(&candidates)?;
-    let address = choose_node(&candidates, &access).clone();
+    let (address, access) = choose_node(first, spares, &AccessOptions::of(matches))?;
     let reporter = Reporter { access: access.clone(), alert_after };
     show_note(reporter.expect_backups(&address));
 

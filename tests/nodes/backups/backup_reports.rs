@@ -96,6 +96,32 @@ fn a_backup_avoids_a_dead_node_and_all_nodes_know_it() {
 }
 
 #[test]
+fn a_spare_address_that_needs_other_credentials_stops_no_backup() {
+    let nodes = Nodes::new("backup-spare-address", 1).started();
+    let mut command = Command::new(crate::nodes::program());
+    command.env("QUORATE_CONNECT", format!("unix:c1,tls:127.0.0.1:{}", free_port()));
+    let output = command.args(["backup", "copy"]).current_dir(&nodes.folder).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+fn the_backup_of_a_dead_shard_is_not_replaced_by_that_of_another() {
+    let mut set = thirds("backup-dead-shard", |_| {});
+    let addresses = [0, 1].map(|at| format!("unix:{}", set.0[at].socket(1).display()));
+    let file = set.0[0].folder.join("copy");
+    let back_up = || {
+        let mut command = Command::new(crate::nodes::program());
+        command.env("QUORATE_CONNECT", addresses.join(",")).args(["backup", "--one-shard"]).arg(&file);
+        (command.output().unwrap().status.code(), std::fs::read(&file).unwrap())
+    };
+
+    let (code, saved) = back_up();
+    assert_eq!(code, Some(0));
+    set.0[0].kill(1);
+    assert_eq!(back_up(), (Some(74), saved));
+}
+
+#[test]
 fn each_shard_gets_the_reports() {
     let set = thirds("backup-reports-shards", |_| {});
     succeed(&set.0[0], &["backup", "--connect", "unix:c1", "--alert-after", "26h", "all"]);

@@ -73,9 +73,9 @@ impl Command {
 
     /// Whether it changes keys without naming them.
     pub fn changes_all_keys(&self) -> bool {
-        matches!(self.run, Run::WriteDatabases(_) | Run::Write(_))
-            && self.keys == Keys::None
+        self.keys == Keys::None
             && !self.flags.has(Flags::INTERNAL)
+            && (matches!(self.run, Run::WriteDatabases(_) | Run::Write(_)) || self.name == "ft.dropindex")
     }
 
     /// Whether the command may be slow enough to run on a background thread; see `Flags::LARGE`.

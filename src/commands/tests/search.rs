@@ -376,6 +376,16 @@ fn a_user_finds_only_readable_keys_and_needs_all_keys_of_a_prefix() {
     assert_eq!(shell.ask("keys *"), "[b:1]");
 }
 
+/// So a refused read stops it, and an archive lists it for each key.
+#[test]
+fn dropping_an_index_may_change_any_key() {
+    let may_change = |name: &[u8], arguments: &[&[u8]]| {
+        crate::may_change_key(crate::find_name(name).unwrap(), arguments, &|key| key == b"b:1")
+    };
+    assert!(may_change(b"ft.dropindex", &[b"books", b"dd"]));
+    assert!(!may_change(b"ft.create", &[b"books", b"schema", b"title", b"text"]));
+}
+
 #[test]
 fn cluster_version_9_has_no_search() {
     let mut shell = Shell::with_version(ClusterVersion::V9);

@@ -1,8 +1,8 @@
 //! The record of a key: the attributes of its value, in the form in which queries compare them.
 //!
-//! A record is a sequence of *parts*, each with its length before it. The first is the key. If the value does
-//! not fit the definition, there is no other. Otherwise each attribute has a part, which is empty if the
-//! value lacks the attribute, or else has one byte and the following:
+//! A record is a sequence of *parts*, each with its length before it. The first is the key. Then each
+//! attribute has a part, which is empty if the value lacks the attribute, or else has one byte and the
+//! following:
 //!
 //! | type | content |
 //! |---|---|
@@ -10,16 +10,23 @@
 //! | `NUMERIC` | each number, as `f64` |
 //! | `TEXT` | for each word a part, and one for its stem if that differs; an empty word ends a string |
 //! | `VECTOR` | for each vector the sum of its squares, and its components unless a hash has them |
+//!
+//! If the value does not fit the definition, the part [`INVALID`] follows the key. The record still has the
+//! attributes that do fit. So it does not grow when a wrong field is deleted or expires, which no limit could
+//! refuse.
 
 use std::borrow::Cow;
 
-use quorate_json::{Budget, Document, Json, Kind as JsonKind, Path};
+use quorate_json::{Budget, Document, Json, JsonError, Kind as JsonKind, Path};
 
 use crate::arguments::parse_number;
 use crate::definition::{Attribute, Definition, KeyType, Kind};
-use crate::limits::{RECORD_BYTES_MAX, RECORD_STEPS_MAX};
+use crate::limits::{PATH_BYTES_MAX, RECORD_BYTES_MAX, RECORD_STEPS_MAX};
 use crate::text::{next_word, stem};
 use crate::vector::{COMPONENT_BYTES, Vector};
+
+/// The part that marks a record which no search finds. That of an attribute is empty or begins with 1.
+const INVALID: &[u8] = &[0];
 
 /// The steps to find an attribute in a value, or to add a tag or a number.
 const ITEM_STEPS: usize = 10;
@@ -77,18 +84,22 @@ pub(crate) enum Item<'a> {
 }
 
 impl Field {
-    /// What the field names in a value. `None` if the path needs too much work.
-    pub(crate) fn select<'a>(&self, source: Source<'a>, steps: &mut usize) -> Option<Vec<Item<'a>>> {
+    /// What the field names in a value. Fails if the path needs too much work or memory.
+    pub(crate) fn select<'a>(
+        &self,
+        source: Source<'a>,
+        steps: &mut usize,
+    ) -> Result<Vec<Item<'a>>, JsonError> {
         *steps += ITEM_STEPS;
         match (source, &self.path) {
-            (Source::Hash(field), _) => Some(field(&self.identifier).map(Item::Bytes).into_iter().collect()),
+            (Source::Hash(field), _) => Ok(field(&self.identifier).map(Item::Bytes).into_iter().collect()),
             (Source::Json(document), Some(path)) => {
-                let mut budget = Budget::for_input(document.text().len());
+                let mut budget = Budget::for_input(document.text().len()).with_memory(PATH_BYTES_MAX);
                 let matches = path.select(Json::of(document), &mut budget);
                 *steps += budget.steps();
-                Some(matches.ok()?.into_iter().map(Item::Json).collect())
+                Ok(matches?.into_iter().map(Item::Json).collect())
             }
-            (Source::Json(_), None) => Some(Vec::new()),
+            (Source::Json(_), None) => Ok(Vec::new()),
         }
     }
 }
@@ -144,17 +155,17 @@ impl<'a> Record<'a> {
 
     /// Whether the value fits the definition. Otherwise no search finds the key.
     pub(crate) fn is_valid(self) -> bool {
-        Parts(self.0).nth(1).is_some()
+        Parts(self.0).nth(1).is_some_and(|part| part != INVALID)
     }
 
-    /// The content of the attribute at this position. `None` if the value lacks it.
+    /// The content of the attribute at this position in a valid record. `None` if the value lacks it.
     pub(crate) fn attribute(self, position: usize) -> Option<&'a [u8]> {
         Parts(self.0).nth(1 + position)?.get(1..)
     }
 
-    /// The same for all attributes.
+    /// The same for all attributes of any record.
     pub(crate) fn attributes(self) -> impl Iterator<Item = Option<&'a [u8]>> {
-        Parts(self.0).skip(1).map(|part| part.get(1..))
+        Parts(self.0).skip(1).skip_while(|part| *part == INVALID).map(|part| part.get(1..))
     }
 }
 
@@ -222,18 +233,27 @@ pub(crate) fn encode(
     let key_bytes = record.len();
     let steps_end = steps.saturating_add(source.steps_max());
     let mut old_contents = old.unwrap_or_default().attributes();
+    let mut is_valid = true;
 
     for attribute in &definition.attributes {
         let old_tokens = tokens(old_contents.next().flatten().unwrap_or_default());
         let mut writer = Writer { definition, attribute, old_tokens, content: Vec::new(), steps: 0 };
-        let is_valid =
-            attribute.field.select(source, steps).and_then(|items| writer.add_all(&items)).is_some();
+        let items = attribute.field.select(source, steps);
+        let fits = items.is_ok_and(|items| writer.add_all(&items).is_some());
         *steps += writer.steps;
-        if !is_valid || *steps > steps_end || record.len() + writer.content.len() > RECORD_BYTES_MAX {
-            record.truncate(key_bytes);
+
+        is_valid &= fits;
+        add_part(&mut record, if fits { &writer.content } else { &[] });
+        if *steps > steps_end || record.len() > RECORD_BYTES_MAX {
+            is_valid = false;
             break;
         }
-        add_part(&mut record, &writer.content);
+    }
+
+    if !is_valid {
+        let mut mark = Vec::new();
+        add_part(&mut mark, INVALID);
+        record.splice(key_bytes..key_bytes, mark);
     }
 
     // A copy has the size that is counted, which an allocation that shrinks may not.

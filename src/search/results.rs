@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use quorate_json::Kind as JsonKind;
+use quorate_json::{JsonError, Kind as JsonKind};
 
 use crate::content::Group;
 use crate::definition::{KeyType, Kind};
 use crate::error::SearchError;
 use crate::filter::{Context, LOOKUP_STEPS};
-use crate::limits::SEARCH_STEPS_MAX;
+use crate::limits::{PATH_BYTES_MAX, SEARCH_STEPS_MAX};
 use crate::record::{self, BYTES_PER_STEP, Field, Item, Record, Source};
 use crate::request::{Request, Returned, SortKey};
 use crate::vector::format_distance;
@@ -61,7 +61,7 @@ impl<'a> Rank<'a> {
             // The record has only the words of a text.
             Kind::Text { .. } | Kind::Vector { .. } => {
                 with_source(record.key(), context, |source, steps| {
-                    let items = attribute.field.select(source, steps)?;
+                    let items = attribute.field.select(source, steps).ok()?;
                     let text = items.into_iter().flat_map(Item::flatten).next()?.string()?;
                     *steps += text.len() / BYTES_PER_STEP;
                     Some(Rank::Text(attribute.sorted_text(text.into_owned()).into()))
@@ -266,7 +266,13 @@ impl Loader<'_> {
 
         let Some(document) = values.document(&found.key) else { return Ok(()) };
         let items = field.select(Source::Json(document), &mut context.steps);
-        let items = items.filter(|_| context.spend(0)).ok_or(too_many_steps())?;
+        let items = match items {
+            Ok(items) if context.spend(0) => items,
+            Err(JsonError::TooMuchMemory) => {
+                return Err(SearchError::Limit("bytes for the matches of a path", PATH_BYTES_MAX));
+            }
+            _ => return Err(too_many_steps()),
+        };
         match items.first() {
             Some(_) if self.request.returns_arrays => {
                 let mut parts: Vec<&[u8]> = items.iter().flat_map(|item| [b",", json_text(*item)]).collect();

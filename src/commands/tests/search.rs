@@ -247,6 +247,51 @@ fn a_write_under_many_indexes_ends_when_they_have_taken_the_free_memory() {
 }
 
 #[test]
+fn the_deletion_of_a_wrong_field_adds_nothing_to_an_index() {
+    let mut shell = Shell::new();
+    shell.ask("ft.create i schema n numeric t text");
+    let text: Vec<String> = (0..2_000).map(|number| format!("w{number}")).collect();
+    shell.execute_batch(&of_words(&["hset", "k", "n", "wrong", "t", &text.join(" ")]));
+    shell.ask_all(&[("ft.search i w7 nocontent", "[0]"), ("ft.search i * nocontent", "[0]")]);
+
+    let memory = shell.store.databases().memory();
+    shell.ask_all(&[("hdel k n", "1"), ("ft.search i w7 nocontent", "[1 k]")]);
+    assert!(shell.store.databases().memory() <= memory);
+}
+
+#[test]
+fn a_short_change_of_a_document_cannot_fill_the_indexes() {
+    let mut shell = Shell::new();
+    for number in 0..40 {
+        shell.execute(&format!("ft.create i{number} on json schema $.a[0] as g tag"));
+    }
+    let document = format!(r#"{{"a":["old","{}"]}}"#, "x".repeat(1 << 20));
+    shell.execute_batch(&of_words(&["json.set", "k", "$", &document]));
+
+    let room = Room::from_pool(&shell.store, 16 << 20, 60 << 10, u64::MAX);
+    for (command, is_refused) in [("json.del k $.a[0]", true), ("json.del k $.a[1]", false)] {
+        let reply = shell.propose(&parse(command).unwrap(), Some(room)).unwrap();
+        assert_eq!(reply.contains("OOM nothing was done"), is_refused, "{command}: {reply}");
+        assert_eq!(shell.ask("ft.search i39 @g:{old} nocontent"), "[1 k]");
+    }
+}
+
+#[test]
+fn a_path_with_too_many_matches_selects_nothing() {
+    let mut shell = Shell::new();
+    shell.ask("ft.create i on json schema $.n[*] as n numeric");
+    shell.ask("ft.create whole on json schema $.n as n numeric");
+    for (key, count) in [("long", 70_000), ("short", 60_000)] {
+        let document = format!(r#"{{"n":[{}1]}}"#, "1,".repeat(count));
+        shell.execute_batch(&of_words(&["json.set", key, "$", &document]));
+    }
+
+    assert_eq!(shell.ask("ft.search i @n:[1] nocontent"), "[1 short]");
+    assert_eq!(shell.ask("ft.search whole @n:[1] nocontent"), "[2 long short]");
+    assert!(shell.ask("ft.search whole * return 1 $.n[*]").contains("for the matches of a path"));
+}
+
+#[test]
 fn vectors_are_found_in_every_form_of_a_hash_and_among_equal_hashes_of_keys() {
     let mut all: Vec<_> = (0..200_000).map(|it| (Key::hash_of(it.to_string().as_bytes()), it)).collect();
     all.sort_unstable();

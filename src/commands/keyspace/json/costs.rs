@@ -56,7 +56,7 @@ pub(super) fn checked(args: &Arguments<'_>, reply: Value) -> Result<Value, Comma
 }
 
 /// The size of a key's document in bytes; 0 if it has none.
-pub(super) fn document_bytes(space: &Keyspace, key: &[u8]) -> usize {
+pub(crate) fn document_bytes(space: &Keyspace, key: &[u8]) -> usize {
     let document = to_key(key).ok().and_then(|key| space.peek(&key)?.collection::<Document>());
     document.map_or(0, |document| document.text().len())
 }

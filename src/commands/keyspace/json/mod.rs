@@ -19,6 +19,7 @@ mod get;
 mod inspect;
 mod set;
 
+pub(crate) use self::costs::document_bytes;
 use quorate_json::{Document, JsonError, Operation};
 use quorate_store::{Key, Keyspace, Object};
 

@@ -4,12 +4,16 @@ use quorate_store::{Database, Document, Hash, Store, indexes};
 
 use crate::arguments::to_database;
 use crate::invocation::Invocation;
+use crate::keyspace::json::document_bytes;
 use crate::spec::{Categories, Flags};
 
 /// The memory for each byte of a text with short words: in its record, and for its postings up to a limit.
 const RECORD_BYTES_PER_BYTE: usize = 2;
 const POSTING_BYTES_PER_BYTE: usize = 8;
 const POSTINGS_BYTES_MAX: usize = 80 << 10;
+
+/// The indexes of a document can grow by this much without a check, in bytes of its text.
+const UNCHECKED_TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// Whether the indexes have room for the keys that SWAPDB would move into database 0.
 pub(crate) fn fits_swap(store: &Store, arguments: &[&[u8]]) -> bool {
@@ -35,10 +39,27 @@ pub(crate) fn copies_of_field(store: &Store, invocation: &Invocation<'_>) -> usi
     keys.iter().map(|(key, _)| indexes::count_copies(space, key, None)).max().unwrap_or(0)
 }
 
-/// Whether a command such as RENAME brings a hash or a document into an index that does not have it.
+/// Whether a command can bring stored values into an index that does not have them, as RENAME does.
 #[inline]
 pub(crate) fn enters_index(store: &Store, invocation: &Invocation<'_>) -> bool {
-    indexes::exist(store) && growth_by_move(store, invocation).is_some()
+    indexes::exist(store)
+        && (growth_by_move(store, invocation).is_some() || may_select_more(store, invocation))
+}
+
+/// Whether a change of a document needs a check because the paths of an index may select other values after
+/// it. Short documents need none for the writes that a full store refuses anyway.
+fn may_select_more(store: &Store, invocation: &Invocation<'_>) -> bool {
+    let command = invocation.command;
+    if !command.explicit_categories.has(Categories::JSON) || !command.is_write() {
+        return false;
+    }
+
+    let space = store.databases().get(invocation.database);
+    let unchecked_bytes = if invocation.may_grow() { UNCHECKED_TEXT_BYTES_MAX } else { 0 };
+    let keys = command.keys_among(&invocation.words).unwrap_or_default();
+    keys.iter().any(|(key, _)| {
+        document_bytes(space, key) * indexes::count_copies(space, key, None) > unchecked_bytes
+    })
 }
 
 /// About the most that the indexes grow by such a command, in bytes. `None` for all others.

@@ -371,11 +371,12 @@ mod tests {
         sessions.record(id(1, 7), Some(5), &[Value::bytes(&vec![0; MOVED_REPLY_BYTES_MAX])]);
         let mut part = PartWriter::new(1_000);
         assert!(sessions.write_moving(&SlotSet::all(), &mut 0, &mut part));
-        let read = read_part(&part.take_blocks(), (&mut Vec::new(), &mut 0), |item| {
-            let Item::Reply(reply) = item else { return None };
-            other.add_moved(reply);
-            Some(())
-        });
+        let read =
+            read_part(&part.take_blocks(), crate::ClusterVersion::V9, (&mut Vec::new(), &mut 0), |item| {
+                let Item::Reply(reply) = item else { return None };
+                other.add_moved(reply);
+                Some(())
+            });
         assert!(read.is_some());
         assert!(other.replies(&id(1, 7)) == Some(&[Value::Error(TOO_LARGE_TO_MOVE.into())][..]));
     }

@@ -195,7 +195,7 @@ impl Store {
             })?;
         }
         let Arrival { slots, pieces, pieces_hash, .. } = arrival;
-        read_part(blocks, (pieces, pieces_hash), |item| {
+        read_part(blocks, self.version(), (pieces, pieces_hash), |item| {
             match item {
                 Item::Reply(reply) => self.sessions_mut().add_moved(reply),
                 Item::Tokens(records) => self.store_tokens(&records)?,

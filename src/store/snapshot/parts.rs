@@ -6,9 +6,12 @@ use super::block::{Block, Content, DecodedReply, PartialCollection, Reader};
 use crate::bytes::Bytes;
 use crate::keys::entry::{EntryRef, Revision};
 use crate::keys::key::{Key, KeyRef};
-use crate::object::{Builder, Object};
+use crate::object::{Builder, Object, ObjectType};
+use crate::rules::Rule;
 use crate::shards::Arrival;
 use crate::types::{ClusterTime, Database};
+use crate::value::Value;
+use crate::version::ClusterVersion;
 
 /// Fills one part after the other.
 #[derive(Debug)]
@@ -85,13 +88,31 @@ impl PartWriter {
     }
 }
 
+/// Whether a reply has a type that only the commands for JSON and search return.
+fn is_from_documents(reply: &Value) -> bool {
+    match reply {
+        Value::Boolean(_) | Value::ByProtocol(_) => true,
+        Value::Array(values)
+        | Value::Map(values)
+        | Value::Set(values)
+        | Value::Pairs(values)
+        | Value::PairedMap(values) => values.iter().any(is_from_documents),
+        _ => false,
+    }
+}
+
 /// Passes the content of a part to `take`. The pieces of a collection that is not complete are added to those
 /// of the arrival, with their hash. `None` if the part is invalid, or `take` has returned that.
+///
+/// The sender can have a later cluster version than `version`. What that has added is invalid from its first
+/// piece on, as it is for the nodes of an earlier release.
 pub(crate) fn read_part(
     blocks: &[Bytes],
+    version: ClusterVersion,
     (pieces, hash): (&mut Vec<Bytes>, &mut u64),
     mut take: impl FnMut(Item) -> Option<()>,
 ) -> Option<()> {
+    let knows_documents = version.has(Rule::JsonDocuments);
     for block in blocks {
         match Content::of(block).ok()? {
             Content::Strings(_, mut reader) => {
@@ -105,6 +126,7 @@ pub(crate) fn read_part(
                 while !reader.is_empty() {
                     let before = reader.rest();
                     let piece = reader.piece().ok()?;
+                    (knows_documents || piece.object_type != ObjectType::Json).then_some(())?;
                     if piece.has_more {
                         let encoded = &before[..before.len() - reader.rest().len()];
                         *hash = Arrival::hash_with(*hash, encoded);
@@ -123,7 +145,9 @@ pub(crate) fn read_part(
             }
             Content::Replies(mut reader) => {
                 while !reader.is_empty() {
-                    take(Item::Reply(reader.reply().ok()?))?;
+                    let reply = reader.reply().ok()?;
+                    (knows_documents || !reply.values.iter().any(is_from_documents)).then_some(())?;
+                    take(Item::Reply(reply))?;
                 }
             }
             Content::Tokens(_, records) => take(Item::Tokens(records.to_vec()))?,

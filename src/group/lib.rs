@@ -56,7 +56,7 @@ pub mod workers;
 pub use disk::backup::{BackupRequest, CompletedBackup};
 pub use disk::disk_plan::{DiskRecord, DiskRecordFile, DiskSpace, MeasureDisk};
 pub use disk::recovery;
-pub use disk::snapshot_schedule::{SnapshotSchedule, set_whole_room};
+pub use disk::snapshot_schedule::{SnapshotSchedule, set_whole_room, take_no_turns};
 pub use group::Group;
 pub use members::auto_membership;
 pub use members::member_checks::are_members_checked;

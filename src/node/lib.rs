@@ -43,7 +43,7 @@ pub use quorate_group::{
     Action, Buffers, ConnectionId, ConnectionKind, DiskRecord, DiskRecordFile, DiskSpace, Group, Job,
     JobResult, LeaderLoss, Lineage, Measurement, Notice, Origin, Read, Received, Roster, SnapshotSchedule,
     StorageRequests, Successor, Task, auto_membership, expect_shard, hold_version, inviter, is_probe, peers,
-    recovery, set_whole_room, test_faults, workers,
+    recovery, set_whole_room, take_no_turns, test_faults, workers,
 };
 use quorate_group::{
     Barrier, CatchUp, ClientBatch, ClientPort, ClockCheck, ClusterView, Duty, Freshness, Integrity, Port,

@@ -16,7 +16,7 @@ use quorate_node::ListenerRole;
 use quorate_node::peers::{BETWEEN_SHARDS, ClientAddresses, ClusterKey, PeerSettings};
 use quorate_node::recovery::{Findings, Storage};
 use quorate_node::workers::{LogWorker, SnapshotWorker};
-use quorate_node::{Node, SnapshotSchedule, expect_shard, hold_version, set_whole_room};
+use quorate_node::{Node, SnapshotSchedule, expect_shard, hold_version, set_whole_room, take_no_turns};
 use quorate_raft::Config;
 use quorate_runtime::{Clock, MailboxSender, Placement, arbitrary_seed, mailbox};
 use quorate_storage::disk::Directory;
@@ -159,7 +159,12 @@ pub fn run(setup: Setup) -> io::Result<()> {
 }
 
 /// The schedule for the snapshots of a node that has just recovered.
-fn snapshot_schedule(growth_min: u64, data: &Path, storage: &Storage<Directory>) -> SnapshotSchedule {
+fn snapshot_schedule(
+    growth_min: u64,
+    placement: Placement,
+    data: &Path,
+    storage: &Storage<Directory>,
+) -> SnapshotSchedule {
     let last_bytes = storage.recovered.snapshot.map_or(0, |id| id.bytes);
     let mut schedule = SnapshotSchedule::new(growth_min, last_bytes, storage.written_at_snapshot);
     schedule.count_recovery(storage.findings.duration, storage.writer.written_bytes());
@@ -168,6 +173,10 @@ fn snapshot_schedule(growth_min: u64, data: &Path, storage: &Storage<Directory>)
     let (start, next) = storage.writer.range();
     let (record, file) = room::open(data, next > start.index.next());
     schedule.keep_disk_record(record, file);
+
+    if placement == Placement::Fused {
+        take_no_turns(&mut schedule);
+    }
     schedule
 }
 
@@ -175,7 +184,7 @@ fn snapshot_schedule(growth_min: u64, data: &Path, storage: &Storage<Directory>)
 pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Result<()> {
     let Setup { config, peers, mut files, storage, listeners, signals, on_ready, pages, .. } = setup;
     let (clock, seed) = (Clock::start(), arbitrary_seed());
-    let schedule = snapshot_schedule(setup.snapshot_bytes, &setup.data, &storage);
+    let schedule = snapshot_schedule(setup.snapshot_bytes, setup.placement, &setup.data, &storage);
     take_directory(setup.data, &options)?;
     let Storage { recovered, store, writer, snapshots, findings, .. } = storage;
     let (log_bytes, damage) = (writer.stored_bytes(), writer.damage());

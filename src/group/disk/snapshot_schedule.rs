@@ -111,6 +111,8 @@ pub struct SnapshotSchedule {
     /// backup clears it, and fails if that snapshot would have been sufficient.
     cancelled: Option<Index>,
     state: SnapshotState,
+    /// See [`take_no_turns`].
+    takes_turns: bool,
     /// Whether the snapshot that waits for its turn may begin.
     pub(crate) has_turn: bool,
     /// Whether the next call of `next` should begin a snapshot at the same time as other voters.
@@ -188,6 +190,7 @@ impl SnapshotSchedule {
             requested: None,
             cancelled: None,
             state: SnapshotState::Idle,
+            takes_turns: true,
             has_turn: false,
             joins_others: false,
             has_collided: false,
@@ -388,7 +391,7 @@ impl SnapshotSchedule {
     /// Begins a snapshot if one is due, and need not wait for its turn.
     fn begin_if_due(&mut self, replica: &mut Replica, memory: u64) -> Option<SnapshotRequest> {
         let Status { applied, snapshot, .. } = replica.status();
-        let has_turn = std::mem::take(&mut self.has_turn);
+        let has_turn = std::mem::take(&mut self.has_turn) || !self.takes_turns;
         let joins_others = std::mem::take(&mut self.joins_others) && self.is_worth_joining(memory);
 
         // Without newly applied entries, as just after a restart, another snapshot would be equal to the last
@@ -500,7 +503,8 @@ impl SnapshotSchedule {
         // Under a heavier load, the snapshots of all voters do not fit into an interval one after the other.
         let do_turns_fit = self.growth_while_writing < growth / DELAY_DIVISOR;
 
-        self.has_collided
+        self.takes_turns
+            && self.has_collided
             && do_turns_fit
             && self.last_bytes >= EARLY_SNAPSHOT_BYTES_MIN
             && !self.disk.is_short(memory)
@@ -644,6 +648,12 @@ impl SnapshotSchedule {
 /// Sets the room that the node would have without the files of other programs, in bytes.
 pub fn set_whole_room(schedule: &mut SnapshotSchedule, bytes: u64) {
     schedule.disk.whole_room = bytes;
+}
+
+/// Lets each snapshot begin when it is due. That is for a node whose event loop waits for the log: its
+/// clients feel its own snapshot and that of the leader in any case, so the two should coincide.
+pub fn take_no_turns(schedule: &mut SnapshotSchedule) {
+    schedule.takes_turns = false;
 }
 
 /// The size of the store, in bytes.

@@ -259,10 +259,7 @@ impl Converter {
         });
         read.map_err(|_| Failure::damaged("the data is not valid; is this program as new as the nodes?"))?;
         for name in reader.take_index_names() {
-            report.omit(&format!(
-                "the search index \"{}\"; create it again with FT.CREATE",
-                name.escape_ascii()
-            ));
+            report.omit_index(&name);
         }
         for (name, library) in reader.take_scripts().iter().flat_map(Scripts::libraries) {
             let written = libraries.entry(name.clone()).or_insert_with(|| {

@@ -10,7 +10,7 @@ use quorate_commands::{Batch, CommandError, ObjectBuilder, Update, visit};
 use quorate_console::Failure;
 use quorate_rdb::Part;
 use quorate_runtime::Clock;
-use quorate_store::{ClusterTime, ClusterVersion, Database, Expiry, Key, Object, Store, Value};
+use quorate_store::{ClusterTime, ClusterVersion, Database, Expiry, Key, Object, Store, Value, indexes};
 
 use super::Report;
 use super::expiry::Expiries;
@@ -131,6 +131,12 @@ impl Dataset {
             return Err(CommandError::new("it does not belong in an append-only file"));
         }
         batch.push(command, command.arguments(&words))?;
+        if batch.version() > self.store.version() {
+            return Err(CommandError::new(
+                "it needs a later cluster version than cluster-version-max allows",
+            ));
+        }
+
         let entry = Update::encode(self.store.clock(), None, &batch);
         let update = Update::decode(&entry).expect("it was just encoded");
         match quorate_commands::apply(&mut self.store, &update).pop() {
@@ -150,6 +156,10 @@ impl Dataset {
         for library in self.store.scripts().libraries().values() {
             sink.function(&library.code)?;
         }
+        for index in indexes::all(self.store.databases().get(Database::default())) {
+            sink.report().omit_index(index.definition().name());
+        }
+
         // The clock of the cluster can be behind, so what has expired gets a time long ago.
         let real_time = |time: u64| if time <= self.now { 1 } else { time };
         for database in Database::all() {

@@ -83,6 +83,11 @@ impl Report {
         self.omitted.insert(what.chars().take(REASON_LENGTH_MAX).collect());
     }
 
+    /// Adds a search index that is missing in the copy.
+    pub(crate) fn omit_index(&mut self, name: &[u8]) {
+        self.omit(&format!("the search index \"{}\"; create it again with FT.CREATE", name.escape_ascii()));
+    }
+
     /// Adds the reason why the copy could not be compared with the source.
     pub(super) fn add_not_compared(&mut self, reason: &str) {
         self.omit(&format!("{NOT_COMPARED}{reason}"));

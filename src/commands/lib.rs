@@ -109,6 +109,7 @@ pub use execute::{
 pub use invocation::Invocation;
 pub use keyspace::blocking::{may_wait, timeout, timeout_in_version};
 pub use keyspace::generic::payloads::{ObjectBuilder, visit};
+pub use keyspace::search::creates_index;
 pub use keyspace::streams::message_of_fields;
 pub use keyspace::transactions::{WatchedKey, revision_of};
 pub use leader_state::{LeaderState, leader_states};
@@ -120,4 +121,4 @@ pub use limits::refusal::Refusal;
 pub use scripts::renamed::RenamedCommands;
 pub use sources::{has_short_reply, may_change_key, visit_sources};
 pub use spec::{Categories, Command, Flags, KeyUse, Keys, Outcome, Run, Special};
-pub use table::{COMMANDS, find, find_again, find_name, find_named};
+pub use table::{COMMANDS, exists_in, find, find_again, find_name, find_named};

@@ -18,6 +18,7 @@ use crate::keyspace::set::sets;
 use crate::keyspace::sorted_set::{geo, sorted_sets};
 use crate::keyspace::string::{bitfields, bitmaps, counters, hyperloglog, strings};
 use crate::limits::memory_limit;
+use quorate_store::ClusterVersion;
 
 /// The rows of all families. COMMAND returns the commands in this order.
 const FAMILIES: &[&[Command]] = &[
@@ -293,6 +294,12 @@ fn is_named(full: &[u8], name: &[u8], subcommand: Option<&[u8]>) -> bool {
         && full[name.len()] == b'|'
         && full[..name.len()].eq_ignore_ascii_case(name)
         && full[name.len() + 1..].eq_ignore_ascii_case(subcommand)
+}
+
+/// Whether a cluster version has a command. A node that knows no version yet assumes so.
+#[inline]
+pub fn exists_in(command: &Command, version: ClusterVersion) -> bool {
+    command.version() <= version || version == ClusterVersion::default()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //! Differences from Redis 7.0: commands are in the order of the table, while Redis lists them in no
 //! particular order. COMMAND GETKEYS accepts a request of one word, as newer versions of Redis do.
 
+use quorate_store::ClusterVersion;
 use quorate_wire::resp::ReplyWriter;
 use quorate_wire::resp::number::matches_ignoring_case;
 
@@ -20,7 +21,7 @@ use crate::keyspace::sorted_set::geo;
 use crate::spec::{
     CATEGORY_NAMES, Categories, Command, FLAG_NAMES, Flags, KeyUse, Keys, Run, commands, usage,
 };
-use crate::table::{COMMANDS as TABLE, find_any_arity, find_name};
+use crate::table::{COMMANDS as TABLE, exists_in, find_any_arity, find_name};
 
 pub(crate) const COMMANDS: &[Command] = commands! {
     "command" -1 [LOADING STALE CONTAINER] [CONNECTION] Keys::None,
@@ -67,30 +68,35 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         tips: &[tips::VARYING_ORDER];
 };
 
+/// Whether clients can use a command. Libraries ask for the commands of JSON and search before they use them.
+fn is_public(command: &Command, version: ClusterVersion) -> bool {
+    !command.flags.has(Flags::INTERNAL) && exists_in(command, version)
+}
+
 /// All commands and subcommands that clients can use.
-fn public() -> impl Iterator<Item = &'static Command> + Clone {
-    TABLE.iter().filter(|command| !command.flags.has(Flags::INTERNAL))
+fn public(version: ClusterVersion) -> impl Iterator<Item = &'static Command> + Clone {
+    TABLE.iter().filter(move |command| is_public(command, version))
 }
 
 /// The command or subcommand with this name, if clients can use it.
-fn find_public(name: &[u8]) -> Option<&'static Command> {
-    find_name(name).filter(|command| !command.flags.has(Flags::INTERNAL))
+fn find_public(name: &[u8], version: ClusterVersion) -> Option<&'static Command> {
+    find_name(name).filter(|command| is_public(command, version))
 }
 
 /// All commands that clients can use, without subcommands.
-fn top_level() -> impl Iterator<Item = &'static Command> + Clone {
-    public().filter(|command| !command.is_subcommand())
+fn top_level(version: ClusterVersion) -> impl Iterator<Item = &'static Command> + Clone {
+    public(version).filter(|command| !command.is_subcommand())
 }
 
 /// `COMMAND`
 fn all(call: &mut Call<'_, '_>) {
-    call.reply.array(top_level().count());
-    top_level().for_each(|command| write_info(command, call.reply));
+    call.reply.array(top_level(call.node.version).count());
+    top_level(call.node.version).for_each(|command| write_info(command, call.reply));
 }
 
 /// `COMMAND COUNT`
 fn count(call: &mut Call<'_, '_>) {
-    call.reply.integer(i64::try_from(top_level().count()).unwrap_or(i64::MAX));
+    call.reply.integer(i64::try_from(top_level(call.node.version).count()).unwrap_or(i64::MAX));
 }
 
 /// `COMMAND INFO [name ...]`
@@ -103,7 +109,7 @@ fn info(call: &mut Call<'_, '_>) {
     }
     call.reply.array(call.words.len() - 2);
     for name in &call.words[2..] {
-        match find_public(name) {
+        match find_public(name, call.node.version) {
             Some(command) => write_info(command, call.reply),
             None => call.reply.null(),
         }
@@ -276,7 +282,7 @@ fn write_usage(usage: KeyUse, reply: &mut ReplyWriter<'_>) {
 /// Replies with an error if a request has more names than there are commands: with repeated names, the normal
 /// reply could be very large, or take long. Returns whether it has done so.
 pub(crate) fn reject_too_many_names(call: &mut Call<'_, '_>) -> bool {
-    let has_too_many = call.words.len() - 2 > public().count();
+    let has_too_many = call.words.len() - 2 > public(ClusterVersion::default()).count();
     if has_too_many {
         call.reply.error("ERR more names than there are commands");
     }
@@ -288,8 +294,9 @@ fn docs(call: &mut Call<'_, '_>) {
     if reject_too_many_names(call) {
         return;
     }
-    let named = || call.words[2..].iter().filter_map(|name| find_public(name));
-    let commands: Vec<_> = if call.words.len() == 2 { top_level().collect() } else { named().collect() };
+    let named = || call.words[2..].iter().filter_map(|name| find_public(name, call.node.version));
+    let commands: Vec<_> =
+        if call.words.len() == 2 { top_level(call.node.version).collect() } else { named().collect() };
     call.reply.map(commands.len());
     commands.into_iter().for_each(|command| write_docs(command, call.reply));
 }
@@ -366,7 +373,8 @@ fn list(call: &mut Call<'_, '_>) {
         Ok(filter) => filter,
         Err(CommandError(error)) => return call.reply.error(&error),
     };
-    let listed = || public().filter(|command| filter.accepts(command));
+    let version = call.node.version;
+    let listed = || public(version).filter(|command| filter.accepts(command));
     call.reply.array(listed().count());
     listed().for_each(|command| call.reply.bulk(command.name.as_bytes()));
 }

@@ -31,7 +31,7 @@ use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_MAX};
 use quorate_base::pool::{Account, Pool, REPLY_COPIES, to_usize};
 use quorate_base::time::{Instant, Span};
 use quorate_base::triggers::TriggeredStep;
-use quorate_commands::{Batch, Growth};
+use quorate_commands::{Batch, Growth, creates_index};
 use quorate_raft::{MemoryLimits, NodeId};
 use quorate_store::{MemoryLimit, Room, Rule, Store, indexes};
 pub use replication_limits::ReplicationLimits;
@@ -320,7 +320,7 @@ impl Replica {
 
         // The store's *room* limits the memory of reads and jobs. If etcd's history of changes exceeds its
         // share of that room, the next entries shorten it.
-        self.store.replace_room(self.room(0, 0));
+        self.store.replace_room(self.room(self.script_keys(0), 0));
         self.resources.drops_history = usage.history > self.store.room().history_bytes_max();
     }
 
@@ -373,8 +373,13 @@ impl Replica {
             0
         };
 
+        // Unlike the writes of a script, an index must not exceed a limit above which writes are refused.
+        let keys_max = || match self.resources.limits.keys {
+            Some(limit) if !limit.evicts && creates_index(batch) => Some(limit.bytes),
+            _ => self.script_keys(batch.size()),
+        };
         let mut room =
-            needs_room.then(|| self.room(batch.size(), growth_min)).filter(|room| room.is_limited())?;
+            needs_room.then(|| self.room(keys_max(), growth_min)).filter(|room| room.is_limited())?;
 
         // `lacks_permit`: the client's node has reserved no memory for a large reply. If the reply is large,
         // the entry then has no effect, and the node repeats the request. That is not possible for a request
@@ -387,22 +392,26 @@ impl Replica {
         Some(room)
     }
 
-    /// The memory limits (the *room*) for executing a request of `request_bytes`. The request may add at
-    /// least `growth_min` bytes to the data, even if less is free.
+    /// The size to which a script or a transaction may raise the keys. Unless the store is full, it includes
+    /// twice the request's own size.
+    fn script_keys(&self, request_bytes: usize) -> Option<usize> {
+        let limits = &self.resources.limits;
+        let own = if limits.fullness.is_some() { 0 } else { 2 * request_bytes };
+        limits.script_keys.map(|bytes| bytes + own)
+    }
+
+    /// The memory limits (the *room*) for executing a request that may raise the keys to `keys_max`. It may
+    /// add at least `growth_min` bytes to the data, even if less is free.
     ///
     /// Nodes measure the same keys differently, but must apply these limits alike. So a limit for the keys is
     /// converted: the distance from this node's measurement (`keys`) to the limit is added to a size that all
     /// nodes compute equally (`charged_bytes` or `counted_bytes`).
-    fn room(&self, request_bytes: usize, growth_min: usize) -> Room {
+    fn room(&self, keys_max: Option<usize>, growth_min: usize) -> Room {
         let Resources { bounds, limits, .. } = &self.resources;
         let databases = self.store.databases();
         let keys = databases.memory() as u64;
-        // `allowed` is the size to which a script or a transaction may raise the keys. Unless the store is
-        // full, it includes twice the request's own size.
-        let allowed = limits.script_keys.map_or(u64::MAX, |bytes| {
-            let own = if limits.fullness.is_some() { 0 } else { 2 * request_bytes };
-            ((bytes + own) as u64 + self.store.charged_bytes()).saturating_sub(keys)
-        });
+        let allowed = keys_max
+            .map_or(u64::MAX, |bytes| (bytes as u64 + self.store.charged_bytes()).saturating_sub(keys));
 
         // From `Rule::MemoryPool` on, an entry may use what the voters have reported as free.
         if let Some(free) = limits.entry_bytes.filter(|_| self.version().has(Rule::MemoryPool)) {

@@ -1,8 +1,9 @@
 //! The setting `cluster-version-max` among nodes of this build.
 
-use crate::backups::backup::succeed;
-use crate::client::Reply;
+use crate::backups::backup::{program, succeed};
+use crate::client::{Reply, command};
 use crate::nodes::{Nodes, wait_until};
+use crate::shard_set::ShardSet;
 
 const HOLD: [&str; 2] = ["--cluster-version-max", "9"];
 const STATUS: [&str; 3] = ["status", "--connect", "unix:c1,unix:c2,unix:c3"];
@@ -59,4 +60,49 @@ fn a_new_node_starts_with_any_number() {
             None => assert!(nodes.has_latest_version(1), "{held}"),
         }
     }
+}
+
+#[test]
+fn a_command_of_the_next_version_is_not_listed_and_fails_alone() {
+    let nodes = Nodes::new("held-commands", 1).with(&HOLD).started();
+    let mut client = nodes.client(1);
+    assert_eq!(client.run(&["SET", "a", "0"]), Reply::ok());
+    assert_eq!(client.run(&["COMMAND", "INFO", "json.set"]), Reply::Array(vec![Reply::Nil]));
+
+    let lines = ["INCR a", "FT._LIST", "INCR a", "MULTI", "JSON.GET j", "EXEC", "INCR a"];
+    let pipeline = lines.map(|line| command(&line.split(' ').collect::<Vec<_>>()));
+    client.send(&pipeline.concat()).unwrap();
+
+    let replies = lines.map(|_| client.read_reply().unwrap());
+    assert_eq!([0, 2, 6].map(|at| replies[at].clone()), [1, 2, 3].map(Reply::Integer));
+    assert!(replies[1].is_error("ERR") && replies[5].is_error("ERR"), "{replies:?}");
+}
+
+/// Release 0.7.0 could not read it there, and would execute the same log entry differently.
+#[test]
+fn a_document_does_not_move_to_a_shard_whose_version_is_held() {
+    let start = |options: &[&str]| Nodes::new("held-shard", 1).for_shard().with(options).started();
+    let set = ShardSet::of(vec![start(&[]), start(&HOLD)]);
+    let long = format!("\"{}\"", "x".repeat(3 << 20));
+    assert_eq!(set.client(0).run(&["SET", "c", "1"]), Reply::ok());
+    set.move_slots(0, 1, "7365");
+
+    for document in ["1", &long] {
+        assert_eq!(set.client(0).run(&["JSON.SET", "a", "$", document]), Reply::ok());
+        set.plan(0, 1, "15495");
+        set.settle();
+        assert!(set.state(0).problem.contains("cluster version is too low"), "{:?}", set.state(0));
+        assert_eq!(set.client(0).run(&["EXISTS", "a"]), Reply::Integer(1));
+        assert_eq!(set.client(1).run(&["DBSIZE"]), Reply::Integer(1));
+    }
+}
+
+#[test]
+fn a_restore_of_an_append_only_file_names_what_the_held_version_lacks() {
+    let nodes = Nodes::new("held-restore", 1);
+    let commands = [command(&["SET", "a", "1"]), command(&["JSON.SET", "j", "$", "1"])];
+    std::fs::write(nodes.folder.join("appendonly.aof"), commands.concat()).unwrap();
+
+    let (code, text) = program(&nodes, &["restore", "appendonly.aof", "--data", "d1", HOLD[0], HOLD[1]]);
+    assert!(code != Some(0) && text.contains("needs a later cluster version"), "{text}");
 }

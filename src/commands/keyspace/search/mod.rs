@@ -16,10 +16,11 @@ use quorate_base::lower_limits;
 use quorate_search::limits::INDEXES_MAX;
 use quorate_search::{Definition, SearchError};
 use quorate_store::indexes::{self, Creation};
-use quorate_store::{Database, Keyspace, Store, Value};
+use quorate_store::{ClusterVersion, Database, Keyspace, Store, Value};
 
 pub(crate) use self::query::SteppedSearch;
 use crate::arguments::Arguments;
+use crate::batch::Batch;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::limits::memory_limit::does_not_fit;
@@ -40,7 +41,8 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Creates an index on the hashes or JSON documents whose keys have a prefix."
         syntax "index [ON <HASH | JSON>] [PREFIX numprefixes prefix [prefix ...]] \
                 SCHEMA field type [field type ...]"
-        => Run::WriteGuarded(create, |_| true),
+        // The leader lets it pass on a full store: its room refuses it, and frees what was built before.
+        => Run::WriteGuarded(create, |_| false),
         shard_refusal: |_| Some(NOT_IN_SHARDS);
     "ft.dropindex" -2 [WRITE VERSION_10] [SEARCH DANGEROUS] Keys::None,
         "search" "8.0.0" "O(1); with DD, O(N) with N keys in the index"
@@ -94,6 +96,11 @@ fn create(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
         Creation::TooMany => Err(SearchError::Limit("indexes", INDEXES_MAX).into()),
         Creation::TooLarge => Err(does_not_fit()),
     }
+}
+
+/// Whether a batch has an FT.CREATE outside of scripts and transactions.
+pub fn creates_index(batch: &Batch) -> bool {
+    batch.version() >= ClusterVersion::V10 && batch.commands().any(|it| it.command.name == "ft.create")
 }
 
 /// Whether a command has built a part of an index, and must be sent again for the next part.

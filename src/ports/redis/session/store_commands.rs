@@ -1,7 +1,7 @@
 //! Adds the commands that the store executes to the batch of a connection, or to its transaction.
 
 use quorate_commands as commands;
-use quorate_commands::{Command, CommandError, Flags, Mark, NodeInfo, Run};
+use quorate_commands::{Command, CommandError, Flags, Mark, NodeInfo, Run, Special};
 use quorate_group::ClientBatch;
 use quorate_store::Rule;
 
@@ -47,6 +47,15 @@ impl Session {
             batch.is_complete = true;
         }
         self.await_value();
+    }
+
+    /// Whether a command, or the transaction that it executes, is missing in the cluster version.
+    #[inline]
+    pub(super) fn is_too_new(&self, command: &Command, node: &NodeInfo) -> bool {
+        match &self.transaction {
+            None => !commands::exists_in(command, node.version),
+            Some(transaction) => command.is(Special::Exec) && transaction.batch.version() > node.version,
+        }
     }
 
     /// The mark for a script whose result the client may cache.

@@ -264,6 +264,9 @@ impl Session {
     ) -> Handled {
         if let Err(error) = many_arguments::check(request, node) {
             self.last_command = None;
+            if let Some(source) = many_arguments::source_of(request, self.state.database) {
+                self.fence.stop_writes_to(source);
+            }
             self.write_wanted(output, |session, output| session.reject(&error, output));
             return Handled::Done;
         }
@@ -321,10 +324,17 @@ impl Session {
             return Handled::Deferred;
         }
 
+        // The leader refuses a whole batch if one command needs a later cluster version.
+        let is_too_new = self.is_too_new(command, node);
+        if is_too_new && !batch.is_empty() {
+            return Handled::Deferred;
+        }
+
         // A deferred command comes again. So it is not counted yet, and `last_command` gets its old value
         // back.
         let previous = self.last_command.replace(command);
         let handled = self.handle_command(command, previous, (request, &words), node, batch, output);
+        batch.is_complete |= is_too_new && !batch.is_empty();
         match handled {
             Handled::Done => self.counts.add(command),
             Handled::Deferred | Handled::Http => self.last_command = previous,

@@ -5,7 +5,8 @@
 //! before the first error is sent. All other commands run: many callers may share the connection. It stays
 //! open, because after a close, libraries would repeat the whole pipeline.
 //!
-//! They also do that after `LOADING`. So behind that error, no command for the store runs.
+//! They also do that after `LOADING`. So behind that error, no command for the store runs. The rest of a long
+//! pipeline can arrive after the error, so its connection is closed.
 //!
 //! The session asks the fence before it adds a command to a batch, and `client::next_step` before it submits
 //! the rest of a batch.
@@ -72,7 +73,7 @@ impl WriteFence {
     }
 
     #[cold]
-    fn stop_writes_to(&mut self, source: Source) {
+    pub(crate) fn stop_writes_to(&mut self, source: Source) {
         self.raise();
 
         let stopped = self.stopped.get_or_insert_with(|| Box::new(Stopped::WritesTo(BTreeSet::new())));
@@ -152,6 +153,12 @@ impl WriteFence {
             0 => FencePhase::Sent { input_bytes: unparsed() },
             output_bytes => FencePhase::Sending { output_bytes },
         };
+    }
+
+    /// Whether all requests that had arrived before the error `LOADING` have got it, too.
+    #[inline]
+    pub(crate) fn has_refused_all(&self) -> bool {
+        self.phase == FencePhase::Sent { input_bytes: 0 } && self.error_for_all().is_some()
     }
 
     /// Records that `count` bytes of input were parsed. To be called before their request is handled.

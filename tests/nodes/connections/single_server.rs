@@ -180,6 +180,12 @@ fn a_restarted_node_is_loading_and_runs_nothing_behind_a_refused_command() {
     let replies: Vec<Reply> = (0..3_006).map(|_| client.read_reply().unwrap()).collect();
     let others: Vec<&Reply> = replies.iter().filter(|reply| !reply.is_error("LOADING")).collect();
     assert_eq!(others, [&Reply::ok(), &Reply::Status("QUEUED".into())]);
+
+    // The pipeline may be longer still. Its rest must not run, although the node serves now.
+    assert_eq!(nodes.client(1).run(&["GET", "a"]), Reply::Nil);
+    send(&mut client, "incr a");
+    assert!(client.read_reply().unwrap().is_error("LOADING"));
+    assert!(client.read_reply().is_err(), "the connection is closed");
     let mut client = Client::connect(&nodes.folder.join("s1")).expect("the node listens");
     assert_eq!(client.run(&["INCR", "a"]), Reply::Integer(1));
 

@@ -4,6 +4,7 @@ use quorate_base::limits::RESP_ARGUMENTS_MAX;
 use quorate_base::prng::Prng;
 use quorate_commands::{COMMANDS, Flags, generator};
 use quorate_store::Store;
+use quorate_wire::resp::errors::AFTER_REFUSAL;
 use quorate_wire::resp::{Protocol, ReplyWriter};
 
 use super::last_defence::fill;
@@ -91,6 +92,17 @@ fn try_all_commands(mebibytes: u64, is_full: bool) {
     for (first, word) in LONG_REPLIES.into_iter().chain([("unsubscribe", &*long_name)]) {
         try_longest(&nodes, bytes_max, first, &|count| repeated(first, word, count));
         try_longest(&nodes, bytes_max, first, &|count| repeated(first, word, count.min(400)));
+    }
+
+    // A read that is refused protects its key, and no other.
+    let read = longest(bytes_max, 0, &|count| repeated("hmget key:0", "f", count));
+    let mut client = nodes.client(1);
+    client.send(&[read, command(&["DEL", "key:0"]), command(&["DEL", "missing"])].concat()).unwrap();
+    if client.read_reply().unwrap().is_error(NO_MEMORY) {
+        assert_eq!(client.read_reply().unwrap(), Reply::Error(AFTER_REFUSAL.into()));
+        assert_eq!(client.read_reply().unwrap(), Reply::Integer(0));
+    } else {
+        assert!(mebibytes > 64, "a small node has no memory for this read");
     }
 
     // An ordinary subscriber can still leave.

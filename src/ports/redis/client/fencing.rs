@@ -3,7 +3,17 @@
 use super::Client;
 use crate::write_fence::FencePhase;
 
+/// A client that has sent more bytes than this may still be sending its pipeline when it gets an error.
+const SHORT_PIPELINE_BYTES_MAX: u64 = 16 << 10;
+
 impl Client {
+    /// Whether the connection must end, because later requests may belong to a pipeline that has got
+    /// `LOADING`. Libraries repeat all of it, so they would run twice.
+    #[inline]
+    pub(super) fn closes_after_loading(&self) -> bool {
+        self.session.fence.has_refused_all() && self.totals.input_bytes > SHORT_PIPELINE_BYTES_MAX
+    }
+
     /// To be called once in a turn, after the replies are written and before they are sent.
     #[inline]
     pub(crate) fn advance_fence(&mut self) {

@@ -4,7 +4,10 @@
 //! short: each of them also has a place in several lists, and often a reply of its own.
 
 use quorate_commands::{self as commands, Command, CommandError, Flags, Keys, NodeInfo, Special, Words};
+use quorate_store::Database;
 use quorate_wire::resp::Request;
+
+use crate::sources::{KeyHash, Source};
 
 /// A request with at most this number of words is not checked: even the lowest limit has room for them.
 const FEW_WORDS: usize = 4_096;
@@ -33,6 +36,20 @@ fn check_many(request: Request<'_>, node: &NodeInfo) -> Result<(), CommandError>
         request.len() - 1
     );
     Err(CommandError(error.into()))
+}
+
+/// What a refused request would have read, if it is a read. Its arguments make its result too large.
+pub(super) fn source_of(request: Request<'_>, database: Database) -> Option<Source> {
+    let command = commands::find_named(&Words::new(request.iter().take(2)))?;
+    if !command.flags.has(Flags::READONLY) || commands::has_short_reply(command) {
+        return None;
+    }
+
+    match command.keys {
+        Keys::None => None,
+        Keys::One(_) => Some(Source::Key(KeyHash::new(database, request.iter().nth(1)?))),
+        _ => Some(Source::AnyKey),
+    }
 }
 
 /// The command that a request executes. For `ONCE token command ...`, that is the inner one.

@@ -39,6 +39,7 @@ storage:
 
 # Further settings of docs/configuration.md, such as {maxmemory: 512Mi, maxmemory-policy: allkeys-lru}.
 # cluster-version-max keeps the way back from an upgrade open. It is omitted for tags up to 0.7.0, which would refuse it.
+# If you go back to a tag without a version, such as prod, remove it yourself.
 settings:
   # Kubernetes kills a pod 60 s after its deletion.
   shutdown-wait: 20s
@@ -135,6 +136,7 @@ backup:
   url: ""
   keep: 7days
   # QuorateBackupMissing fires if the last base backup is older. One is taken at least daily. Empty: the alert is not turned on.
+  # It needs the default image.tag, or one with a version such as 0.8.0.
   alertAfter: 26h
   # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_REGION or AWS_ENDPOINT_URL. Its keys are also files in /s3,
   # as for AWS_CA_BUNDLE=/s3/ca.crt. It can be empty if the serviceAccount has a role.

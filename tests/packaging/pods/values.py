@@ -145,6 +145,11 @@ def check_what_0_7_0_refuses() -> None:
         expect(f"the tag {tag} gets the setting and the option: {done.stderr}",
                (done.returncode, found), (0, [is_set, is_set]))
 
+    for tag, is_set in (("", True), ("latest", False), ("0.7", False), ("90c9d7b4", False)):
+        done = render(f"{values} image.tag={tag}")
+        expect(f"the tag '{tag}' gets the option: {done.stderr}",
+               (done.returncode, "--alert-after=26h" in done.stdout), (0, is_set))
+
 
 def check_table_of_settings() -> None:
     schema = json.loads(Path(CHART, "values.schema.json").read_bytes())

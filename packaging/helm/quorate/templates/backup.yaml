@@ -35,7 +35,9 @@ spec:
             - --follow
             - {{ $archive }}
             - {{ printf "--keep=%s" $.Values.backup.keep | quote }}
-            {{- if and $.Values.backup.alertAfter (include "quorate.isAfter" (list $ "0.7.0")) }}
+            {{- /* A tag such as latest may be that of an earlier release, which would refuse the option. */}}
+            {{- $isKnown := regexMatch "^(v?[0-9]+\\.[0-9]+\\.[0-9]+|$)" ($.Values.image.tag | default "" | toString) }}
+            {{- if and $.Values.backup.alertAfter $isKnown (include "quorate.isAfter" (list $ "0.7.0")) }}
             - {{ printf "--alert-after=%s" $.Values.backup.alertAfter | quote }}
             {{- end }}
             - --connect={{ include "quorate.shard.clients" $shard }}

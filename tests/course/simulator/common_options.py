@@ -25,7 +25,7 @@ def add_common(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--jobs", metavar="N", type=at_least(1), default=1,
                         help="number of parallel simulations (default 1)")
     parser.add_argument("--json", metavar="FILE", type=writable, default=None,
-                        help="empty FILE at the start, and write the results to it as JSON")
+                        help="write the results to FILE as JSON; earlier ones go at the start")
     parser.add_argument("--html", metavar="FILE", default=None,
                         help="write a picture of the run to FILE; several runs add their names to "
                         "it (default: only runs that fail or lose credit, in %s)"
@@ -34,17 +34,26 @@ def add_common(parser: argparse.ArgumentParser) -> None:
                         help="do not show the output of the replicas")
 
 
+def _has_results(path: str) -> bool:
+    """Results are a list. Another file, such as a config, may have been named by mistake."""
+    if not os.path.isfile(path):
+        return False
+    with open(path, "rb") as file:
+        return file.read(1) == b"["
+
+
 def parse(parser: argparse.ArgumentParser, arguments: List[str]) -> argparse.Namespace:
-    """Empties the file of --json before any other argument can be refused. Otherwise a loop that
-    grades could take the results of the previous program for those of this one.
+    """Empties earlier results in --json before any other argument can be refused. Otherwise a
+    loop that grades could take the results of the previous program for those of this one.
     """
     early = Parser(prog=parser.prog, add_help=False)
     early.add_argument("--json", type=writable)
     # So that abbreviations mean the same as in `parser`.
     early.add_argument("--jobs", nargs="?")
-    path = early.parse_known_args(arguments)[0].json
-    if path is not None and os.path.isfile(path):
-        os.truncate(path, 0)
+    early.add_argument("-h", "--help", action="store_true")
+    found = early.parse_known_args(arguments)[0]
+    if found.json is not None and not found.help and _has_results(found.json):
+        os.truncate(found.json, 0)
 
     return parser.parse_args(arguments)
 

@@ -89,6 +89,12 @@ class WrongUsage(InDirectory):
                 self.assertEqual(os.path.getsize(path), 0)
         self.refused("--replica", "all", "--replica", "/nowhere", "--json", os.devnull)
 
+    def test_an_error_leaves_a_config_that_was_named_as_the_file_for_results(self):
+        path = self.config()
+        size = os.path.getsize(path)
+        self.refused("--replica", "all", "--replica", "/nowhere", "--json", path)
+        self.assertEqual(os.path.getsize(path), size)
+
     def test_a_program_that_cannot_be_started(self):
         path = os.path.join(self.directory, "broken")
         with open(path, "w", encoding="utf-8") as script:

@@ -41,9 +41,9 @@ faults:
   power-loss   the leader's machine loses power, with what it has not synced, and with what it
                sent to the other machines in the last 50 ms
 
-The last two need root, for network namespaces and loop files. With Valkey, each failure takes about
-half a minute. Missing programs are installed: Valkey with micromamba, redis-py in
-target/clients. The logs of the last run are in target/queue.
+The last two need root, for network namespaces and loop files, so the default for other users is
+crash. With Valkey, each failure takes about half a minute. Missing programs are installed: Valkey
+with micromamba, redis-py in target/clients. The logs of the last run are in target/queue.
 """
 EPILOG = """\
 The variable QUORATE_BINARIES names a folder with another program quorate to test.
@@ -120,7 +120,8 @@ def parse(arguments: List[str]) -> argparse.Namespace:
 
     if options.seconds:
         options.failures = options.seconds // 10
-    usual = [FAULTS["crash"]] if options.seconds else [*FAULTS.values()]
+    has_only_crashes = options.seconds or (os.geteuid() != 0 and not options.write_docs)
+    usual = [FAULTS["crash"]] if has_only_crashes else [*FAULTS.values()]
     options.faults = [FAULTS[name] for name in FAULTS if name in options.only] or usual
     options.systems = [name for name in SYSTEMS if name in options.only] or [*SYSTEMS]
     return options
@@ -146,6 +147,7 @@ def run_all(options: argparse.Namespace) -> int:
     if any(issubclass(SYSTEMS[name], Valkey) for name in options.systems):
         if reason := servers.install(*PACKAGE):
             raise NotAvailable("cannot install Valkey: %s" % reason)
+    say("faults: " + ", ".join(fault.name for fault in options.faults))
     obstacle = prepare_machines(options.faults)
     left_out = [fault for fault in options.faults if fault.needs_machines and obstacle]
 

@@ -72,3 +72,8 @@ fn version_7_has_the_results_of_build_3a6c1e92() {
 fn version_8_has_the_results_of_build_d268e725() {
     recorded::check(ClusterVersion::V8, include_str!("version-8.txt"));
 }
+
+#[test]
+fn version_9_has_the_results_of_build_90c9d7b4() {
+    recorded::check(ClusterVersion::V9, include_str!("version-9.txt"));
+}

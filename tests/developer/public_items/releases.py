@@ -16,7 +16,7 @@ from .library import Library
 from .uses import Name, Use, uses_of
 
 # The newest release comes first.
-RELEASES = ["67f7793c", "3a6c1e92", "4b2a43a5", "06f8c339", "0f179cd8", "b60ec732"]
+RELEASES = ["90c9d7b4", "67f7793c", "3a6c1e92", "4b2a43a5", "06f8c339", "0f179cd8", "b60ec732"]
 RECORD = Path(__file__).with_name("releases.json.xz")
 GENERATOR = ["cargo.py", "library.py", "syntax.py", "uses.py"]
 

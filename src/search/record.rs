@@ -40,6 +40,13 @@ const DOCUMENT_STEPS_PER_BYTE: usize = 256;
 /// A short document gets this many steps.
 const DOCUMENT_STEPS_MIN: usize = 4_000_000;
 
+/// For the same reason, its record only has this many bytes for each of its own. Four attributes on an array
+/// of digits need half of that.
+const RECORD_BYTES_PER_DOCUMENT_BYTE: usize = 32;
+
+/// Beside that, each attribute has this many bytes.
+const ATTRIBUTE_BYTES: usize = 16;
+
 /// One step is enough to copy or compare this many bytes.
 pub(crate) const BYTES_PER_STEP: usize = 16;
 
@@ -65,6 +72,13 @@ impl Source<'_> {
         let Source::Json(document) = self else { return RECORD_STEPS_MAX };
         let steps = document.text().len().saturating_mul(DOCUMENT_STEPS_PER_BYTE);
         steps.clamp(DOCUMENT_STEPS_MIN, RECORD_STEPS_MAX)
+    }
+
+    /// The size that these attributes may have together, in bytes.
+    fn bytes_max(self, attributes: usize) -> usize {
+        let Source::Json(document) = self else { return RECORD_BYTES_MAX };
+        let bytes = document.text().len() * RECORD_BYTES_PER_DOCUMENT_BYTE + attributes * ATTRIBUTE_BYTES;
+        bytes.min(RECORD_BYTES_MAX)
     }
 }
 
@@ -232,19 +246,21 @@ pub(crate) fn encode(
     add_part(&mut record, key);
     let key_bytes = record.len();
     let steps_end = steps.saturating_add(source.steps_max());
+    let bytes_max = source.bytes_max(definition.attributes.len());
     let mut old_contents = old.unwrap_or_default().attributes();
     let mut is_valid = true;
 
     for attribute in &definition.attributes {
         let old_tokens = tokens(old_contents.next().flatten().unwrap_or_default());
-        let mut writer = Writer { definition, attribute, old_tokens, content: Vec::new(), steps: 0 };
+        let mut writer =
+            Writer { definition, attribute, old_tokens, content: Vec::new(), bytes_max, steps: 0 };
         let items = attribute.field.select(source, steps);
         let fits = items.is_ok_and(|items| writer.add_all(&items).is_some());
         *steps += writer.steps;
 
         is_valid &= fits;
         add_part(&mut record, if fits { &writer.content } else { &[] });
-        if *steps > steps_end || record.len() > RECORD_BYTES_MAX {
+        if *steps > steps_end || record.len() - key_bytes > bytes_max {
             is_valid = false;
             break;
         }
@@ -267,6 +283,7 @@ struct Writer<'a> {
     /// For a text: the words that the old record has from this place on.
     old_tokens: Tokens<'a>,
     content: Vec<u8>,
+    bytes_max: usize,
     steps: usize,
 }
 
@@ -377,7 +394,7 @@ impl Writer<'_> {
     fn add_bytes(&mut self, bytes: &[u8]) -> Option<()> {
         self.steps += ITEM_STEPS;
         self.content.extend_from_slice(bytes);
-        (self.content.len() <= RECORD_BYTES_MAX).then_some(())
+        (self.content.len() <= self.bytes_max).then_some(())
     }
 }
 

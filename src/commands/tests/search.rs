@@ -277,6 +277,17 @@ fn a_short_change_of_a_document_cannot_fill_the_indexes() {
 }
 
 #[test]
+fn a_path_that_repeats_a_value_cannot_multiply_its_size() {
+    let mut shell = Shell::new();
+    shell.execute(&format!("ft.create i on json schema $.a[{}0] as g tag", "0,".repeat(3_000)));
+    let memory = shell.store.databases().memory();
+
+    shell.execute_batch(&of_words(&["json.set", "k", "$", &format!(r#"{{"a":["{}"]}}"#, "x".repeat(1_500))]));
+    assert!(shell.store.databases().memory() < memory + 100_000);
+    assert_eq!(shell.ask("ft.search i * nocontent"), "[0]");
+}
+
+#[test]
 fn a_path_with_too_many_matches_selects_nothing() {
     let mut shell = Shell::new();
     shell.ask("ft.create i on json schema $.n[*] as n numeric");

@@ -227,8 +227,7 @@ impl Departures {
             } else if self.refusals >= REFUSALS_MAX {
                 self.failure = Some(format!(
                     "the shard {to} has ended {REFUSALS_MAX} attempts in a row, as it does after FLUSHALL, \
-                     or if its cluster version is too low for the keys: \
-                     {error}"
+                     or if its cluster version is too low for the keys: {error}"
                 ));
             }
         }

@@ -34,9 +34,10 @@ pub fn is_in_transaction(store: &Store) -> bool {
     store.interpreter().is_in_transaction()
 }
 
-/// Begins or continues an index, for about `steps_max` steps. If that fails, nothing of it remains.
-pub fn create(store: &mut Store, definition: Definition, steps_max: usize) -> Creation {
-    let bytes_max = store.index_growth_bytes();
+/// Begins or continues an index, for about `steps_max` steps. If that fails, as it does when the store
+/// `is_full`, nothing of it remains.
+pub fn create(store: &mut Store, definition: Definition, steps_max: usize, is_full: bool) -> Creation {
+    let bytes_max = if is_full { 0 } else { store.index_growth_bytes() };
     store
         .databases_mut()
         .change(Database::default(), |space| space.create_index(definition, steps_max, bytes_max))

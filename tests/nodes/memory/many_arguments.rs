@@ -70,6 +70,18 @@ fn try_longest(nodes: &Nodes, bytes_max: usize, name: &str, make: Make<'_>) {
     }
 }
 
+/// A read that is refused for the number of its arguments protects its key, and no other.
+fn check_protection(nodes: &Nodes, bytes_max: usize) {
+    let read = longest(bytes_max, 10, &|count| repeated("hmget h", "f", count));
+    let mut client = nodes.client(1);
+    client.send(&[read, command(&["DEL", "h"]), command(&["DEL", "missing"])].concat()).unwrap();
+
+    let reply = client.read_reply().unwrap();
+    assert!(reply.is_error(NO_MEMORY), "{}", format!("{reply:?}").chars().take(200).collect::<String>());
+    assert_eq!(client.read_reply().unwrap(), Reply::Error(AFTER_REFUSAL.into()));
+    assert_eq!(client.read_reply().unwrap(), Reply::Integer(0));
+}
+
 fn try_all_commands(mebibytes: u64, is_full: bool) {
     let _turn = heavy_test();
     let name = format!("arguments-{mebibytes}-{is_full}");
@@ -80,6 +92,9 @@ fn try_all_commands(mebibytes: u64, is_full: bool) {
         fill(&mut nodes.client(1), 1_000);
     }
     let bytes_max = request_bytes_max(&mut nodes.client(1));
+    if mebibytes == 64 {
+        check_protection(&nodes, bytes_max);
+    }
 
     // Commands that wait would get no reply, and those for shards would change the cluster.
     let has_list = COMMANDS.iter().filter(|it| it.syntax.contains("...") && !it.flags.has(Flags::INTERNAL));
@@ -92,17 +107,6 @@ fn try_all_commands(mebibytes: u64, is_full: bool) {
     for (first, word) in LONG_REPLIES.into_iter().chain([("unsubscribe", &*long_name)]) {
         try_longest(&nodes, bytes_max, first, &|count| repeated(first, word, count));
         try_longest(&nodes, bytes_max, first, &|count| repeated(first, word, count.min(400)));
-    }
-
-    // A read that is refused protects its key, and no other.
-    let read = longest(bytes_max, 0, &|count| repeated("hmget key:0", "f", count));
-    let mut client = nodes.client(1);
-    client.send(&[read, command(&["DEL", "key:0"]), command(&["DEL", "missing"])].concat()).unwrap();
-    if client.read_reply().unwrap().is_error(NO_MEMORY) {
-        assert_eq!(client.read_reply().unwrap(), Reply::Error(AFTER_REFUSAL.into()));
-        assert_eq!(client.read_reply().unwrap(), Reply::Integer(0));
-    } else {
-        assert!(mebibytes > 64, "a small node has no memory for this read");
     }
 
     // An ordinary subscriber can still leave.

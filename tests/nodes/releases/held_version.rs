@@ -91,7 +91,7 @@ fn a_document_does_not_move_to_a_shard_whose_version_is_held() {
         assert_eq!(set.client(0).run(&["JSON.SET", "a", "$", document]), Reply::ok());
         set.plan(0, 1, "15495");
         set.settle();
-        assert!(set.state(0).problem.contains("cluster version is too low"), "{:?}", set.state(0));
+        assert!(set.state(0).failure.contains("cluster version is too low"), "{:?}", set.state(0));
         assert_eq!(set.client(0).run(&["EXISTS", "a"]), Reply::Integer(1));
         assert_eq!(set.client(1).run(&["DBSIZE"]), Reply::Integer(1));
     }

@@ -41,7 +41,7 @@ pub(crate) const COMMANDS: &[Command] = commands! {
         "Creates an index on the hashes or JSON documents whose keys have a prefix."
         syntax "index [ON <HASH | JSON>] [PREFIX numprefixes prefix [prefix ...]] \
                 SCHEMA field type [field type ...]"
-        // The leader lets it pass on a full store: its room refuses it, and frees what was built before.
+        // The leader lets it pass on a full store, so that its failure frees what was built before.
         => Run::WriteGuarded(create, |_| false),
         shard_refusal: |_| Some(NOT_IN_SHARDS);
     "ft.dropindex" -2 [WRITE VERSION_10] [SEARCH DANGEROUS] Keys::None,
@@ -89,7 +89,7 @@ fn create(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     // Nothing may come between the commands of a script or a transaction.
     let is_atomic = invocation.is_in_script || indexes::is_in_transaction(store);
     let steps_max = if is_atomic { usize::MAX } else { lower_limits::for_work(BUILD_STEPS) };
-    match indexes::create(store, definition, steps_max) {
+    match indexes::create(store, definition, steps_max, invocation.is_above_capacity()) {
         Creation::Done => Ok(Value::Okay),
         Creation::Unfinished => Err(CommandError(UNFINISHED.into())),
         Creation::Exists => Err(CommandError("Index already exists".into())),

@@ -24,8 +24,8 @@ pub const DIMENSIONS_MAX: usize = 32_768;
 /// The size of the record of a key in one index, in bytes. A larger one keeps the key out of the index.
 pub const RECORD_BYTES_MAX: usize = 16 << 20;
 
-/// The memory for the values that a path selects in one document, in bytes: enough for 65,536. With more, the
-/// key is kept out of the index. Even the smallest node must have that memory when it loads a snapshot.
+/// The memory for the values that a path passes in one document, in bytes; each needs 64. With more, the key
+/// is kept out of the index. Even the smallest node must have that memory when it loads a snapshot.
 pub const PATH_BYTES_MAX: usize = 4 << 20;
 
 /// The size of a query with the values of its parameters, in bytes.

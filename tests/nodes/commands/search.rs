@@ -135,3 +135,25 @@ fn a_node_of_128_mib_survives_a_large_write_under_many_indexes() {
     nodes.restart(1);
     assert_eq!(ask(&mut nodes.client(1), "FT.SEARCH i99 @g:{old} NOCONTENT"), r#"[1, "k"]"#);
 }
+
+#[test]
+fn an_index_that_exceeds_maxmemory_leaves_nothing_that_stops_writes() {
+    let nodes = Nodes::new("search-maxmemory", 1).started();
+    let mut client = nodes.client(1);
+    (0..4).for_each(|part| drop(write_hashes(&mut client, part * 1_000..(part + 1) * 1_000, 100)));
+
+    // The index needs several log entries. At the second limit, it is within the excess for scripts.
+    let create = "FT.CREATE i PREFIX 1 k: SCHEMA t TEXT";
+    assert_eq!(ask(&mut client, create), "OK");
+    let needed: usize = nodes.info(1, "used_memory").parse().unwrap();
+    assert_eq!(ask(&mut client, "FT.DROPINDEX i"), "OK");
+
+    for limit in [needed / 2, needed - needed / 10] {
+        assert_eq!(ask(&mut client, &format!("CONFIG SET maxmemory {limit}")), "OK");
+        for lines in [&[create][..], &["MULTI", create, "EXEC"]] {
+            let replies: Vec<String> = lines.iter().map(|line| ask(&mut client, line)).collect();
+            assert!(replies.concat().contains("OOM"), "{limit}: {replies:?}");
+            assert_eq!(ask(&mut client, "SET a 1"), "OK");
+        }
+    }
+}

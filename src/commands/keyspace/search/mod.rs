@@ -98,9 +98,10 @@ fn create(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
     }
 }
 
-/// Whether a batch has an FT.CREATE outside of scripts and transactions.
+/// Whether a batch has an FT.CREATE outside of scripts.
 pub fn creates_index(batch: &Batch) -> bool {
-    batch.version() >= ClusterVersion::V10 && batch.commands().any(|it| it.command.name == "ft.create")
+    let creates = |request: Invocation<'_>| request.contains(|it| it.command.name == "ft.create");
+    batch.version() >= ClusterVersion::V10 && batch.commands().any(creates)
 }
 
 /// Whether a command has built a part of an index, and must be sent again for the next part.

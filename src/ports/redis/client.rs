@@ -228,11 +228,15 @@ impl Client {
 impl Client {
     /// Discards all requests that were not handled yet. The connection ends with this error.
     pub(super) fn refuse_rest(&mut self, error: &str) {
+        self.session.reply(self.output.buffer.writer(), |writer| writer.error(error));
+        self.discard_rest();
+    }
+
+    /// Discards all requests that were not handled yet. The connection ends after the earlier replies.
+    fn discard_rest(&mut self) {
         self.pipeline.take_deferred();
         self.input.drop_backlog();
         self.input.begin_discarding();
-
-        self.session.reply(self.output.buffer.writer(), |writer| writer.error(error));
         self.session.close();
     }
 

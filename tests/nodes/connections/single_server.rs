@@ -183,9 +183,7 @@ fn a_restarted_node_is_loading_and_runs_nothing_behind_a_refused_command() {
 
     // The pipeline may be longer still. Its rest must not run, although the node serves now.
     assert_eq!(nodes.client(1).run(&["GET", "a"]), Reply::Nil);
-    send(&mut client, "incr a");
-    assert!(client.read_reply().unwrap().is_error("LOADING"));
-    assert!(client.read_reply().is_err(), "the connection is closed");
+    assert!(client.request(&["INCR", "a"]).is_err(), "the connection is closed");
     let mut client = Client::connect(&nodes.folder.join("s1")).expect("the node listens");
     assert_eq!(client.run(&["INCR", "a"]), Reply::Integer(1));
 

@@ -5,7 +5,6 @@ use quorate_base::lower_limits;
 use quorate_commands::{NodeInfo, Rejection};
 use quorate_group::{ClientBatch, Received};
 use quorate_wire::resp::Bounds;
-use quorate_wire::resp::errors::NO_FIRST_LEADER;
 
 use super::Client;
 use super::timing::FirstCommand;
@@ -266,7 +265,7 @@ impl Client {
     /// Returns `Parsed::Nothing` if the request is incomplete or malformed.
     fn handle_request(&mut self, node: &NodeInfo, bounds: &Bounds, batch: &mut ClientBatch) -> Parsed {
         if self.closes_after_loading() {
-            self.refuse_rest(NO_FIRST_LEADER);
+            self.discard_rest();
             return Parsed::Nothing;
         }
 

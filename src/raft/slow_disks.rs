@@ -161,7 +161,9 @@ impl Raft {
         }
 
         let is_better = |it: &&Progress| it.is_voter && self.is_much_faster(now, it) && is_suitable(it.id);
-        let fastest = leader.followers.iter().filter(is_better).min_by_key(|it| it.append_latency)?.id;
+        // A voter that writes a snapshot would be slow to store its vote.
+        let slowness = |it: &&Progress| (self.busy_disks.contains(&it.id), it.append_latency);
+        let fastest = leader.followers.iter().filter(is_better).min_by_key(slowness)?.id;
         let successor = self.transfer_leadership(now, Some(fastest));
 
         // The transfer waits until all entries are committed. As a follower in the next term, this node would

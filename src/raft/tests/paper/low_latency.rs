@@ -254,6 +254,18 @@ fn r36_a_leader_hands_over_if_large_entries_accumulate() {
 }
 
 #[test]
+fn r36_a_leader_prefers_a_successor_that_writes_no_snapshot() {
+    in_each_mode(|| {
+        for (busy, successor) in [(1, 2), (2, 1)] {
+            let mut node = leader(config(3));
+            set_busy_disks(&mut node.raft, vec![NodeId(busy)]);
+            write_large_entries(&mut node, 2);
+            assert_eq!(node.raft.hand_over_if_slow(node.now, |_| true), Some(NodeId(successor)));
+        }
+    });
+}
+
+#[test]
 fn r36_a_snapshot_and_its_backlog_excuse_a_slow_disk_for_a_while() {
     in_each_mode(|| {
         let mut node = leader(Config { write_timeout: TIMEOUT.times(100), ..config(3) });

@@ -28,6 +28,8 @@ fn start(nodes: &mut Nodes, id: u16) {
 #[test]
 fn revisions_never_go_back_and_old_watches_end() {
     let mut nodes = etcd::nodes("revisions", 1).started();
+    // A backup of an earlier version would be restored with long revisions.
+    wait_until("the cluster has its version", || nodes.has_latest_version(1));
     succeed(&nodes, &["backup", "--connect", "unix:c1", "before-etcd"]);
     write(&nodes, 1);
     succeed(&nodes, &["backup", "--connect", "unix:c1", "copy"]);

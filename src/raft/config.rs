@@ -53,7 +53,7 @@ pub struct Config {
     /// followers that are slightly behind without reading its log files. Entries that no follower needs are
     /// discarded as soon as the log in memory exceeds 1/32 of this size.
     pub cached_log_bytes_max: usize,
-    /// A leader steps down when a log write takes longer than this (R8). Its own snapshot adds two election
+    /// A leader steps down when a log write takes longer than this (R8). Its own snapshot adds four election
     /// timeouts.
     pub write_timeout: Span,
 }

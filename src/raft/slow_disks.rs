@@ -24,7 +24,7 @@ const RECOVERY_FACTOR: u64 = 4;
 const BACKLOG_DIVISOR: usize = 4;
 
 /// A log write that shares the disk with a snapshot gets this many more election timeouts (R8, R36).
-const SNAPSHOT_DELAY_TIMEOUTS: u64 = 2;
+const SNAPSHOT_DELAY_TIMEOUTS: u64 = 4;
 
 /// For how long the disk of a leader has been slow.
 #[derive(Debug, Default)]

@@ -282,7 +282,7 @@ fn r36_a_snapshot_and_its_backlog_excuse_a_slow_disk_for_a_while() {
             }
             node.raft.hand_over_if_slow(node.now, |_| true).is_some()
         };
-        assert!(!hands_over_after(1));
+        assert!(!hands_over_after(2));
         assert!((0..30).any(|_| hands_over_after(1)));
     });
 }
@@ -304,7 +304,7 @@ fn r8_r36_a_leader_whose_disk_hangs_in_a_snapshot_hands_over_before_it_steps_dow
                 node.advance_without_disk(TIMEOUT.divided(10));
             }
         };
-        wait(&mut node, 25);
+        wait(&mut node, 45);
         assert!(node.raft.is_leader());
         assert_eq!(node.raft.hand_over_if_slow(node.now, |_| true), None);
 

@@ -109,14 +109,13 @@ pub use execute::{
 pub use invocation::Invocation;
 pub use keyspace::blocking::{may_wait, timeout, timeout_in_version};
 pub use keyspace::generic::payloads::{ObjectBuilder, visit};
-pub use keyspace::search::creates_index;
 pub use keyspace::streams::message_of_fields;
 pub use keyspace::transactions::{WatchedKey, revision_of};
 pub use leader_state::{LeaderState, leader_states};
 pub use limits::fullness::{
     Fullness, refuse_growth, without_growth, without_growth_of, without_growth_on_disk,
 };
-pub use limits::growth::{Growth, copied_bytes, padding_of};
+pub use limits::growth::{Growth, copied_bytes, creates_index, padding_of};
 pub use limits::refusal::Refusal;
 pub use scripts::renamed::RenamedCommands;
 pub use sources::{has_short_reply, may_change_key, visit_sources};

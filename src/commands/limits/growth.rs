@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::Add;
 
-use quorate_store::{Store, indexes};
+use quorate_store::{ClusterVersion, Store, indexes};
 
 use crate::batch::{Batch, Commands};
 use crate::invocation::Invocation;
@@ -114,6 +114,12 @@ pub fn copied_bytes(store: &Store, commands: Commands<'_>) -> usize {
         None => copies::of_command(store, &invocation).map_or(0, |(_, bytes)| bytes),
     };
     commands.map(of_one).sum()
+}
+
+/// Whether a batch has an FT.CREATE outside of scripts.
+pub fn creates_index(batch: &Batch) -> bool {
+    let creates = |request: Invocation<'_>| request.contains(|it| it.command.name == "ft.create");
+    batch.version() >= ClusterVersion::V10 && batch.commands().any(creates)
 }
 
 /// Up to which byte a command fills its string.

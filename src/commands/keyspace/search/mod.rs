@@ -16,11 +16,10 @@ use quorate_base::lower_limits;
 use quorate_search::limits::INDEXES_MAX;
 use quorate_search::{Definition, SearchError};
 use quorate_store::indexes::{self, Creation};
-use quorate_store::{ClusterVersion, Database, Keyspace, Store, Value};
+use quorate_store::{Database, Keyspace, Store, Value};
 
 pub(crate) use self::query::SteppedSearch;
 use crate::arguments::Arguments;
-use crate::batch::Batch;
 use crate::error::CommandError;
 use crate::invocation::Invocation;
 use crate::limits::memory_limit::does_not_fit;
@@ -96,12 +95,6 @@ fn create(store: &mut Store, invocation: &Invocation<'_>) -> Outcome {
         Creation::TooMany => Err(SearchError::Limit("indexes", INDEXES_MAX).into()),
         Creation::TooLarge => Err(does_not_fit()),
     }
-}
-
-/// Whether a batch has an FT.CREATE outside of scripts.
-pub fn creates_index(batch: &Batch) -> bool {
-    let creates = |request: Invocation<'_>| request.contains(|it| it.command.name == "ft.create");
-    batch.version() >= ClusterVersion::V10 && batch.commands().any(creates)
 }
 
 /// Whether a command has built a part of an index, and must be sent again for the next part.

@@ -22,6 +22,9 @@ const PARTS_IN_FLIGHT_MAX: usize = 2;
 /// The pause after a failure, and while the receiver is busy with other slots.
 const PAUSE: Span = Span::milliseconds(100);
 
+/// The pause after the receiver has refused documents. Only another attempt shows whether it was upgraded.
+const UPGRADE_PAUSE: Span = Span::milliseconds(2_000);
+
 /// The plan is given up when the receiver has refused the parts of this many attempts in a row.
 const REFUSALS_MAX: usize = 10;
 
@@ -48,6 +51,8 @@ pub(crate) struct Departures {
     abandoned: Option<(ShardId, u64)>,
     /// The receiver, if its cluster version is too old for the data.
     outdated: Option<ShardId>,
+    /// The receiver, if it has refused documents since its last adoption.
+    without_documents: Option<ShardId>,
     /// How often in a row a receiver with cluster version 7 was not ready.
     postponements: usize,
     batch_size: BatchSize,
@@ -131,7 +136,7 @@ impl Departures {
     /// Why the plan waits.
     pub(crate) fn problem(&self, shard: &Shard) -> Option<String> {
         let to = shard.plan.first()?.to;
-        if self.outdated.is_some() {
+        if self.outdated.is_some() || self.without_documents.is_some() {
             return Some(format!("the move waits until all nodes of the shard {to} are upgraded"));
         }
         (self.postponements >= POSTPONEMENTS_MAX).then(|| {
@@ -210,11 +215,13 @@ impl Departures {
         if let Step::Copying(copying) = &self.step {
             self.batch_size.set(copying.departure.slots.len() * if copying.copy.is_calm() { 2 } else { 1 });
             (self.refusals, self.progress_at) = (0, Some(now));
+            self.without_documents = None;
         }
     }
 
     /// Ends the attempt after an error of the receiver or of the connection.
     fn fail(&mut self, now: Instant, reply: Option<Value>, shard: &Shard) {
+        let mut pause = PAUSE;
         if let (Step::Copying(copying), Some(Value::Error(error))) = (&self.step, reply) {
             self.refusals += 1;
             let is_full = ErrorKind::OutOfMemory.matches(error.as_bytes())
@@ -224,16 +231,20 @@ impl Departures {
                 self.failure = Some(format!("the shard {to} {RECEIVER_IS_FULL}: {error}"));
             } else if copying.copy.needs_later_version() {
                 self.outdated = Some(to);
+            } else if copying.copy.has_refused_documents(&error) {
+                self.without_documents = Some(to);
+                self.refusals = 0;
+                pause = UPGRADE_PAUSE;
             } else if self.refusals >= REFUSALS_MAX {
                 self.failure = Some(format!(
-                    "the shard {to} has ended {REFUSALS_MAX} attempts in a row, as it does after FLUSHALL, \
-                     or if its cluster version is too low for the keys: {error}"
+                    "the shard {to} has ended {REFUSALS_MAX} attempts in a row, as it does after FLUSHALL: \
+                     {error}"
                 ));
             }
         }
         // Clients wait for sealed slots, so the first question for the verdict is not delayed.
         let is_urgent = shard.sealed().is_some() && !matches!(self.step, Step::Asking(_));
-        self.paused_until = (!is_urgent).then_some(now + PAUSE);
+        self.paused_until = (!is_urgent).then_some(now + pause);
         self.interrupt();
     }
 
@@ -266,7 +277,9 @@ impl Departures {
         if self.paused_until.is_some() || !own.is_free(Task::Move) {
             return;
         }
-        self.outdated.take_if(|to| shard.plan.first().is_none_or(|first| first.to != *to));
+        let is_former = |to: &mut ShardId| shard.plan.first().is_none_or(|first| first.to != *to);
+        self.outdated.take_if(is_former);
+        self.without_documents.take_if(is_former);
         if shard.plan.is_empty() {
             (self.failure, self.refusals, self.postponements) = (None, 0, 0);
             self.batch_size = BatchSize::default();

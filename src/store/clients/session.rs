@@ -26,7 +26,7 @@ use quorate_wire::resp::hash_slot::SLOTS;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::shards::SlotSet;
-use crate::snapshot::{Block, DecodedReply, PartWriter, SnapshotIterator};
+use crate::snapshot::{Block, DecodedReply, PartWriter, SnapshotIterator, is_from_documents};
 use crate::types::{ClientId, RequestId, Token};
 use crate::value::Value;
 
@@ -139,6 +139,7 @@ impl ClientSessions {
                 let errors = (*bytes > MOVED_REPLY_BYTES_MAX)
                     .then(|| vec![Value::Error(TOO_LARGE_TO_MOVE.into()); values.len()]);
                 let values = errors.as_deref().unwrap_or(values);
+                part.has_documents |= values.iter().any(is_from_documents);
                 part.replies.add_reply((*sequence, *placement), client, token, values);
             }
             *last = *sequence;

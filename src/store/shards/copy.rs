@@ -17,7 +17,7 @@ use quorate_base::lower_limits;
 use quorate_wire::resp::hash_slot::{SLOTS, hash_slot};
 
 use super::directory::ShardId;
-use super::part::{Annex, NEEDS_VERSION_7, Part};
+use super::part::{Annex, INVALID_PART, NEEDS_VERSION_7, Part};
 use super::patch::{Form, Patch, Patcher};
 use super::slot_set::SlotSet;
 use super::state::Departure;
@@ -155,6 +155,11 @@ impl SlotCopy {
     /// Whether something was sent that a receiver without annexes cannot store.
     pub fn needs_later_version(&self) -> bool {
         self.needs_version_7 && self.shift.is_none()
+    }
+
+    /// Whether an error of the receiver suggests that its cluster version has no JSON documents.
+    pub fn has_refused_documents(&self, error: &str) -> bool {
+        self.writer.has_documents && error.ends_with(INVALID_PART)
     }
 
     /// Takes one step towards the next part. Returns whether that should be sent now.

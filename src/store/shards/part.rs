@@ -25,6 +25,9 @@ use crate::types::{ClusterTime, Database};
 /// all releases reject such a revision, and store nothing of the part.
 pub(super) const NEEDS_VERSION_7: u64 = 1 << 63;
 
+/// The error of a receiver that cannot store a part. Senders of later releases recognize it.
+pub(super) const INVALID_PART: &str = "a part of the move is missing or invalid";
+
 /// Some keys of a move.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Part {
@@ -147,7 +150,7 @@ impl Store {
             shard.arrival = Some(arrival);
             if !is_valid {
                 shard.refuse_arrival();
-                return Err(ShardError::new("a part of the move is missing or invalid"));
+                return Err(ShardError::new(INVALID_PART));
             }
             Ok(())
         })?

@@ -84,5 +84,5 @@ pub(super) use block::{Block, DecodedReply, Header, KIND_ANNEX};
 pub(super) use iterator::SnapshotIterator;
 pub(super) use kept::{Identity, is_long_string};
 pub(super) use keys::KeySnapshot;
-pub(super) use parts::{Item, PartWriter, read_part};
+pub(super) use parts::{Item, PartWriter, is_from_documents, read_part};
 pub use restorer::{KeyReader, Restorer};

@@ -3,6 +3,7 @@
 use std::mem;
 
 use super::block::{Block, Content, DecodedReply, PartialCollection, Reader};
+use crate::Document;
 use crate::bytes::Bytes;
 use crate::keys::entry::{EntryRef, Revision};
 use crate::keys::key::{Key, KeyRef};
@@ -21,6 +22,8 @@ pub(crate) struct PartWriter {
     strings: Block,
     collections: Block,
     pub(crate) replies: Block,
+    /// Whether this part or an earlier one has something that needs [`Rule::JsonDocuments`].
+    pub(crate) has_documents: bool,
     /// The size of what this part has besides its blocks.
     other_bytes: usize,
     /// A collection that continues in the next part, as it was when its first piece was written.
@@ -42,6 +45,7 @@ impl PartWriter {
             strings: Block::of_strings(Database::default(), bytes_max),
             collections: Block::of_collections(Database::default(), bytes_max),
             replies: Block::of_replies(bytes_max),
+            has_documents: false,
             other_bytes: 0,
             collection: None,
         }
@@ -62,6 +66,7 @@ impl PartWriter {
         if let Some(value) = entry.string() {
             self.strings.add_string(key, value, entry);
         } else {
+            self.has_documents |= entry.collection::<Document>().is_some();
             self.collection = Some(PartialCollection::new(key.to_key(), entry.to_entry(key)));
             self.continue_collection();
         }
@@ -82,14 +87,18 @@ impl PartWriter {
 
     /// Ends this part.
     pub(crate) fn take_blocks(&mut self) -> Vec<Bytes> {
-        let next = PartWriter { collection: self.collection.take(), ..PartWriter::new(self.bytes_max) };
+        let next = PartWriter {
+            collection: self.collection.take(),
+            has_documents: self.has_documents,
+            ..PartWriter::new(self.bytes_max)
+        };
         let PartWriter { strings, collections, replies, .. } = mem::replace(self, next);
         [strings, collections, replies].into_iter().filter_map(Block::finish).map(Bytes::from).collect()
     }
 }
 
 /// Whether a reply has a type that only the commands for JSON and search return.
-fn is_from_documents(reply: &Value) -> bool {
+pub(crate) fn is_from_documents(reply: &Value) -> bool {
     match reply {
         Value::Boolean(_) | Value::ByProtocol(_) => true,
         Value::Array(values)

@@ -80,20 +80,25 @@ fn a_command_of_the_next_version_is_not_listed_and_fails_alone() {
 
 /// Release 0.7.0 could not read it there, and would execute the same log entry differently.
 #[test]
-fn a_document_does_not_move_to_a_shard_whose_version_is_held() {
-    let start = |options: &[&str]| Nodes::new("held-shard", 1).for_shard().with(options).started();
-    let set = ShardSet::of(vec![start(&[]), start(&HOLD)]);
-    let long = format!("\"{}\"", "x".repeat(3 << 20));
-    assert_eq!(set.client(0).run(&["SET", "c", "1"]), Reply::ok());
-    set.move_slots(0, 1, "7365");
+fn the_move_of_a_document_waits_while_the_version_of_the_receiver_is_held() {
+    // The long one moves in several pieces.
+    for document in ["1".to_owned(), format!("\"{}\"", "x".repeat(3 << 20))] {
+        let mut held = Nodes::new("held-shard", 1).for_shard();
+        held.start(1, &HOLD);
+        held.await_ready(1);
+        let mut set = ShardSet::of(vec![Nodes::new("held-shard", 1).for_shard().started(), held]);
+        assert_eq!(set.client(0).run(&["SET", "c", "1"]), Reply::ok());
+        set.move_slots(0, 1, "7365");
 
-    for document in ["1", &long] {
-        assert_eq!(set.client(0).run(&["JSON.SET", "a", "$", document]), Reply::ok());
+        assert_eq!(set.client(0).run(&["JSON.SET", "a", "$", &document]), Reply::ok());
         set.plan(0, 1, "15495");
-        set.settle();
-        assert!(set.state(0).failure.contains("cluster version is too low"), "{:?}", set.state(0));
+        wait_until("the move waits", || set.state(0).problem.contains("are upgraded"));
         assert_eq!(set.client(0).run(&["EXISTS", "a"]), Reply::Integer(1));
         assert_eq!(set.client(1).run(&["DBSIZE"]), Reply::Integer(1));
+
+        restart(&mut set.0[1], 1, &[]);
+        set.settle();
+        assert_eq!(set.client(1).run(&["JSON.GET", "a"]), Reply::bulk(&document));
     }
 }
 

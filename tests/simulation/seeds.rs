@@ -161,6 +161,8 @@ fn rare_orders_of_events_violate_no_invariant() {
     // A majority needs a voter that has returned to a copy from before it was added.
     run_clean(501_432, None);
     run_clean(501_776, None);
+    // The report that a subscriber has left gets no reply, and is repeated in the idle phase.
+    run_clean(4_001_344, None);
     let seeds = [
         2_156, // A new shard knows only replaced nodes.
         2_180, // A removed shard calls replaced nodes.

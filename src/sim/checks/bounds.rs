@@ -188,8 +188,9 @@ impl World {
         // The leader will remove the subscribers of a lost node, and a report may be on its way.
         let is_lost = |id| majority.iter().all(|at| self.machines[*at].id() != id);
         let lost = self.oracle.committed_store().subscribers().nodes().filter(|(id, _)| is_lost(*id)).count();
-        let subscriber_changes =
-            lost as u64 + u64::from(!self.has_steady_subscriber(majority, ELECTION_TIMEOUT));
+        let subscriber_changes = lost as u64
+            + self.unreported_departures(majority)
+            + u64::from(!self.has_steady_subscriber(majority, ELECTION_TIMEOUT));
         self.sometimes.idle += 1;
         self.idle_traffic =
             Some(IdleTraffic { nodes: majority.to_vec(), subscriber_changes, ..IdleTraffic::default() });

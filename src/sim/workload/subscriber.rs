@@ -132,6 +132,13 @@ impl World {
         subscription.is_some() && nodes.contains(&node) && changed_at + span <= self.now
     }
 
+    /// How many of these nodes the subscriber has left, while the log still counts it there. A report that was
+    /// not answered is only repeated after the timeout for requests.
+    pub(crate) fn unreported_departures(&self, nodes: &[usize]) -> u64 {
+        let is_outdated = |at: &&usize| **at != self.subscriber.node && self.counted_at_node(**at) > 0;
+        nodes.iter().filter(is_outdated).count() as u64
+    }
+
     /// Closes a connection that has ended or is given up, and schedules the next one.
     pub(crate) fn subscriber_disconnected(&mut self, wire: WireId) {
         if self.subscriber.wire == Some(wire) {

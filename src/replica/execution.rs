@@ -69,16 +69,12 @@ fn response_to_entry(
     is_sealed: bool,
 ) -> Response {
     let rest = Batch::from(rest);
-    if is_sealed {
-        // `NotLeader` returns the request to the client's node, which sends it again when the move is
-        // decided. `once` is the client's id for the request.
+    if is_sealed || values.is_empty() && !rest.is_empty() {
+        // The request returns to the client's node with its id. That node sends it again when the move is
+        // decided, or else with more memory for the first reply, or for the next part of a search index.
         let batch = whole.map_or(rest, |whole| *whole);
-        return Response::NotLeader(Request { once: update.once.clone(), ..Request::new(batch) });
-    }
-
-    if values.is_empty() && !rest.is_empty() {
-        // Not even the first reply has fit, so the client's node reserves more memory and tries again.
-        return Response::LargeReply(Request::new(whole.map_or(rest, |whole| *whole)));
+        let request = Request { once: update.once.clone(), ..Request::new(batch) };
+        return if is_sealed { Response::NotLeader(request) } else { Response::LargeReply(request) };
     }
 
     // The commands that have no reply yet go back to the client's node, which submits them next.

@@ -153,7 +153,10 @@ impl ClusterClock {
     /// expire early. So a replica only adopts the time of the leader that wrote the last entry in its log
     /// (`log_term`). If the replica is elected, it commits that entry and continues with that leader's time.
     pub(super) fn receive(&mut self, now: Instant, from: NodeId, raft: &Raft, reading: ClockReading) {
-        self.walls.insert(from, (now, reading.wall));
+        if !self.is_late(now, raft, reading) {
+            self.walls.insert(from, (now, reading.wall));
+        }
+
         if !raft.is_leader() {
             // `reset` drops the state of an earlier leadership. A leader keeps the `log_term` from before its
             // election, because it may learn the time only afterwards.
@@ -190,6 +193,14 @@ impl ClusterClock {
             self.set(now, time.0.saturating_mul(1_000));
             self.knowledge = Knowledge::Known(term);
         }
+    }
+
+    /// Whether a follower has sent this reading to its leader long ago, for example while that was busy. Its
+    /// wall clock would seem to be behind, and so would those of the other followers.
+    fn is_late(&self, now: Instant, raft: &Raft, reading: ClockReading) -> bool {
+        let Some((term, time)) = reading.time.filter(|_| raft.is_leader()) else { return false };
+
+        self.knowledge == Knowledge::Known(term) && self.time(now).0.saturating_sub(time.0) > AGREEMENT_MS
     }
 
     /// Adopts the leader's time. If the message was delayed, its time is too early: then uses the earliest
@@ -513,6 +524,23 @@ mod tests {
         let agreed = |ms| clock.agreed_wall(Now { monotonic: at(ms), wall: WallClock(ms) }, &raft);
         assert_eq!(agreed(2_000), Some(WallClock(2_000)));
         assert_eq!(agreed(2_001), None);
+    }
+
+    #[test]
+    fn messages_that_have_waited_for_a_busy_leader_do_not_outvote_its_wall_clock() {
+        let mut clock = clock(false);
+        let (raft, elected) = elect(&mut clock, reading(1, 5_000));
+        let term = raft.status().term;
+        clock.lead(term);
+
+        let now = Now { monotonic: elected + Span::milliseconds(4_000), wall: WallClock(9_000) };
+        for (sent_at, agreed) in [(5_000, None), (9_000, Some(WallClock(5_000)))] {
+            let reading = ClockReading { wall: WallClock(5_000), ..reading(term.0, sent_at) };
+            for from in 2..=5 {
+                clock.receive(now.monotonic, NodeId(from), &raft, reading);
+            }
+            assert_eq!(clock.agreed_wall(now, &raft), agreed);
+        }
     }
 
     #[test]

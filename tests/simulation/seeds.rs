@@ -163,7 +163,18 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(501_776, None);
     // The report that a subscriber has left gets no reply, and is repeated in the idle phase.
     run_clean(4_001_344, None);
+    // A node that does not know the cluster version yet gets `ONCE` with an index that needs several entries.
+    run_clean(10_097, None);
+    // The only voter loses the beginning of its log, and only a new learner has a copy.
+    run_clean(10_981, None);
+    // All nodes crash after the leader has read messages that have waited for a long script.
+    run_clean(2_545, None);
     let seeds = [
+        377,   // The only voter is replaced after the last fault.
+        3_538, // Documents move to a shard that holds its version.
+        3_923, // A key with the latest possible expiry time moves.
+        7_846, // A shard is recovered from a copy without users, and knows only a node that is down.
+        7_868, // The leader's disk still stalls after the last fault.
         2_156, // A new shard knows only replaced nodes.
         2_180, // A removed shard calls replaced nodes.
         2_993, // Replaced nodes publish with later times than the new ones.

@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Does what the manual says: starts and connects the other nodes. Returns whether there are any.
-    fn start_all_members(&mut self, nodes: &mut Vec<usize>) -> bool {
+    pub(crate) fn start_all_members(&mut self, nodes: &mut Vec<usize>) -> bool {
         let others: Vec<usize> = (0..self.machines.len()).filter(|at| !nodes.contains(at)).collect();
         for at in &others {
             self.trace_line(|| format!("-- an administrator starts node {at}"));
@@ -121,7 +121,7 @@ impl World {
             return Ok(Some(Excuse::MajorityLost));
         }
         if self.can_repair(&members)? {
-            return Ok((!self.has_roster() && self.has_stranger(&members)).then_some(Excuse::OlderVersion));
+            return self.obstacle_of_stranger(&members);
         }
         let images: Vec<_> =
             members.iter().map(|at| LogImage::of(&self.machines[*at].data.log_disk)).collect();
@@ -130,6 +130,28 @@ impl World {
         let last = self.oracle.restorable(&members, snapshot, has_copy)?;
         let has_copies = members.iter().any(|at| self.can_elect(&members, *at, last));
         Ok(Some(if has_copies { Excuse::ScatteredCopies } else { Excuse::NoGoodCopy }))
+    }
+
+    /// Why these members may reject one of them, although their files are enough for a repair.
+    fn obstacle_of_stranger(&self, members: &[usize]) -> Result<Option<Excuse>, Violation> {
+        if !self.has_stranger(members) {
+            return Ok(None);
+        }
+        if !self.has_roster() {
+            return Ok(Some(Excuse::OlderVersion));
+        }
+
+        let known: Vec<usize> = members.iter().copied().filter(|at| !self.is_new_learner(*at)).collect();
+        Ok((!self.can_repair(&known)?).then_some(Excuse::CopyOnNewLearner))
+    }
+
+    /// Whether a node is a learner that has never received the entry that adds it, so that no other node has
+    /// recorded its directory.
+    fn is_new_learner(&self, at: usize) -> bool {
+        let id = NodeId(self.machines[at].id());
+        let mut seats = self.oracle.possible_memberships().filter_map(|it| it.get(id));
+
+        seats.all(|it| it.role.is_learner() && !self.lifecycle.claims.contains_key(&(at, it.since)))
     }
 
     /// Whether one of these nodes has lost the entry that added it, and another has never met it.

@@ -57,7 +57,7 @@ impl World {
 
     /// The nodes in `nodes` that are members according to the leader with the latest term. If there is no
     /// leader, all of them. The checks at the end of a run skip the others, because a removed node does not
-    /// catch up.
+    /// catch up. If a change has replaced all of them, the result has the available members.
     pub(crate) fn members_among(&self, nodes: &[usize]) -> Vec<usize> {
         let leaders = (0..self.machines.len())
             .filter(|at| self.leads(*at) && (nodes.contains(at) || self.is_available(*at)));
@@ -67,6 +67,10 @@ impl World {
             let id = NodeId(self.machines[*at].id());
             newest.is_none_or(|process| process.replica().membership().get(id).is_some())
         };
+
+        if !nodes.is_empty() && !nodes.iter().any(is_member) {
+            return (0..self.machines.len()).filter(|at| self.is_available(*at) && is_member(at)).collect();
+        }
         nodes.iter().copied().filter(is_member).collect()
     }
 

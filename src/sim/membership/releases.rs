@@ -53,6 +53,17 @@ impl World {
         Ok(())
     }
 
+    /// Restarts all nodes with the newer release, and without the setting that holds the cluster version.
+    pub(crate) fn stop_holding_version(&mut self) -> Checked {
+        self.settings.holds_version = false;
+        for at in 0..self.machines.len() {
+            if self.is_available(at) {
+                self.upgrade(at)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Upgrades a node that has received a log entry which its release does not support.
     pub(crate) fn upgrade_refused(&mut self, at: usize) -> Checked {
         self.sometimes.releases_refused += 1;

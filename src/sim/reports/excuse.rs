@@ -21,6 +21,8 @@ named! {
     NoGoodCopy = "no-good-copy",
     /// The run ends, because no node can join the good copies to one log.
     ScatteredCopies = "scattered-copies",
+    /// The run ends, because the only good copy is on a learner that lacks the entry that adds it.
+    CopyOnNewLearner = "copy-on-new-learner",
     /// An administrator starts the nodes that were to stay down, because a repair needs them.
     MembersStarted = "members-started",
     /// A node keeps its disk and its bits, or is not retired, because the others are no majority.
@@ -77,6 +79,7 @@ impl Excuse {
             }
             Excuse::NoGoodCopy => "Damaged files are repaired while each entry has one good copy",
             Excuse::ScatteredCopies => "A repair waits if no node can join the good copies to one log",
+            Excuse::CopyOnNewLearner => "It may not use a new learner that has never caught up.",
             Excuse::MembersStarted => "A repair may need the members that are down.",
             Excuse::LastRecord => "The node takes it for an interrupted write, and removes it.",
             Excuse::DamagedNodeDown => {

@@ -275,14 +275,15 @@ impl World {
         nodes.iter().map(|at| process(at).map(|process| process.replica().status())).collect()
     }
 
-    /// Whether all members among these nodes have applied the whole log, and none has a joint configuration.
+    /// Whether all members among these nodes have stored and applied the whole log, and none has a joint
+    /// configuration.
     fn has_converged(&self, nodes: &[usize]) -> bool {
         let committed = self.oracle.committed();
         let members = self.members_among(nodes);
         let statuses = self.statuses(&members);
         !self.has_joint_configuration(&members)
             && statuses.into_iter().all(|status| {
-                status.is_some_and(|status| status.last.index.0 == committed && status.applied.0 == committed)
+                status.is_some_and(|it| [it.last.index.0, it.applied.0, it.durable.0] == [committed; 3])
             })
     }
 

@@ -34,7 +34,7 @@ impl Item {
 }
 
 fn time_left(expiry: ClusterTime, clock: ClusterTime) -> i64 {
-    expiry.0.cast_signed() - clock.0.cast_signed()
+    expiry.0.wrapping_sub(clock.0).cast_signed()
 }
 
 impl Contents {

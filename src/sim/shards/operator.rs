@@ -12,6 +12,8 @@ use super::workload::{Kind, Request, words};
 use crate::bugs::bug::Bug;
 use crate::environment::events::Event;
 use crate::environment::wires::address_of;
+use crate::environment::world::World;
+use crate::oracle::Checked;
 use crate::reports::excuse::Excuse;
 
 impl ShardSet {
@@ -36,16 +38,25 @@ impl ShardSet {
     }
 
     /// After the faults, does what the manual leaves to the operator.
-    pub(super) fn help_shards(&mut self, majorities: &[Vec<usize>]) {
+    pub(super) fn help_shards(&mut self, majorities: &[Vec<usize>]) -> Checked {
         let help = self.resume_shard().or_else(|| self.connect_successor());
         if let Some((at, command)) = help.or_else(|| self.connect_stranded(majorities)) {
+            if self.refuses_join(at) {
+                self.start_all_nodes(majorities)?;
+            }
             self.administer(at, command);
         }
+
         for at in self.checker.members() {
             let waiting = self.checker.shard(at).filter(|shard| shard.problem.contains("upgrade"));
             if let Some(planned) = waiting.and_then(|shard| shard.plan.first()) {
                 self.checker.coverage.excuse(Excuse::OlderShard);
-                let world = &mut self.worlds[self.checker.cluster_of(planned.to)];
+                let receiver = self.checker.cluster_of(planned.to);
+                if self.worlds[receiver].settings.holds_version {
+                    self.lend(receiver, World::stop_holding_version)?;
+                }
+
+                let world = &mut self.worlds[receiver];
                 (0..world.machines.len()).for_each(|node| world.enqueue(Span(0), Event::Upgrade(node)));
                 // A member that stays down keeps the cluster version from rising.
                 if (0..world.machines.len()).any(|node| !world.is_available(node)) {
@@ -53,6 +64,25 @@ impl ShardSet {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Whether a cluster was recovered from a copy without users, although its old nodes have received slots.
+    /// It accepts these only from a node that it knows.
+    fn refuses_join(&self, at: usize) -> bool {
+        let Some(Shard { id, .. }) = self.checker.shard(at) else { return false };
+        let mut others = self.checker.members().into_iter().filter_map(|other| self.checker.shard(other));
+
+        self.checker.store(at).versions().is_joining
+            && others.any(|other| !other.directory.slots_of(*id).is_empty())
+    }
+
+    /// Starts and connects the nodes of all working clusters that were to stay down.
+    fn start_all_nodes(&mut self, majorities: &[Vec<usize>]) -> Checked {
+        for at in self.checker.members() {
+            self.lend(at, |world| Ok(world.start_all_members(&mut majorities[at].clone())))?;
+        }
+        Ok(())
     }
 
     /// Gives up the keys of the moves that a recovery has missed.

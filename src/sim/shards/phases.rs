@@ -89,6 +89,13 @@ pub(crate) fn run(options: &RunOptions) -> (RunResult, Coverage) {
     (RunResult { violation, size: set.size(), summary, trace }, coverage)
 }
 
+/// When the plans have last become shorter.
+struct Progress {
+    planned_slots: usize,
+    time: Instant,
+    events: u64,
+}
+
 impl ShardSet {
     fn run_phases(&mut self, summary: &mut RunStatistics) -> Checked {
         if self.options.events.is_none() && self.options.bug.is_none() {
@@ -204,15 +211,20 @@ impl ShardSet {
 
     /// Runs until nothing is left to do, and the shards have sent each other nothing for the time `idle`.
     fn settle(&mut self, majorities: &[Vec<usize>], idle: Span) -> Checked {
-        let (deadline, events_max) = (self.now + RECOVERY_TIMEOUT, self.events + RECOVERY_EVENTS_MAX);
+        let mut progress = self.progress();
         loop {
+            // Much data needs many small parts, so the limits begin again when slots have moved.
+            if self.planned_slots() < progress.planned_slots {
+                progress = self.progress();
+            }
+
             let end = self.now + CHECK_INTERVAL;
             while self.step(end)? {
-                if self.events > events_max {
+                if self.events > progress.events + RECOVERY_EVENTS_MAX {
                     return fail("M9", "the nodes stay busy after the last fault".to_owned());
                 }
             }
-            self.help_shards(majorities);
+            self.help_shards(majorities)?;
             // A request to a node that is cut off is repeated after a long timeout.
             let clusters = self.worlds.iter().zip(majorities);
             let mut processes =
@@ -224,11 +236,21 @@ impl ShardSet {
             if result.is_ok() && self.now < self.links.last_traffic + idle {
                 result = fail("M9", format!("the last message was sent at {:?}", self.links.last_traffic));
             }
-            if result.is_ok() || self.now > deadline {
+            if result.is_ok() || self.now > progress.time + RECOVERY_TIMEOUT {
                 return result;
             }
             self.culprit.set(None);
         }
+    }
+
+    fn progress(&self) -> Progress {
+        Progress { planned_slots: self.planned_slots(), time: self.now, events: self.events }
+    }
+
+    /// The number of slots in all plans.
+    fn planned_slots(&self) -> usize {
+        let shards = self.checker.members().into_iter().filter_map(|at| self.checker.shard(at));
+        shards.flat_map(|shard| &shard.plan).map(|planned| planned.slots.len()).sum()
     }
 
     /// Whether each shard has a leader and equal nodes, and all requests have ended.

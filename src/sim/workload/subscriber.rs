@@ -132,8 +132,8 @@ impl World {
         subscription.is_some() && nodes.contains(&node) && changed_at + span <= self.now
     }
 
-    /// How many of these nodes the subscriber has left, while the log still counts it there. A report that was
-    /// not answered is only repeated after the timeout for requests.
+    /// How many of these nodes the subscriber has left, while the log still counts it there. A report that
+    /// was not answered is only repeated after the timeout for requests.
     pub(crate) fn unreported_departures(&self, nodes: &[usize]) -> u64 {
         let is_outdated = |at: &&usize| **at != self.subscriber.node && self.counted_at_node(**at) > 0;
         nodes.iter().filter(is_outdated).count() as u64

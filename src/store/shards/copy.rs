@@ -158,6 +158,7 @@ impl SlotCopy {
     }
 
     /// Whether an error of the receiver suggests that its cluster version has no JSON documents.
+    #[doc(hidden)]
     pub fn has_refused_documents(&self, error: &str) -> bool {
         self.writer.has_documents && error.ends_with(INVALID_PART)
     }

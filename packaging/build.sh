@@ -41,7 +41,14 @@ static=$stage/quorate-static
 built=${CARGO_TARGET_DIR:-target}/$triple/$profile/quorate
 only_quorate="--profile $profile ${triple:+--target $triple} --locked --package quorate --no-default-features
     --bin quorate"
-cargo rustc $only_quorate -- -C target-feature=+crt-static -C "link-arg=$PWD/packaging/static_hosts.c"
+# Folded functions and packed relocations save 0.6 MB. They need LLD, which Rust uses for x86_64, and the
+# relocations also need glibc 2.36.
+smaller=
+if [ "$machine$triple" = x86_64 ] && [ "$(getconf GNU_LIBC_VERSION | cut -d . -f 2)" -ge 36 ]; then
+    smaller="-C link-arg=-Wl,--icf=all,-z,pack-relative-relocs"
+fi
+cargo rustc $only_quorate -- -C target-feature=+crt-static $smaller \
+    -C "link-arg=$PWD/packaging/static_hosts.c"
 install "$built" "$static"
 cargo build $only_quorate
 install "$built" "$program"

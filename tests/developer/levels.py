@@ -69,6 +69,8 @@ ON_REQUEST = [
     "compare --first 46 --seeds 1",
     # The history of etcd and its keys compete for small disks.
     "compare --first 2082352939 --seeds 1",
+    # A leader of 64 MiB refuses a large reply, and then executes a script that needs much memory.
+    "compare --first 2009043241 --seeds 1",
     # Only a build with assertions can be stopped in each step of a move.
     "shards resize --program target/checked/quorate",
 ]

@@ -79,7 +79,7 @@ impl Excuse {
             }
             Excuse::NoGoodCopy => "Damaged files are repaired while each entry has one good copy",
             Excuse::ScatteredCopies => "A repair waits if no node can join the good copies to one log",
-            Excuse::CopyOnNewLearner => "It may not use a new learner that has never caught up.",
+            Excuse::CopyOnNewLearner => "A repair can ignore a learner that has never caught up.",
             Excuse::MembersStarted => "A repair may need the members that are down.",
             Excuse::LastRecord => "The node takes it for an interrupted write, and removes it.",
             Excuse::DamagedNodeDown => {

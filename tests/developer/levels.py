@@ -69,7 +69,7 @@ ON_REQUEST = [
     "compare --first 46 --seeds 1",
     # The history of etcd and its keys compete for small disks.
     "compare --first 2082352939 --seeds 1",
-    # A leader of 64 MiB refuses a large reply, and then executes a script that needs much memory.
+    # A leader of 64 MiB gets a read with too large a reply in one batch with a script.
     "compare --first 2009043241 --seeds 1",
     # Only a build with assertions can be stopped in each step of a move.
     "shards resize --program target/checked/quorate",

@@ -53,8 +53,12 @@ pub(crate) fn may_reach_limit(invocation: &Invocation<'_>) -> bool {
 /// reply, which can then be larger.
 pub(super) fn must_be_read_alone(store: &Store, invocation: &Invocation<'_>, reply: &Value) -> bool {
     matches!(reply, Value::Error(error) if is_too_long(reply) || *error == does_not_fit().0)
-        && is_read_of_client(invocation)
-        && store.version().has(Rule::WholeTransactions)
+        && can_be_read_alone(store, invocation)
+}
+
+/// Whether the node of the client would send this read again without the writes around it.
+pub(super) fn can_be_read_alone(store: &Store, invocation: &Invocation<'_>) -> bool {
+    is_read_of_client(invocation) && store.version().has(Rule::WholeTransactions)
 }
 
 /// The number of reads at the start of a batch. If the batch comes back without any reply, they must be sent

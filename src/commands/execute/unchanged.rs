@@ -9,7 +9,7 @@
 use quorate_base::limits::READ_REPLY_BYTES;
 use quorate_store::{Database, Keyspace, Store, Value};
 
-use super::{check, limits, lookups, read, scripts};
+use super::{check, limits, lookups, read, read_within, room, scripts};
 use crate::arguments::to_key;
 use crate::batch::Batch;
 use crate::error::CommandError;
@@ -83,10 +83,7 @@ fn reply_without_change(store: &Store, empty: &mut Keyspace, invocation: &Invoca
     let run = match invocation.command.run {
         Run::Write(run) => run,
         Run::Script { .. } => return scripts::try_read(store, invocation),
-        _ if is_read(invocation) => {
-            return Some(read(store, invocation))
-                .filter(|it| !limits::must_be_read_alone(store, invocation, it));
-        }
+        _ if is_read(invocation) => return read_among_writes(store, invocation),
         _ => return None,
     };
     match find_reason(store, invocation)? {
@@ -102,6 +99,17 @@ fn reply_without_change(store: &Store, empty: &mut Keyspace, invocation: &Invoca
             is_unchanged.then(|| outcome.unwrap_or_else(CommandError::into))
         }
     }
+}
+
+/// The reply of a read, which gets no more memory than in a log entry, because none is reserved for it.
+/// `None` if it must be sent again without the writes.
+fn read_among_writes(store: &Store, invocation: &Invocation<'_>) -> Option<Value> {
+    let reply = if limits::can_be_read_alone(store, invocation) {
+        read_within(store, &mut invocation.clone(), room::reply_bytes_max(store)).ok()?
+    } else {
+        read(store, invocation)
+    };
+    (!limits::must_be_read_alone(store, invocation, &reply)).then_some(reply)
 }
 
 /// Why a command changes nothing. `None` if it needs a log entry.

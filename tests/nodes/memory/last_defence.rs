@@ -64,6 +64,32 @@ fn three_nodes_in_one_control_group_refuse_writes_and_evict_nothing() {
 }
 
 #[test]
+fn a_read_in_a_pipeline_with_a_script_gets_no_more_memory_than_alone() {
+    let Some(group) = ControlGroup::new("beside-script", 64 << 20) else { return };
+    let nodes = start("beside-script", 1, &group, &[]);
+    let (mut client, value) = (nodes.client(1), "v".repeat(100_000));
+    assert_eq!(client.run(&["SET", "k", &value]), Reply::ok());
+
+    // The leader executes such a pipeline without a log entry once it knows the script.
+    let script = ["EVAL", "return 1", "0"];
+    assert_eq!(client.run(&script), Reply::Integer(1));
+    let mut read_between_scripts = |copies| {
+        let read = command(&[vec!["MGET"], vec!["k"; copies]].concat());
+        client.send(&[command(&script), read, command(&script)].concat()).unwrap();
+        let [before, reply, _] = [(); 3].map(|()| client.read_reply().expect("the node is alive"));
+        assert_eq!(before, Reply::Integer(1));
+        reply
+    };
+
+    for copies in [1, 20, 150] {
+        assert!(read_between_scripts(copies) == Reply::Array(vec![Reply::bulk(&value); copies]), "{copies}");
+    }
+    for copies in [400, 1_000] {
+        assert!(read_between_scripts(copies).is_error("OOM nothing was done"), "{copies}");
+    }
+}
+
+#[test]
 fn a_node_restarts_after_it_has_served_many_blocked_readers() {
     let Some(group) = ControlGroup::new("readers", 64 << 20) else { return };
     let mut nodes = start("replayed-readers", 1, &group, &[]);

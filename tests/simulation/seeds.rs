@@ -169,6 +169,8 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(10_981, None);
     // All nodes crash after the leader has read messages that have waited for a long script.
     run_clean(2_545, None);
+    // In a run without faults, several replies to heartbeats in a row wait behind other frames.
+    run_clean(5_002_498, None);
     let seeds = [
         377,   // The only voter is replaced after the last fault.
         3_538, // Documents move to a shard that holds its version.

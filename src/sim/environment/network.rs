@@ -349,8 +349,14 @@ impl World {
         let Some(wire) = self.network.wires.get(&id) else { return Ok(()) };
         let (from, end) = (wire.ends[1 - to], wire.ends[to]);
         // The handshake is sent as a stream, and must arrive before this frame.
-        if !wire.pipes[to].in_flight.is_empty() {
-            self.retry(Event::Datagram(id, to, frame.to_vec()));
+        if let Some(&(arrives, _)) = wire.pipes[to].in_flight.back() {
+            let event = Event::Datagram(id, to, frame.to_vec());
+            // A long pause is a fault: a few of them in a row make a leader step down.
+            if self.settings.injected_faults.is_empty() && arrives > self.now {
+                self.enqueue(arrives - self.now + Span(1), event);
+            } else {
+                self.retry(event);
+            }
             return Ok(());
         }
         let path = from.machine().zip(end.machine());

@@ -9,7 +9,7 @@ use quorate_client::{AccessOptions, Client, Reply, parse_info};
 use quorate_console::arguments::{self, operand, parse_number, required, switch};
 use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
 use quorate_net::{Address, Url, quote_address};
-use quorate_wire::resp::errors::ErrorKind;
+use quorate_wire::resp::errors::{EMPTY_SHARD, ErrorKind};
 use serde_json::json;
 
 use crate::options::{addresses, connect, seconds};
@@ -149,8 +149,7 @@ pub(crate) fn describe_missing(id: u16) -> String {
 fn keep(mut node: Connection, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let kept: Vec<KeptNode> = required(matches, "ids");
     let ids: Vec<i64> = kept.iter().map(|node| node.id.into()).collect();
-    // Without a linearizable read, a node that is cut off could answer with an old list.
-    node.change(&["DBSIZE"])?;
+    node.catch_up()?;
     // In this order, a missing node that is added meanwhile is in one of the lists.
     let (mut missing, mut members) = (node.missing()?, node.members()?);
     if !members.iter().any(|member| ids.contains(&member.id) && member.role == "voter") {
@@ -321,7 +320,8 @@ impl Connection {
     fn change(&mut self, words: &[&str]) -> Result<(), Failure> {
         let deadline = Instant::now() + RETRY_TIME_MAX;
         let is_temporary = |Failure { message, .. }: &Failure| {
-            ErrorKind::of(message).is_some_and(ErrorKind::is_temporary) || message.ends_with(BUSY)
+            let can_pass = ErrorKind::of(message).is_some_and(ErrorKind::is_temporary);
+            can_pass && message != EMPTY_SHARD || message.ends_with(BUSY)
         };
         loop {
             match self.request(words) {
@@ -330,6 +330,15 @@ impl Connection {
                 }
                 result => return result.map(drop),
             }
+        }
+    }
+
+    /// Sends a linearizable read. Without it, a node that is cut off could answer with an old list.
+    fn catch_up(&mut self) -> Result<(), Failure> {
+        match self.change(&["DBSIZE"]) {
+            // A shard that is not added yet answers no command about keys.
+            Err(failure) if failure.message == EMPTY_SHARD => self.change(&["SCRIPT", "EXISTS", "none"]),
+            result => result,
         }
     }
 

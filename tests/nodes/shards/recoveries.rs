@@ -436,6 +436,11 @@ fn with_the_setting_sharded_an_empty_cluster_needs_no_call_and_can_be_added() {
     assert_serves_no_keys(&set.0[0], 1);
     (1..=3).for_each(|node| assert_serves_no_keys(&set.0[1], node));
 
+    // The chart does this before it adds a shard.
+    for node in 1..=3 {
+        succeed(&set.0[1], &["member", "keep", "1,2,3", "--connect", &format!("unix:c{node}")]);
+    }
+
     let second = format!("tcp:{}", set.0[1].tcp_address(1).expect("it has one"));
     succeed(&set.0[0], &["shard", "add", &second, "--connect", "unix:c1"]);
     assert_eq!(set.router().run(&["SET", "a", "1"]), Reply::ok());

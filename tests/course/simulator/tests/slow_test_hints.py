@@ -53,6 +53,13 @@ RIGHT_HINTS = {
     "timer-when-idle": ["whenever their timer expires", "in every turn of the loop"],
     "forward,forward-once": ["keeps a request for later"],
 }
+# Other mistakes that follow from a bug of the small replica, and parts of their hints.
+CONSEQUENCES = {
+    "local-read": [CAUSES["early-read"]], "first-put-wins": [NOT_APPLIED],
+    "early-reply": ["the ok of a put when you apply it"],
+    # A replaced leader keeps its own entries, and so never learns that they are lost.
+    "keep-conflicts": ["answer those that it got as the leader"],
+}
 # One pair for each of the habits.
 TWO_BUGS = [("small-quorum", "vote-by-length"), ("vote-twice", "commit-old-term"),
             ("never-go-back", "always-truncate"), ("wait-for-all", "obey-old-term"),
@@ -88,8 +95,7 @@ class Hints(unittest.TestCase):
     def test_bugs_of_the_small_replica(self):
         # With a small quorum, the replica can exit, which virtual time does not simulate.
         for bug, seed in itertools.product(sorted(set(CAUSES) - {"small-quorum"}), SEEDS):
-            right = [CAUSES[bug], *[CAUSES["early-read"]] * (bug == "local-read")]
-            right += [NOT_APPLIED] * (bug == "first-put-wins")
+            right = [CAUSES[bug], *CONSEQUENCES.get(bug, [])]
             with self.subTest(bug=bug, seed=seed):
                 program = partial(small_replica.Replica, bug)
                 self.assert_found(simulate_all(program, seed, keeps_going=KEEPS_GOING), right)

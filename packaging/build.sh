@@ -39,8 +39,9 @@ PYTHONPATH=tests python3 -B -m packaging.notices > "$notices"
 program=$stage/quorate
 static=$stage/quorate-static
 built=${CARGO_TARGET_DIR:-target}/$triple/$profile/quorate
-only_quorate="--profile $profile ${triple:+--target $triple} --locked --package quorate --no-default-features
-    --bin quorate"
+# The compiler for another processor may be an older one; see tests/developer/toolchains.py.
+only_quorate="--profile $profile ${triple:+--target $triple --ignore-rust-version} --locked --package quorate
+    --no-default-features --bin quorate"
 # Folded functions and packed relocations save 0.6 MB. They need LLD, which Rust uses for x86_64, and the
 # relocations also need glibc 2.36.
 smaller=

@@ -14,7 +14,7 @@ jobs:
     timeout-minutes: 150
     # The Debian packages need at least the glibc of this image. The privileges are for podman.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -31,7 +31,7 @@ jobs:
           apt-get install --yes --no-install-recommends bash-static busybox-static dpkg-dev podman python3-venv
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - run: ./run.py package --target x86_64 --profile-guided
       - run: ./run.py packages --no-build --require program wheel npm
       - run: ./run.py package --target aarch64

@@ -12,7 +12,7 @@ use clap::ArgMatches;
 use quorate_base::identity::ClusterId;
 use quorate_client::{Access, AccessOptions, Client, Reply, parse_info};
 use quorate_console::arguments::values;
-use quorate_console::{EXIT_FAILED, Failure, show};
+use quorate_console::{EXIT_FAILED, Failure, print, show};
 use quorate_net::Address;
 use quorate_raft::{Index, NodeId, Position, Term};
 use quorate_server::data_directory::recover::{Survivor, examine};
@@ -40,7 +40,7 @@ pub(crate) fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             (address.to_string(), ask(&address, &AccessOptions::of(matches).read([&address])?))
         };
         let finding = found.unwrap_or_else(Finding::Unknown);
-        show(&format!("{name}: {}\n", describe(&finding)))?;
+        print(&format!("{name}: {}\n", describe(&finding)))?;
         findings.push((name, finding));
     }
     let refuse = |reason| Failure { code: EXIT_FAILED, message: format!("no node was chosen: {reason}") };

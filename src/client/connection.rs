@@ -321,6 +321,8 @@ pub(crate) fn invalid(what: &'static str) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn read(bytes: &[u8]) -> io::Result<Reply> {
@@ -339,7 +341,7 @@ mod tests {
             Reply::Nil,
             Reply::Array(Vec::new()),
         ]);
-        assert!(matches!(read(b"$3\r\na\r\n\r\n"), Ok(Reply::Bulk(text)) if text == b"a\r\n"));
+        assert_matches!(read(b"$3\r\na\r\n\r\n"), Ok(Reply::Bulk(text)) if text == b"a\r\n");
         assert_eq!(read(bytes).unwrap(), expected);
     }
 

@@ -20,6 +20,7 @@ pub use input::{
     path, to_utf8,
 };
 pub use output::{
-    announce, show, show_bytes, show_progress, start_log, start_log_in, stdout_has_colors, stdout_is_terminal,
+    announce, print, show, show_bytes, show_progress, start_log, start_log_in, stdout_has_colors,
+    stdout_is_terminal,
 };
 pub use shell::{shell_path, shell_word};

@@ -93,7 +93,7 @@ pub(super) fn parse_log_level(text: &str) -> Result<LevelFilter, Failure> {
 
 /// Prints a line to stdout, for a parent process that waits for it. Ignores errors.
 pub fn announce(line: &str) {
-    let _ = show(&format!("{line}\n"));
+    let _ = print(&format!("{line}\n"));
 }
 
 /// Whether a person reads stdout, and not a program.
@@ -108,9 +108,14 @@ pub fn stdout_has_colors() -> bool {
     stdout_is_terminal() && variable("NO_COLOR").is_empty() && variable("TERM") != "dumb"
 }
 
-/// Writes a result to stdout and returns the exit code for success. A closed pipe is not an error.
+/// Writes to stdout. A closed pipe is not an error.
+pub fn print(text: &str) -> Result<(), Failure> {
+    show_bytes(text.as_bytes()).map(drop)
+}
+
+/// Prints the result of a command, and returns the exit code for success.
 pub fn show(text: &str) -> Result<ExitCode, Failure> {
-    show_bytes(text.as_bytes()).map(|_| ExitCode::SUCCESS)
+    print(text).map(|()| ExitCode::SUCCESS)
 }
 
 /// Writes to stdout. Returns `false` if the pipe is closed.

@@ -1,5 +1,7 @@
 //! Compares the parser with serde_json, and checks that no change leaves the canonical form.
 
+use std::assert_matches;
+
 use quorate_base::prng::Prng;
 
 use super::*;
@@ -122,7 +124,7 @@ fn paths_select_values() {
         assert_eq!(select(text, path).unwrap(), expected, "{path}");
     }
     for path in ["", "$.", "$..", "$[", "$[1", "$['a]", "$['\\é']", "$[::0]", "$[?(@.a==)]", "$.a b"] {
-        assert!(matches!(select(text, path), Err(JsonError::PathSyntax { .. })), "{path}");
+        assert_matches!(select(text, path), Err(JsonError::PathSyntax { .. }), "{path}");
     }
 }
 

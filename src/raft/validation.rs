@@ -209,6 +209,7 @@ fn validate_chunk(term: Term, id: SnapshotId, offset: u64, length: u64) -> Check
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::sync::Arc;
 
     use super::super::config::Config;
@@ -255,7 +256,7 @@ mod tests {
         flush(&mut raft, NOW);
         flush(&mut raft, NOW);
         let outcome = raft.change(NOW, &Change::Add { id: OTHER, note: "".into() });
-        assert!(matches!(outcome, ChangeOutcome::Started(_)), "{outcome:?}");
+        assert_matches!(outcome, ChangeOutcome::Started(_));
         flush(&mut raft, NOW);
         raft
     }

@@ -1,5 +1,7 @@
 //! Tests of large commands with a replica that is alone in its cluster.
 
+use std::assert_matches;
+
 use quorate_base::limits::READ_REPLY_BYTES;
 use quorate_base::lower_limits;
 use quorate_base::prng::Prng;
@@ -135,7 +137,7 @@ fn an_entry_whose_keys_have_changed_gets_another_job() {
     leader.send(4, "zcard z");
     assert!(leader.replies().is_empty(), "the read must see the committed entries");
     assert!(leader.replica.deadline() > leader.now().monotonic, "nothing can be done meanwhile");
-    assert!(matches!(leader.end_job(), Purpose::Entry(_)));
+    assert_matches!(leader.end_job(), Purpose::Entry(_));
     assert_eq!(leader.replies(), ["1: [Integer(6001)]", "3: [Okay]", "4: [Integer(6001)]"]);
 }
 

@@ -1,5 +1,7 @@
 //! Tests of which requests a leader appends, answers at once, or rejects.
 
+use std::assert_matches;
+
 use quorate_base::limits::STEPS_PER_TURN;
 use quorate_base::time::Span;
 use quorate_commands::etcd::{self, EtcdRequest};
@@ -129,7 +131,7 @@ fn a_lease_that_ends_while_its_renewal_waits_is_reported_as_ended() {
     leader.now.wall.0 += 10_000;
     let first = leader.work(10);
     send(&mut leader, EtcdRequest::KeepAlive(LeaseId(7)));
-    assert!(matches!(first[..], [Response::Done(_)]), "{first:?}");
+    assert_matches!(first[..], [Response::Done(_)]);
     assert_eq!(first, leader.work(10));
 }
 

@@ -1,5 +1,7 @@
 //! Tests of a replica that is alone in its cluster.
 
+use std::assert_matches;
+
 use quorate_base::limits::{READ_REPLY_BYTES, REPLY_BYTES_PER_TURN};
 use quorate_commands as commands;
 use quorate_raft::{AppendOutcome, Change, ChangeRejection, Envelope, Message, Term};
@@ -172,7 +174,7 @@ fn the_remaining_time_decreases_without_writes() {
     execute(&["set", "a", "1", "px", "9000"], 1_000);
     let replies = execute(&["pttl", "a"], 6_000);
     let [Response::Done(values)] = &replies[..] else { panic!("{replies:?}") };
-    assert!(matches!(values[..], [Value::Integer(3_980..=4_020)]), "{values:?}");
+    assert_matches!(values[..], [Value::Integer(3_980..=4_020)]);
 }
 
 #[test]

@@ -171,6 +171,8 @@ impl EmbeddedNode {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_runtime::mailbox;
 
     use super::*;
@@ -188,7 +190,7 @@ mod tests {
             Host::Embedded(Arc::clone(&node)).spawn("log", work).unwrap();
             node.join();
             assert_eq!(node.check().unwrap_err().to_string(), message);
-            assert!(matches!(reports.drain().next(), Some(Report::Halt)));
+            assert_matches!(reports.drain().next(), Some(Report::Halt));
         }
     }
 }

@@ -298,6 +298,8 @@ impl Error for FileError {}
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::disk::{SimDisk, Survival};
 
@@ -357,7 +359,7 @@ mod tests {
                     IDENTITY => files.read_identity(NODE).map(drop),
                     _ => files.read_peers().map(drop),
                 };
-                assert!(matches!(found, Err(FileError::Damaged { .. })), "bit {bit} of {file}: {found:?}");
+                assert_matches!(found, Err(FileError::Damaged { .. }), "bit {bit} of {file}: {found:?}");
             }
         }
     }
@@ -386,11 +388,11 @@ mod tests {
         assert!(disk.content(PEERS).unwrap().starts_with(b"+1 0 "));
         for text in ["", "7", "7 8\n", "7 8 x\n", "7 8 1,\n", "7 8 - 9\n", "7 8 1 2\n", "7 8 1"] {
             let mut files = NodeFiles::new(disk_with(IDENTITY, text.as_bytes()));
-            assert!(matches!(files.read_identity(NODE), Err(FileError::Damaged { .. })), "{text:?}");
+            assert_matches!(files.read_identity(NODE), Err(FileError::Damaged { .. }), "{text:?}");
         }
         for text in ["", "2", "2 7\n", "2 0 x\n", "2 0 7\n\n", "99999999 0 7\n", "2 0 7 8\n"] {
             let mut files = NodeFiles::new(disk_with(PEERS, text.as_bytes()));
-            assert!(matches!(files.read_peers(), Err(FileError::Damaged { .. })), "{text:?}");
+            assert_matches!(files.read_peers(), Err(FileError::Damaged { .. }), "{text:?}");
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use clap::{Arg, ArgMatches, Command};
 use quorate_client::{AccessOptions, Client, Reply, parse_info};
 use quorate_console::arguments::{self, operand, parse_number, required, switch};
-use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
+use quorate_console::{EXIT_FAILED, Failure, print, show, show_progress};
 use quorate_net::{Address, Url, quote_address};
 use quorate_wire::resp::errors::{EMPTY_SHARD, ErrorKind};
 use serde_json::json;
@@ -169,14 +169,14 @@ fn keep(mut node: Connection, matches: &ArgMatches) -> Result<ExitCode, Failure>
     }
     for id in missing {
         node.remove(&id.to_string())?;
-        show(&format!("node {id} was missing, and is no longer wanted\n"))?;
+        print(&format!("node {id} was missing, and is no longer wanted\n"))?;
     }
     // A removed node rejects requests, and a removed leader causes a change of the leader.
     let own_id = node.own_id()?;
     members.sort_by_key(|member| (member.id.to_string() == own_id, member.is_leader));
     for id in members.iter().map(|member| member.id.to_string()) {
         node.remove(&id)?;
-        show(&format!("node {id} was removed, and can be stopped\n"))?;
+        print(&format!("node {id} was removed, and can be stopped\n"))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -192,7 +192,7 @@ fn add_missing(node: &mut Connection, kept: &[KeptNode], members: &[Member]) -> 
         {
             return Err(failure);
         }
-        show(&format!("node {id} was added, and becomes a voter when it has caught up\n"))?;
+        print(&format!("node {id} was added, and becomes a voter when it has caught up\n"))?;
     }
     Ok(())
 }
@@ -252,7 +252,8 @@ impl Member {
     fn parse(reply: &Reply) -> Option<Member> {
         let Reply::Array(fields) = reply else { return None };
         let field = |name: &str| {
-            fields.chunks_exact(2).find(|pair| pair[0].text().as_deref() == Some(name)).map(|pair| &pair[1])
+            let (pairs, _) = fields.as_chunks();
+            pairs.iter().find(|[key, _]| key.text().as_deref() == Some(name)).map(|[_, value]| value)
         };
         let Reply::Integer(id) = *field("node")? else { return None };
         let (role, address) = (field("standing")?.text()?, field("address")?.text()?);

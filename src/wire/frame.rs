@@ -183,6 +183,8 @@ impl<'a> Iterator for Frames<'a> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const OURS: ClusterId = ClusterId(7);
@@ -234,9 +236,6 @@ mod tests {
         assert_eq!(frames.next(), Some(Err(FrameError::Version(9))));
         let mut long = frame(b"x");
         long[..4].copy_from_slice(&u32::MAX.to_le_bytes());
-        assert!(matches!(
-            Frames::new(&long, OURS, FRAME_BYTES_MAX).next(),
-            Some(Err(FrameError::TooLong(_)))
-        ));
+        assert_matches!(Frames::new(&long, OURS, FRAME_BYTES_MAX).next(), Some(Err(FrameError::TooLong(_))));
     }
 }

@@ -126,7 +126,7 @@ def tooz() -> str:
 def node_modules(name: str) -> str:
     """A directory whose node_modules contain the packages of tests/clients/NAME."""
     if shutil.which("node") is None or shutil.which("npm") is None:
-        raise NotAvailable("node or npm is not installed (apt-get install nodejs npm)")
+        raise NotAvailable("node or npm is not installed (Node.js 26, https://nodejs.org)")
     folder = os.path.join(TARGET, name)
     source = os.path.join(HERE, name)
     recipe = os.path.join(source, "package-lock.json")

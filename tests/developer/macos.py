@@ -28,8 +28,8 @@ def main() -> int:
     except NotAvailable as error:
         sys.exit(str(error))
     packages = [f"--package={name}" for name in ("quorate-fuzz", "quorate", "quorate-sim")]
-    return fuzz_targets.check([f"--target={MACOS}", "--features=quorate", *packages, *_without_c()],
-                              environment)
+    options = [f"--target={MACOS}", "--features=quorate", *toolchains.CARGO_OPTIONS]
+    return fuzz_targets.check([*options, *packages, *_without_c()], environment)
 
 
 if __name__ == "__main__":

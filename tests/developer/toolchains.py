@@ -10,7 +10,9 @@ from clients.install import NotAvailable
 from .build import REPOSITORY
 
 MACOS = "aarch64-apple-darwin"
+# The latest at conda-forge. It is older than our `rust-version`, so cargo needs `CARGO_OPTIONS`.
 VERSION = "1.96.0"
+CARGO_OPTIONS = ["--ignore-rust-version"]
 FOLDER = Path(REPOSITORY, "target", "toolchains")
 TIMEOUT = 600.0
 

@@ -1,5 +1,7 @@
 //! The client port: parses requests, finds their commands, and executes them in a store.
 
+use std::assert_matches;
+
 use quorate_base::codec;
 use quorate_base::limits::{RESP_LINE_BYTES_MAX, RESP_REQUEST_BYTES_MAX, RESP_SPANS_KEPT_MAX};
 use quorate_client::{Reply, read_reply};
@@ -166,7 +168,7 @@ fn check_answer(write: impl Fn(&mut ReplyWriter<'_>)) {
     write(&mut ReplyWriter::new(&mut buffer, Protocol::Resp2));
     let mut rest = &buffer[..];
     let reply = read_reply(&mut rest);
-    assert!(matches!(reply, Ok(Reply::Error(_))), "{reply:?} to {}", buffer.escape_ascii());
+    assert_matches!(reply, Ok(Reply::Error(_)), "{reply:?} to {}", buffer.escape_ascii());
     assert!(rest.is_empty(), "more than one reply: {}", buffer.escape_ascii());
 }
 

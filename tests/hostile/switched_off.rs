@@ -1,5 +1,6 @@
 //! The disks of stopped nodes, and the start of such a node after one of its files was damaged.
 
+use std::assert_matches;
 use std::ops::Range;
 
 use quorate_commands::Update;
@@ -157,7 +158,7 @@ fn check_not_loaded(node: &Node, name: &str, context: &str) {
         return assert_eq!(node.snapshot_disk.content(name), None, "{context}");
     };
     let loaded = snapshots.load(*id, |_| Ok::<(), String>(()));
-    assert!(matches!(loaded, Err(SnapshotError::Damaged { .. })), "{context}: {loaded:?}");
+    assert_matches!(loaded, Err(SnapshotError::Damaged { .. }), "{context}: {loaded:?}");
 }
 
 impl Contents {

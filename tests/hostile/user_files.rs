@@ -1,6 +1,7 @@
 //! Files with users and passwords. Each input is read as an `aclfile` of Redis, as a `users-file`, and as a
 //! `password-file`.
 
+use std::assert_matches;
 use std::path::Path;
 
 use quorate_base::text;
@@ -38,7 +39,7 @@ fn check_users_file(input: &[u8]) -> bool {
     let mut store = Store::latest();
     let default = store.users().default_user().clone();
     let reply = apply(&mut store, &declaration.batch());
-    assert!(matches!(reply, Value::Array(_)), "the cluster refuses the users: {reply:?}");
+    assert_matches!(reply, Value::Array(_), "the cluster refuses the users: {reply:?}");
     assert_eq!(store.users().iter().len(), 1 + lines.len());
     assert_eq!(*store.users().default_user(), default);
     assert_eq!(apply(&mut store, &declaration.batch()), Value::Nil, "the users are declared twice");

@@ -148,8 +148,8 @@ def check_wheel(folder: str) -> None:
 def check_npm_package(folder: str) -> None:
     project = Project(folder)
     project.write("package.json", "{}")
-    run(*NPM_INSTALL, "ioredis@6.0.0", "redis-memory-server@0.17.1", "typescript@5.9.3",
-        "@types/node@20.19.43", cwd=folder)
+    run(*NPM_INSTALL, "ioredis@6.2.0", "redis-memory-server@0.18.2", "typescript@7.1.2",
+        "@types/node@26.6.13", cwd=folder)
     package = shutil.copy(f"{PACKAGES}/quorate-server-{version()}.tgz", folder)
     project.give_up_root()
     project.run(*NPM_INSTALL, "--offline", package)

@@ -45,7 +45,8 @@ def _build_macos(profile: str) -> Path:
         cargo = [os.path.join(os.path.dirname(python), "cargo-zigbuild"), "zigbuild"]
         environment.update(CARGO_ZIGBUILD_PYTHON_PATH=python, CPATH=str(files))
     subprocess.run([*cargo, "--profile", profile, "--target", toolchains.MACOS, "--locked",
-                    "--target-dir", "target", "--package", "quorate", "--no-default-features"],
+                    "--target-dir", "target", "--package", "quorate", "--no-default-features",
+                    *toolchains.CARGO_OPTIONS],
                    cwd=ROOT, env=environment, check=True)
     shutil.rmtree(folder("macos"), ignore_errors=True)
     folder("macos").mkdir()

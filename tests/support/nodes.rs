@@ -572,8 +572,9 @@ pub fn program() -> String {
     env::var("QUORATE_PROGRAM").unwrap_or_else(|_| build_folder().join("quorate").display().to_string())
 }
 
-/// A folder such as `target/debug`. Cargo puts test programs in its subfolder `deps`.
+/// A folder such as `target/debug`. Cargo puts test programs somewhere in its subfolder `build`.
 fn build_folder() -> PathBuf {
     let test = env::current_exe().expect("the path of the test program");
-    test.ancestors().nth(2).expect("a test program in the folder `deps`").to_owned()
+    let build = test.ancestors().find(|folder| folder.ends_with("build"));
+    build.and_then(Path::parent).expect("a test program below the folder `build`").to_owned()
 }

@@ -14,7 +14,7 @@ runs:
         init-shell: none
     - uses: actions/setup-node@v5
       with:
-        node-version: 20
+        node-version: 26
     # Each job has its own cache of compiled dependencies and earlier releases.
     - uses: actions/cache@v5
       with:
@@ -22,6 +22,4 @@ runs:
         path: |
           /usr/local/cargo/registry
           ~/.cache/quorate
-          target/*/.fingerprint
           target/*/build
-          target/*/deps

@@ -1,5 +1,7 @@
 //! Tests of the requests of the etcd API. `tests/nodes/etcd/difference.rs` compares them with etcd.
 
+use std::assert_matches;
+
 use quorate_base::limits::ETCD_HISTORY_CHANGES_MAX;
 use quorate_base::prng::Prng;
 use quorate_base::work;
@@ -176,7 +178,7 @@ fn redis_clients_change_the_same_keys() {
     cluster.time += 10_000;
     cluster.redis(&["get", "a"]);
     assert_eq!(cluster.keys().len(), 2, "a key that has expired is deleted at once");
-    assert!(matches!(cluster.redis(&["swapdb", "15", "0"]), Value::Error(_)));
+    assert_matches!(cluster.redis(&["swapdb", "15", "0"]), Value::Error(_));
     cluster.redis(&["flushdb"]);
     assert_eq!(cluster.keys(), []);
     let last = cluster.changes().into_iter().rev().take(2).map(|change| change.revision);

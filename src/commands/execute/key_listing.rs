@@ -152,7 +152,7 @@ impl NameListing {
             check_key_count(space, || space.len())?;
         }
         for (key, entry) in space.walk(last.map_or(Bound::Unbounded, Bound::Excluded)) {
-            self.look_at(space, key, Some(entry).filter(|_| !space.is_hidden(key.as_bytes())));
+            self.look_at(space, key, (!space.is_hidden(key.as_bytes())).then_some(entry));
             if self.bytes > self.bytes_max {
                 break;
             }

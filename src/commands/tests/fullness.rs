@@ -1,5 +1,7 @@
 //! What is refused when the keys exceed the capacity, and what still drains a node.
 
+use std::assert_matches;
+
 use quorate_base::prng::Prng;
 use quorate_store::{BlockedId, BlockingEvent, Room};
 
@@ -146,8 +148,8 @@ fn a_long_stream_is_delivered_in_parts() {
         assert_eq!(count(&run(&mut store, "xreadgroup group g c streams s 0")), Some(parts[0]));
     }
     let reply = run(&mut full.clone(), "xreadgroup group g c streams s >; del s");
-    assert!(matches!(reply, Value::Error(_)), "the transaction would delete undelivered entries");
-    assert!(matches!(run(&mut full.clone(), "wait xread block 0 streams s 0"), Value::Error(_)));
+    assert_matches!(reply, Value::Error(_), "the transaction would delete undelivered entries");
+    assert_matches!(run(&mut full.clone(), "wait xread block 0 streams s 0"), Value::Error(_));
 }
 
 #[test]

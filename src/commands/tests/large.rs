@@ -1,5 +1,7 @@
 //! Large commands have the same effect whether a job has executed them or not.
 
+use std::assert_matches;
+
 use quorate_base::limits::LARGE_COMMAND_STEPS;
 use quorate_base::lower_limits;
 use quorate_store::{Message, WallOffset};
@@ -134,7 +136,7 @@ const SMALL: &[&str] = &[
 fn fill(shell: &mut Shell, first: &str, count: usize, words: impl Fn(usize) -> String) {
     for start in (0..count).step_by(20_000) {
         let words: Vec<String> = (start..count.min(start + 20_000)).map(&words).collect();
-        assert!(matches!(shell.execute(&format!("{first} {}", words.join(" "))), Value::Integer(_)));
+        assert_matches!(shell.execute(&format!("{first} {}", words.join(" "))), Value::Integer(_));
     }
 }
 

@@ -1,5 +1,7 @@
 //! Requests with a token (`ONCE`) that are sent twice.
 
+use std::assert_matches;
+
 use super::*;
 
 fn request_id(token: &str) -> RequestId {
@@ -41,7 +43,7 @@ fn errors_are_stored_like_other_replies() {
     let mut store = Store::latest();
     run(&mut store, "a", 1, "set k x");
     let first = run(&mut store, "b", 1, "incr k");
-    assert!(matches!(first[..], [Value::Error(_)]));
+    assert_matches!(first[..], [Value::Error(_)]);
     run(&mut store, "c", 1, "set k 1");
     assert_eq!(run(&mut store, "b", 1, "incr k"), first);
 }
@@ -66,7 +68,7 @@ fn errors_about_missing_keys_are_stored() {
 fn a_corrected_request_is_executed() {
     for (version, expected) in [(ClusterVersion::V4, "nil"), (ClusterVersion::V5, "5")] {
         let mut store = Store::with_version(version);
-        assert!(matches!(run(&mut store, "a", 1, "incrby k x")[..], [Value::Error(_)]));
+        assert_matches!(run(&mut store, "a", 1, "incrby k x")[..], [Value::Error(_)]);
         run(&mut store, "a", 1, "incrby k 5");
         let value = get(&store, "k");
         assert_eq!(if let Value::Bytes(value) = &value { &value[..] } else { b"nil" }, expected.as_bytes());

@@ -1,5 +1,7 @@
 //! Users, functions, settings and messages of several shards.
 
+use std::assert_matches;
+
 use quorate_base::codec;
 use quorate_base::limits::{RELAY_BYTES_MAX, RELAY_MILLISECONDS_MAX, TOMBSTONES_BYTES_MAX, USERS_BYTES_MAX};
 use quorate_base::prng::Prng;
@@ -239,7 +241,7 @@ fn each_published_message_reaches_another_shard_once() {
     for bytes in [1, RELAY_BYTES_MAX, 2] {
         sender.apply(&Batch::one(&[&b"publish"[..], b"c", &vec![0; bytes]]));
     }
-    assert!(matches!(&waiting(&sender)[..], [large] if large.size() > RELAY_BYTES_MAX));
+    assert_matches!(&waiting(&sender)[..], [large] if large.size() > RELAY_BYTES_MAX);
 }
 
 #[test]

@@ -213,6 +213,8 @@ impl PendingRead {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_raft::{Config, NodeId, Recovered, SnapshotId, Term};
     use quorate_store::Store;
 
@@ -232,7 +234,7 @@ mod tests {
         let mut leader = Archives { needed_by_follower: Some(Index(15)), ..Archives::default() };
         let mut report = SnapshotReport::Taken(snapshot(30), Some(snapshot(20).last));
         leader.keep_needed_entries(Instant(0), false, &mut report);
-        assert!(matches!(report, SnapshotReport::Taken(_, None)));
+        assert_matches!(report, SnapshotReport::Taken(_, None));
         let mut archives = Archives { needed: Some((Index(15), Instant(0))), ..Archives::default() };
         let mut deleted = |now, is_disk_full, index| {
             let mut report = SnapshotReport::Taken(snapshot(index + 10), Some(snapshot(index).last));

@@ -663,6 +663,8 @@ fn memory_of(replica: &Replica) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_base::time::{Instant, WallClock};
     use quorate_raft::{Config, HardState, NodeId, Recovered, SnapshotId, Term};
     use quorate_store::Store;
@@ -761,7 +763,7 @@ mod tests {
         };
         assert!(read(Some([0].into()), &mut schedule).is_none());
         let next = read(None, &mut schedule);
-        assert!(matches!(next, Some(SnapshotRequest::Begin(position, _)) if position == last), "{next:?}");
+        assert_matches!(next, Some(SnapshotRequest::Begin(position, _)) if position == last);
         assert!(read(None, &mut schedule).is_none(), "it is being written");
         let other = SnapshotId { digest: 2, ..id };
         schedule.report(now, &mut replica, SnapshotReport::Taken(other, None));

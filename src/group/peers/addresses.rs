@@ -152,7 +152,7 @@ mod tests {
         addresses.record_relayed(NodeId(5), "unix:/relayed");
         let found = [1, 2, 3, 4, 5].map(|id| addresses.find(NodeId(id)));
         let expected = ["/settings", "/listed", "/announced", "", "/relayed"];
-        assert_eq!(found, expected.map(|name| Some(unix(name)).filter(|_| !name.is_empty())));
+        assert_eq!(found, expected.map(|name| (!name.is_empty()).then(|| unix(name))));
         assert!(addresses.record(NodeId(5), "unix:/moved"), "a node knows best where it is");
         assert_eq!(addresses.find(NodeId(5)), Some(unix("/moved")));
         for (id, failed, next) in [

@@ -340,6 +340,8 @@ pub fn rejection(cluster: ClusterId, reason: &str) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_base::identity::Incarnation;
     use quorate_raft::Index;
     use quorate_store::NodeVersions;
@@ -399,7 +401,7 @@ mod tests {
         let mut stream = PeerStream::default();
         assert_eq!(receive(&PeerMessage::Hello(first.clone()), &mut stream, &key), Ok(Step::Hello));
         let answer = first.answer(&key, challenge(&first, &key, 5)).expect("the challenge is genuine");
-        assert!(matches!(receive(&answer, &mut stream, &key), Ok(Step::Proof(_))));
+        assert_matches!(receive(&answer, &mut stream, &key), Ok(Step::Proof(_)));
         stream.accept(LATEST);
         let later = first.with_hello(Hello { added_by: Some(Index(9)), ..first.hello.clone() }, &key);
         assert_eq!(receive(&PeerMessage::Hello(later.clone()), &mut stream, &key), Ok(Step::Hello));

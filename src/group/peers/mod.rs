@@ -902,7 +902,7 @@ fn replied_to(message: &PeerMessage) -> Option<Instant> {
     match envelope.message {
         Message::HeartbeatReply { stamp }
         | Message::AppendReply { stamp, .. }
-        | Message::SnapshotReply { stamp, .. } => Some(stamp.sent).filter(|_| !stamp.is_copy),
+        | Message::SnapshotReply { stamp, .. } => (!stamp.is_copy).then_some(stamp.sent),
         _ => None,
     }
 }

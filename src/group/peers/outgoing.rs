@@ -184,7 +184,7 @@ impl Outgoing {
         match self.state {
             OutgoingState::Closed(at) => Some(at),
             OutgoingState::Opening(_, until) | OutgoingState::Greeting(_, until) => Some(until),
-            OutgoingState::Connected(_, until) => Some(until).filter(|_| !self.is_connection_reported()),
+            OutgoingState::Connected(_, until) => (!self.is_connection_reported()).then_some(until),
         }
     }
 

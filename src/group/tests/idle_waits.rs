@@ -1,5 +1,7 @@
 //! Workers that repeat a blocking command after each timeout.
 
+use std::assert_matches;
+
 use quorate_base::time::Span;
 use quorate_commands::Batch;
 use quorate_raft::Index;
@@ -99,7 +101,7 @@ fn idle_workers_append_nothing_and_get_the_next_element_at_once() {
         assert_eq!(cluster.time_out(command), cluster.time_out(command), "{command}");
         cluster.wait(1, command);
         cluster.write(write);
-        assert!(matches!(cluster.reply(1), Some(Value::Bytes(_) | Value::Array(_) | Value::PairedMap(_))));
+        assert_matches!(cluster.reply(1), Some(Value::Bytes(_) | Value::Array(_) | Value::PairedMap(_)));
     }
 }
 
@@ -157,7 +159,7 @@ fn a_worker_of_a_disconnected_node_takes_no_element_but_misses_no_entry_of_a_str
         let now = cluster.now();
         cluster.groups[FOLLOWER].submit_queue(now, &mut cluster.network.nodes[FOLLOWER]);
         cluster.settle();
-        assert!(matches!(cluster.reply(1), Some(Value::Bytes(_) | Value::PairedMap(_))), "{command}");
+        assert_matches!(cluster.reply(1), Some(Value::Bytes(_) | Value::PairedMap(_)), "{command}");
     }
 }
 

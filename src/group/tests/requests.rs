@@ -1,5 +1,6 @@
 //! What a group does for the clients of its node.
 
+use std::assert_matches;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -119,7 +120,7 @@ fn the_size_of_the_requests_that_wait_for_a_leader_is_limited() {
         pending.enqueue(number, batch);
     }
     assert_eq!(pending.queued().len(), 8);
-    assert!(matches!(pending.outcomes[..], [(_, Outcome::Failed(_))]));
+    assert_matches!(pending.outcomes[..], [(_, Outcome::Failed(_))]);
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Nodes with little memory (R37).
 
+use std::assert_matches;
+
 use quorate_base::budget::Budget;
 use quorate_base::time::Span;
 use quorate_commands::{Batch, ProcessInfo};
@@ -83,6 +85,6 @@ fn a_command_that_is_too_large_for_the_smallest_voter_is_refused_alone() {
 
         // The port decides which of the later commands still run. In this cluster, only the leader reads.
         let outcome = cluster.execute(LEADER, rest.request.batch);
-        assert!(matches!(&outcome, Outcome::Done(values) if *values == [Value::Integer(1)]), "{outcome:?}");
+        assert_matches!(&outcome, Outcome::Done(values) if *values == [Value::Integer(1)]);
     }
 }

@@ -374,6 +374,8 @@ impl<D: Disk> LogWorker<D> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_base::identity::{ClusterId, Incarnation};
     use quorate_base::limits::WAL_SEGMENT_BYTES;
     use quorate_raft::{Entry, HardState, LogAppend, Payload, Term, WriteSequence};
@@ -458,13 +460,13 @@ mod tests {
         };
         execute(entry_with(2, 3 << 20));
         let before = execute(LogRequest::Read(NodeId(2), Index(1)));
-        assert!(matches!(before, Some(LogReport::Read(_, _, Some(range))) if range.entries.len() == 1));
+        assert_matches!(before, Some(LogReport::Read(_, _, Some(range))) if range.entries.len() == 1);
         let Some(LogReport::LargeRecord(_, bytes)) = execute(LogRequest::Read(NodeId(2), Index(2))) else {
             panic!("the record was read");
         };
-        assert!(matches!(execute(LogRequest::LimitRecords(bytes - 1)), Some(LogReport::LargeRecord(..))));
+        assert_matches!(execute(LogRequest::LimitRecords(bytes - 1)), Some(LogReport::LargeRecord(..)));
         let allowed = execute(LogRequest::LimitRecords(bytes));
-        assert!(matches!(allowed, Some(LogReport::Read(NodeId(2), Index(2), Some(_)))));
+        assert_matches!(allowed, Some(LogReport::Read(NodeId(2), Index(2), Some(_))));
     }
 
     #[test]
@@ -477,7 +479,7 @@ mod tests {
         for pause in [Span(0), FULL_RETRY] {
             let mut reports = Vec::new();
             worker.work(&mut |report| reports.push(report)).unwrap();
-            assert!(matches!(reports[..], [LogReport::Read(_, Index(1), Some(_))]), "{reports:?}");
+            assert_matches!(reports[..], [LogReport::Read(_, Index(1), Some(_))]);
             assert_eq!(worker.pause(), pause);
         }
     }

@@ -315,6 +315,8 @@ impl<D: Disk> SnapshotWorker<D> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_base::identity::ClusterId;
     use quorate_raft::{Index, Term};
     use quorate_storage::disk::SimDisk;
@@ -327,7 +329,7 @@ mod tests {
         let last = Position { index: Index(index), term: Term(1) };
         let begin = SnapshotRequest::Begin(last, Membership::of_voters(&[NodeId(1)]));
         for request in [begin, SnapshotRequest::Block(vec![7; 100])] {
-            assert!(matches!(worker.work(request), Ok(Some(SnapshotReport::Ready))));
+            assert_matches!(worker.work(request), Ok(Some(SnapshotReport::Ready)));
         }
         let taken = worker.work(SnapshotRequest::Finish { pinned: Vec::new() }).unwrap();
         let Some(SnapshotReport::Taken(id, keep_after)) = taken else { panic!("{taken:?}") };

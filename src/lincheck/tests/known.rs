@@ -1,5 +1,7 @@
 //! Histories with a known verdict.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -182,9 +184,9 @@ fn connected_keys_beyond_the_limit_are_checked_separately() {
     let mut history = vec![done(0, 1, both, okay)];
     history.extend((0..40).map(|at| done(2, 90, append("b", &at.to_string()), Answer::Any)));
     let verdict = check(&history, 20);
-    assert!(matches!(&verdict, Verdict::Undecided(keys) if keys.len() == 2), "{verdict:?}");
+    assert_matches!(&verdict, Verdict::Undecided(keys) if keys.len() == 2);
     history.push(done(95, 96, get("a"), value("2")));
-    assert!(matches!(check(&history, 20), Verdict::Violated(_)));
+    assert_matches!(check(&history, 20), Verdict::Violated(_));
 }
 
 #[test]
@@ -193,7 +195,7 @@ fn beyond_the_limit_the_verdict_is_undecided() {
     let mut history: Vec<_> =
         (0..24).map(|at| open(at, append("k", &format!("{at},")), Outcome::Unknown)).collect();
     history.push(done(99, 100, get("k"), value("none of them")));
-    assert!(matches!(check(&history, 10_000), Verdict::Undecided(_)));
+    assert_matches!(check(&history, 10_000), Verdict::Undecided(_));
 }
 
 #[test]
@@ -202,7 +204,7 @@ fn a_violation_has_priority_over_undecided_keys() {
         (0..24).map(|at| open(at, append("a", &format!("{at},")), Outcome::Unknown)).collect();
     history.push(done(99, 100, get("a"), value("none of them")));
     history.push(done(99, 100, get("b"), value("x")));
-    assert!(matches!(check(&history, 10_000), Verdict::Violated(_)));
+    assert_matches!(check(&history, 10_000), Verdict::Violated(_));
 }
 
 #[test]
@@ -211,7 +213,7 @@ fn the_order_of_the_writes_decides_what_the_search_cannot() {
     let writes: Vec<Action> = parts.iter().map(|part| append("k", part)).collect();
     let mut history: Vec<_> = writes.iter().rev().map(|it| open(0, it.clone(), Outcome::Unknown)).collect();
     history.push(done(1, 2, get("k"), value(&parts.concat())));
-    assert!(matches!(check(&history, 1_000), Verdict::Undecided(_)));
+    assert_matches!(check(&history, 1_000), Verdict::Undecided(_));
     assert!(check_with_order(&history, &writes, 0).is_linearizable());
     history.push(done(3, 4, get("k"), value("0;")));
     assert!(!check_with_order(&history, &writes, 1_000).is_linearizable(), "the last read is stale");

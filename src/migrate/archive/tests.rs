@@ -1,5 +1,6 @@
 //! Archives that are written without a cluster. Entry N is `INCR count`, at second N.
 
+use std::assert_matches;
 use std::fs;
 use std::path::PathBuf;
 
@@ -172,7 +173,7 @@ fn damage_and_gaps_only_affect_the_points_up_to_the_next_base_backup() {
     assert!(findings(&folder).1.contains("damage: positions 21 to 25 cannot be read"));
     fs::remove_file(&path).unwrap();
     assert!(restorable(&folder).into_iter().eq((10..=20).chain([28])));
-    assert!(matches!(findings(&folder), (EXIT_FAILED, text) if text.contains("gap: positions 21 to 30 ")));
+    assert_matches!(findings(&folder), (EXIT_FAILED, text) if text.contains("gap: positions 21 to 30 "));
     assert!(count(&folder, None).unwrap_err().message.starts_with("gap: positions 21 to 30 "));
     writer.archive.log_path(31).remove().unwrap();
     assert!(restorable(&folder).into_iter().eq((10..=20).chain([28])));
@@ -257,6 +258,6 @@ fn entries_whose_term_cannot_follow_are_not_restored() {
         let bytes = [&u32::try_from(entry(41).len()).unwrap().to_le_bytes(), &*entry(41)].concat();
         writer.append(&Record { first: 41, count: 1, term, bytes, ..Record::default() }).unwrap();
         assert!(restorable(&folder).into_iter().eq(10..=40));
-        assert!(matches!(findings(&folder), (EXIT_DAMAGED, text) if text.contains("another cluster")));
+        assert_matches!(findings(&folder), (EXIT_DAMAGED, text) if text.contains("another cluster"));
     }
 }

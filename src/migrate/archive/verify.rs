@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use quorate_base::time::WallClock;
 use quorate_commands::Update;
-use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
+use quorate_console::{EXIT_FAILED, Failure, print, show, show_progress};
 
 use super::directory::Archive;
 use super::point::show_time;
@@ -30,7 +30,7 @@ pub(super) fn run(archive: &Archive) -> Result<ExitCode, Failure> {
     let findings = verify(archive);
     show_progress("");
     archive.place.check_reads()?;
-    show(&findings.text)?;
+    print(&findings.text)?;
     Ok(ExitCode::from(findings.exit_code))
 }
 

@@ -437,7 +437,7 @@ impl Type {
         };
         if self.name == "zset" {
             // ZADD has the score before the member.
-            elements.chunks_exact_mut(2).for_each(|pair| pair.swap(0, 1));
+            elements.as_chunks_mut::<2>().0.iter_mut().for_each(|pair| pair.swap(0, 1));
         }
         let mut commands = vec![words(&[b"DEL", key])];
         let (mut count, mut bytes) = (0, 0);
@@ -552,6 +552,7 @@ fn write(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::io::{BufReader, Write};
     use std::os::unix::net::UnixListener;
 
@@ -716,6 +717,6 @@ mod tests {
         assert_eq!(expiries("busy", &[("HPTTL", "-BUSY a script")]), Some(Err(b"BUSY a script".to_vec())));
         let expiring =
             expiries("expiring", &[("HPTTL", "*1\r\n:90000000")]).expect("a field").expect("no error");
-        assert!(matches!(&expiring[..], [(90_000_000..100_000_000, _)]), "{expiring:?}");
+        assert_matches!(&expiring[..], [(90_000_000..100_000_000, _)]);
     }
 }

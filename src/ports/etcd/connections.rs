@@ -592,6 +592,8 @@ impl ConnectionState {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_wire::http::Response;
 
     use super::*;
@@ -617,7 +619,7 @@ mod tests {
     fn there_is_a_limit_for_connections() {
         let (mut etcd, mut actions) = (opened(), Vec::new());
         etcd.accept(ConnectionId(3), true, 2, &mut actions);
-        assert!(matches!(&actions[..], [Action::Close(ConnectionId(3), bytes)] if !bytes.is_empty()));
+        assert_matches!(&actions[..], [Action::Close(ConnectionId(3), bytes)] if !bytes.is_empty());
         assert!(etcd.contains(TWO) && !etcd.contains(ConnectionId(3)));
     }
 

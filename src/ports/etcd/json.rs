@@ -49,7 +49,9 @@ pub(super) fn bytes(value: &Value) -> Result<Bytes, Failure> {
         BASE64_STANDARD.decode(text).or_else(|_| BASE64_STANDARD.decode(text.replace(['\r', '\n'], "")));
     decoded.map(Bytes::from).map_err(|error| {
         let place = match error {
-            DecodeError::InvalidByte(place, _) | DecodeError::InvalidLastSymbol(place, _) => place,
+            DecodeError::InvalidByte(place, _) | DecodeError::InvalidLastSymbol { offset: place, .. } => {
+                place
+            }
             DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => text.len(),
         };
         Failure::new(INVALID_ARGUMENT, format!("illegal base64 data at input byte {place}"))

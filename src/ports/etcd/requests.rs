@@ -114,7 +114,7 @@ fn put(fields: Fields<'_>) -> Result<PutRequest, Failure> {
     if keeps_lease && lease.is_some() {
         return Err(EtcdError::LeaseProvided.into());
     }
-    let (value, prev_kv) = (Some(value).filter(|_| !keeps_value), fields.flag(("prev_kv", 4))?);
+    let (value, prev_kv) = ((!keeps_value).then_some(value), fields.flag(("prev_kv", 4))?);
     Ok(PutRequest { key, value, lease, keeps_lease, prev_kv })
 }
 

@@ -311,6 +311,8 @@ impl HttpConnection {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const ONE: ConnectionId = ConnectionId(1);
@@ -403,7 +405,7 @@ mod tests {
         http.receive(ONE, b"GET / HT", Received::All);
         assert_eq!(run(&mut http, at(29_999)).1, []);
         let closed = run(&mut http, at(30_000)).1;
-        assert!(matches!(&closed[..], [Action::Close(_, bytes)] if bytes.starts_with(b"HTTP/1.1 408")));
+        assert_matches!(&closed[..], [Action::Close(_, bytes)] if bytes.starts_with(b"HTTP/1.1 408"));
         let mut http = opened();
         http.receive(ONE, b"GET / HTTP/1.1\r\n\r\n", Received::All);
         run(&mut http, at(20_000));

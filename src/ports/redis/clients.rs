@@ -514,7 +514,7 @@ impl Clients {
         let paused = self.paused.first().map(|(until, _)| *until);
         let pause_end = self.modes.pause.get().map_or(now, |pause| pause.until);
         let delayed = self.delayed.first().map(|_| pause_end);
-        let idle = Some(self.next_idle_search).filter(|_| self.modes.timeout.get() > Span(0));
+        let idle = (self.modes.timeout.get() > Span(0)).then_some(self.next_idle_search);
         self.claim_deadline(now)
             .into_iter()
             .chain(paused)

@@ -180,7 +180,7 @@ impl Session {
     /// Sets the role of the listener to which the client has connected. `node` is this node.
     pub(super) fn set_role(&mut self, role: ListenerRole, node: NodeId) {
         self.state.role = role;
-        self.state.node_in_ids = Some(node).filter(|_| role == ListenerRole::Single);
+        self.state.node_in_ids = (role == ListenerRole::Single).then_some(node);
     }
 
     /// CLIENT TRACKING was enabled or disabled.

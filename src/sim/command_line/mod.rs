@@ -25,7 +25,7 @@ use std::thread;
 use options::SimOptions;
 use quorate_base::triggers::Triggers;
 use quorate_console::arguments::{asks_for_help, help};
-use quorate_console::{EXIT_FAILED, EXIT_INTERNAL, EXIT_USAGE, Failure, show, show_progress, to_utf8};
+use quorate_console::{EXIT_FAILED, EXIT_INTERNAL, EXIT_USAGE, Failure, print, show, show_progress, to_utf8};
 use quorate_runtime::Clock;
 use report::{Failed, Totals, hours};
 
@@ -65,7 +65,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
             show_progress("");
             totals.failed += 1;
             if options.keeps_going {
-                show(&failed.line())?;
+                print(&failed.line())?;
                 continue;
             }
             let text = if options.is_json {
@@ -73,7 +73,7 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
             } else {
                 failed.text(&trace_of(&options, seed).lines())
             };
-            show(&text)?;
+            print(&text)?;
             write_picture(&options, seed, Some(&failed), || trace_of(&options, seed))?;
             return Ok(ExitCode::from(EXIT_FAILED));
         }
@@ -83,12 +83,12 @@ pub(super) fn run(arguments: &[String]) -> Result<ExitCode, Failure> {
     show_progress("");
     let real_micros = clock.now().0.max(1);
     write_picture(&options, first, None, || trace_of(&options, first))?;
-    show(&match options.is_json {
+    print(&match options.is_json {
         true => report::json(&totals, real_micros, None),
         false => report::table(&totals, real_micros),
     })?;
     if options.shows_pairs {
-        show(&coverage::pairs(&totals.coverage))?;
+        print(&coverage::pairs(&totals.coverage))?;
     }
     Ok(if totals.failed == 0 { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
@@ -170,11 +170,12 @@ fn report_panic(options: &SimOptions, panic: &PanicHookInfo<'_>) {
         failed.text(&trace.as_ref().map_or_else(Vec::new, TraceBuffer::lines))
     };
     // The exit code reports the failure even if stdout is closed.
-    let _ = show(&text);
+    let _ = print(&text);
     if let Some(trace) = trace
         && let Err(failure) = write_picture(options, seed, Some(&failed), || trace)
     {
-        failure.report("quorate-sim");
+        // The failed assertion decides the exit code.
+        let _ = failure.report("quorate-sim");
     }
     process::exit(i32::from(EXIT_INTERNAL));
 }

@@ -4,7 +4,7 @@
 
 use std::process::{Command, ExitCode, Stdio};
 
-use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
+use quorate_console::{EXIT_FAILED, Failure, print, show, show_progress};
 use serde_json::Value;
 
 use super::options::{
@@ -47,7 +47,7 @@ pub(super) fn run(options: &SimOptions) -> Result<ExitCode, Failure> {
     if let Some(error) = first_error {
         return Err(error);
     }
-    show(&format!(
+    print(&format!(
         "before  {}\n        quorate-sim {}\nafter   {}\n        quorate-sim {}\n        \
          in {done} attempts\n\n",
         report::describe(&failure.size),

@@ -195,6 +195,8 @@ fn is_refusal(reply: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_store::{DEFAULT_USER, SupportedVersions};
 
     use super::*;
@@ -218,7 +220,7 @@ mod tests {
         let with_key = Value::Array(vec![Value::Integer(1), Value::Bytes("key".into())]);
         let without_key = Value::Array(vec![Value::Integer(0)]);
         for (number, right, wrong) in [(0, &with_key, &without_key), (1, &without_key, &with_key)] {
-            assert!(matches!(expected.check_reply(number, right), Ok(true)));
+            assert_matches!(expected.check_reply(number, right), Ok(true));
             assert!(expected.check_reply(number, wrong).is_err());
         }
     }

@@ -454,7 +454,7 @@ impl Oracle {
             turn.status.leader.is_some() && entries.is_some_and(|entries| entries.iter().any(is_stamped));
         // Exception: if wall clocks disagree, a leader may first write a command that marks their offset as
         // doubtful, and send cluster time only after that.
-        let command_term = Some(term).filter(|_| has_command && self.elapsed.are_clocks_correct());
+        let command_term = (has_command && self.elapsed.are_clocks_correct()).then_some(term);
         let clock_term = &mut self.nodes[turn.at].clock_term;
         *clock_term = (*clock_term).max(turn.clock_term).max(command_term);
     }

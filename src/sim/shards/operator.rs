@@ -173,7 +173,7 @@ impl ShardSet {
         let from = self.checker.owner(slot)?;
         let free = unplanned_slots(self.checker.shard(from).filter(|shard| shard.plan.len() < 2)?);
         let width: u16 = self.prng.pick(&[0, 100, 5_000, 16_384]);
-        let wanted = SlotSet::of_ranges([slot.saturating_sub(width)..=slot + width]);
+        let wanted = SlotSet::of_ranges(std::iter::once(slot.saturating_sub(width)..=slot + width));
         self.plan_move(from, &free.without(&free.without(&wanted)))
     }
 

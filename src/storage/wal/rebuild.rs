@@ -189,7 +189,8 @@ impl RepairFile {
         }
         let (mut bytes, file) = (Vec::new(), disk.open(&name).during("open", &name)?);
         disk.read(&file, &mut bytes).during("read", &name)?;
-        let found = bytes.chunks_exact(RepairFile::COPY_BYTES).find_map(|copy| {
+        let (copies, _) = bytes.as_chunks::<{ RepairFile::COPY_BYTES }>();
+        let found = copies.iter().find_map(|copy| {
             let lost_end = Position { index: Index(u64_at(copy, 8)), term: Term(u64_at(copy, 16)) };
             let content = RepairFile { lost_end, first_segment: SegmentNumber(u64_at(copy, 24)) };
             (content.encode() == copy).then_some(content)

@@ -75,8 +75,8 @@ impl SyncMark {
         let numbers =
             [identity.incarnation.0, batch, segment.0, end, last.index.0, last.term.0, hard_state.term.0];
         let mut bytes = [0; MARK_BYTES];
-        for (field, number) in bytes.chunks_exact_mut(8).zip(numbers) {
-            field.copy_from_slice(&number.to_le_bytes());
+        for (field, number) in bytes.as_chunks_mut().0.iter_mut().zip(numbers) {
+            *field = number.to_le_bytes();
         }
         bytes[56..60].copy_from_slice(&header_checksum.to_le_bytes());
         bytes[60..62].copy_from_slice(&hard_state.vote.map_or(0, |node| node.0).to_le_bytes());

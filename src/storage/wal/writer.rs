@@ -704,6 +704,8 @@ fn zeros_ahead<F>(active: &ActiveSegment<F>, end: u64, average_record_bytes: usi
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_base::identity::{ClusterId, Incarnation};
     use quorate_raft::{Entry, LogAppend, NodeId, Payload, Term, WriteSequence};
 
@@ -764,7 +766,7 @@ mod tests {
         let sequence = WriteSequence::default();
         let write = LogWrite { sequence, hard_state, start: None, entries: None, then_send: Vec::new() };
         writer.write(&mut vec![write]).unwrap();
-        assert!(matches!(create(3).map(drop), Err(OpenError::AlreadyExists { .. })));
+        assert_matches!(create(3).map(drop), Err(OpenError::AlreadyExists { .. }));
         assert!(super::super::open(disk, identity(2), LogSizes::default()).is_ok());
     }
 }

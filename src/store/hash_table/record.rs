@@ -243,6 +243,8 @@ pub(crate) enum StoredValue<'a> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -262,7 +264,7 @@ mod tests {
                     (record.key(), record.expires_at(), record.revision()),
                     (&key[..], time, revision)
                 );
-                assert!(matches!(record.value(), StoredValue::Object(ObjectRef::String(it)) if it == value));
+                assert_matches!(record.value(), StoredValue::Object(ObjectRef::String(it)) if it == value);
             }
         }
         assert!(NewRecord::new(&[0; 256], ObjectRef::String(b""), None, Revision(1)).is_none());

@@ -143,7 +143,7 @@ impl SlotCopy {
         slots.sort_unstable();
         let last = *slots.last()?;
         let end = (slots[slots.len() / 4] + 1).min(last);
-        let omitted = SlotSet::of_ranges([end..=SLOTS]);
+        let omitted = SlotSet::of_ranges(std::iter::once(end..=SLOTS));
         (slots[0] < last).then(|| self.departure.slots.without(&omitted).len())
     }
 

@@ -331,7 +331,7 @@ mod tests {
             let mut next = history[prng.place(history.len())].clone();
             let shard = ShardId(u32::try_from(prng.below(4)).unwrap());
             let [first, count] = [SLOTS, 9_000].map(|max| u16::try_from(prng.below(max.into())).unwrap());
-            next.assign(&SlotSet::of_ranges([first..=first + count]), shard);
+            next.assign(&SlotSet::of_ranges(std::iter::once(first..=first + count)), shard);
             next.set_claim(shard, Claim { counter, ..Claim::default() });
             history.push(next);
         }

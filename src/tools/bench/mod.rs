@@ -14,7 +14,7 @@ use std::time::Duration;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use quorate_client::{Access, config_file_path, encode};
-use quorate_console::{CONNECT_VARIABLE, EXIT_FAILED, Failure, show, show_progress};
+use quorate_console::{CONNECT_VARIABLE, EXIT_FAILED, Failure, print, show_progress};
 use signal_hook::consts::SIGINT;
 
 use self::options::BenchOptions;
@@ -48,7 +48,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         load::run_with_wait(&options.plan, &options.wait, &stop, &mut |progress| reporter.report(progress));
     show_progress("");
     let outcome = outcome.map_err(|error| Failure::io(error.to_string()))?;
-    show(&match options.is_json {
+    print(&match options.is_json {
         true => report::json(&options.plan, &outcome),
         false => report::table(&options.plan, &outcome),
     })?;

@@ -14,7 +14,7 @@ use std::{slice, thread};
 use quorate_client::{Client, parse_info};
 use quorate_console::arguments::parse_number;
 use quorate_console::password::BYTE_ORDER_MARK;
-use quorate_console::{EXIT_FAILED, Failure, show};
+use quorate_console::{EXIT_FAILED, Failure, print};
 use quorate_runtime::Clock;
 use quorate_store::ClusterVersion;
 use quorate_wire::resp::errors::ErrorKind;
@@ -46,7 +46,7 @@ pub(super) fn run(layout: &Layout, signals: Signals) -> Result<ExitCode, Failure
     if layout.has_shards() {
         shard::connect_all(layout.shard_addresses(), &control.demo.access, JOIN_TIMEOUT)?;
     }
-    show(&format!("{}\n", describe(layout)))?;
+    print(&format!("{}\n", describe(layout)))?;
     let (lines, mut code) = (read_lines(), ExitCode::SUCCESS);
     while !control.is_ending() {
         let line = match lines.recv_timeout(CHECK_INTERVAL) {
@@ -58,7 +58,7 @@ pub(super) fn run(layout: &Layout, signals: Signals) -> Result<ExitCode, Failure
             code = ExitCode::from(EXIT_FAILED);
             json!({ "error": failure.message })
         });
-        show(&format!("{reply}\n"))?;
+        print(&format!("{reply}\n"))?;
     }
     Ok(code)
 }

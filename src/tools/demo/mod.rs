@@ -20,7 +20,7 @@ use std::time::Duration;
 use clap::ArgMatches;
 use quorate_base::time::{Instant, Span};
 use quorate_client::{Access, AccessOptions};
-use quorate_console::{EXIT_FAILED, Failure, show};
+use quorate_console::{EXIT_FAILED, Failure, print};
 use quorate_net::TlsFiles;
 use quorate_runtime::Clock;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
@@ -62,7 +62,7 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         return control::run(&layout, signals);
     }
     let clock = Clock::start();
-    show(&format!("starting {} nodes\n", layout.nodes.len()))?;
+    print(&format!("starting {} nodes\n", layout.nodes.len()))?;
     let mut demo = Demo::start(&layout, clock, layout.has_shards())?;
     let is_ready = demo.wait_until_ready(&mut signals)?;
     if is_ready {
@@ -70,11 +70,11 @@ pub fn run(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         if layout.has_shards() {
             shard::connect_all(layout.shard_addresses(), &demo.access, JOIN_TIMEOUT)?;
         }
-        show(&guide(&layout, &demo.nodes))?;
+        print(&guide(&layout, &demo.nodes))?;
         demo.watch(&mut signals)?;
     }
     let is_running = demo.nodes.iter().any(NodeProcess::is_running);
-    show(if is_running { "stopping the nodes\n" } else { "no node is running\n" })?;
+    print(if is_running { "stopping the nodes\n" } else { "no node is running\n" })?;
     process::stop_all(&mut demo.nodes, clock);
     Ok(if is_running { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
@@ -126,7 +126,7 @@ impl Demo {
             let now = self.clock.now();
             for node in &mut self.nodes {
                 if let Some(event) = supervise(node, now)? {
-                    show(&format!("{event}\n"))?;
+                    print(&format!("{event}\n"))?;
                 }
             }
             if self.next_leader_check <= now {
@@ -146,7 +146,7 @@ impl Demo {
             let addresses: Vec<_> = running.map(|node| node.layout().client_address()).collect();
             let leader = status::find_leader(&addresses, &self.access, LEADER_TIMEOUT);
             if leader != *last {
-                show(&match (&leader, has_shards) {
+                print(&match (&leader, has_shards) {
                     (None, false) => "there is no leader\n".to_owned(),
                     (None, true) => format!("the shard of node {} has no leader\n", nodes[0].id()),
                     (Some(id), false) => format!("node {id} is the leader\n"),

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_client::{Client, Reply, Value, encode, read_reply};
-use quorate_console::{Failure, show, show_bytes};
+use quorate_console::{Failure, print, show_bytes};
 use quorate_wire::resp::words_of;
 
 use super::{Repl, further_replies, input};
@@ -94,9 +94,9 @@ pub(super) fn pipe(client: &mut Client) -> Result<bool, Failure> {
         }
     };
     match &end {
-        Ok(_) => drop(show(
-            "All data transferred. Waiting for the last reply...\nLast reply received from server.\n",
-        )?),
+        Ok(_) => {
+            print("All data transferred. Waiting for the last reply...\nLast reply received from server.\n")?;
+        }
         Err(reason) => {
             eprintln!("quorate: request {} {reason}; it and the rest of stdin were not sent", replies + 1);
             errors += 1;
@@ -106,7 +106,7 @@ pub(super) fn pipe(client: &mut Client) -> Result<bool, Failure> {
         eprintln!("quorate: the last MULTI has no EXEC, so its commands were not executed");
         errors += 1;
     }
-    show(&format!("errors: {errors}, replies: {replies}\n"))?;
+    print(&format!("errors: {errors}, replies: {replies}\n"))?;
     Ok(errors == 0)
 }
 

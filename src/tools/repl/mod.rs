@@ -24,7 +24,7 @@ use line_editor::LineEditor;
 pub use options::command;
 use options::{Mode, ReplOptions};
 use quorate_client::{Access, Aggregate, Client, Reply, Value, encode};
-use quorate_console::{EXIT_FAILED, Failure, arguments, show, show_bytes, stdout_is_terminal};
+use quorate_console::{EXIT_FAILED, Failure, arguments, print, show, show_bytes, stdout_is_terminal};
 use quorate_net::Address;
 use quorate_wire::resp::words_of;
 use reply_mode::ReplyMode;
@@ -345,7 +345,7 @@ impl Repl {
             match words_of(&line) {
                 None => {
                     self.has_failed |= self.manner == Manner::Quorate;
-                    show("Invalid argument(s)\n")?;
+                    print("Invalid argument(s)\n")?;
                 }
                 Some(command) if command.is_empty() => {}
                 Some(command) => {
@@ -374,7 +374,7 @@ impl Repl {
             let database = database.map_or_else(String::new, |database| format!("[{database}]"));
             let Some(line) = editor.read(&format!("{address}{database}{state}> "))? else { break };
             let Some(command) = words_of(line.as_bytes()) else {
-                show("Invalid argument(s)\n")?;
+                print("Invalid argument(s)\n")?;
                 continue;
             };
             let Some(name) = command.first().map(|word| word.to_ascii_lowercase()) else { continue };
@@ -383,7 +383,7 @@ impl Repl {
                 _ => match self.execute(&command) {
                     Ok(true) => {}
                     Ok(false) => break,
-                    Err(failure) => drop(show(&format!("Error: {}\n", failure.message))?),
+                    Err(failure) => print(&format!("Error: {}\n", failure.message))?,
                 },
             }
         }

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_client::{Reply, Value, encode};
-use quorate_console::{Failure, show, show_bytes};
+use quorate_console::{Failure, print, show, show_bytes};
 
 use super::reply_text::{self, Format};
 use super::{Repl, bulk};
@@ -153,7 +153,7 @@ pub(super) fn latency(repl: &mut Repl, duration: Duration) -> Result<(), Failure
         match repl.format {
             Format::Typed if !show_bytes(line.as_bytes())? => return Ok(()),
             Format::Raw | Format::Csv | Format::Json if began.elapsed() >= duration => {
-                return show(&line).map(drop);
+                return print(&line);
             }
             _ => thread::sleep(PING_PAUSE),
         }

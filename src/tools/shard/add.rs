@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_base::codec;
 use quorate_client::{Access, RequestError, ShardClient, Shards};
-use quorate_console::{Failure, show};
+use quorate_console::{Failure, print, show};
 use quorate_net::Address;
 use quorate_store::shards::{SetId, Shard, ShardId, ShardNode, SlotSet};
 
@@ -191,9 +191,9 @@ impl Addition {
     /// Reports what would break. Fails unless the clusters may be changed.
     pub(super) fn check(&mut self, is_forced: bool, is_only_check: bool) -> Result<ExitCode, Failure> {
         let (findings, is_in_use) = self.findings()?;
-        findings.iter().try_for_each(|finding| show(&format!("- {}\n", finding.text)).map(drop))?;
+        findings.iter().try_for_each(|finding| print(&format!("- {}\n", finding.text)))?;
         if self.existing.state.is_none() {
-            show(&format!("{REMINDER}\n"))?;
+            print(&format!("{REMINDER}\n"))?;
         }
         if findings.iter().any(|finding| !finding.can_be_forced) {
             Err(failed("nothing was changed; --force cannot override this"))

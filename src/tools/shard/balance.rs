@@ -86,7 +86,7 @@ fn next_piece(
         })
     });
     let (_, _, count, first, from) = pieces.filter(|(touches, ..)| *touches || !must_touch).max()?;
-    Some((from, SlotSet::of_ranges([first..=first + count - 1])))
+    Some((from, SlotSet::of_ranges(std::iter::once(first..=first + count - 1))))
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ use operator::Operator;
 pub(crate) use overview::Overview;
 use quorate_client::{Access, AccessOptions, Shards, parse_addresses};
 use quorate_console::arguments::{self, operand, required, switch, values};
-use quorate_console::{EXIT_FAILED, Failure, show, show_progress};
+use quorate_console::{EXIT_FAILED, Failure, print, show, show_progress};
 use quorate_net::Address;
 use quorate_store::shards::{Shard, ShardId, SlotSet};
 use requests::{change, failed, failure_of};
@@ -167,7 +167,7 @@ fn list(cluster: Cluster, is_json: bool) -> Result<ExitCode, Failure> {
         return show(if is_json { "[]\n" } else { "this cluster has no shards\n" });
     };
     let overview = Overview::of(&mut Shards::find(&cluster.client, state));
-    show(&if is_json { format!("{}\n", overview.json()) } else { overview.text() })?;
+    print(&if is_json { format!("{}\n", overview.json()) } else { overview.text() })?;
     Ok(if overview.is_healthy() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 

@@ -7,7 +7,7 @@ use std::io::{
 use std::process::ExitCode;
 
 use quorate_client::Client;
-use quorate_console::{EXIT_FAILED, Failure, show};
+use quorate_console::{EXIT_FAILED, Failure, print};
 use quorate_net::{Address, TlsConnector};
 
 use super::query::TIMEOUT;
@@ -23,7 +23,7 @@ pub(super) fn run(address: &Address, tls: &TlsConnector) -> Result<ExitCode, Fai
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     let status = head.strip_prefix("HTTP/1.").and_then(|line| line.split(' ').nth(1));
     let status = status.ok_or_else(|| Failure::io(format!("{address} is not the HTTP port of a node")))?;
-    show(&format!("{}\n", body.trim_end()))?;
+    print(&format!("{}\n", body.trim_end()))?;
     Ok(if status == "200" { ExitCode::SUCCESS } else { ExitCode::from(EXIT_FAILED) })
 }
 

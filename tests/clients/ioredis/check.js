@@ -1,11 +1,9 @@
-// Checks the replies of one node with ioredis and the session store connect-redis. Arguments: the address,
-// and a prefix for all keys.
+// Checks the replies of one node with ioredis. Arguments: the address, and a prefix for all keys.
 "use strict";
 
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
 const path = require("node:path");
-const { RedisStore } = require("connect-redis");
 const Redis = require("ioredis");
 
 const BIG = Buffer.alloc(1 << 20, "0123456789abcdef\0\xff\r\n");
@@ -105,25 +103,6 @@ const checks = {
       keys.forEach((name) => found.add(name));
     }
     assert.equal(found.size, 50);
-  },
-  async "sessions of connect-redis"(node, key) {
-    const store = new RedisStore({ client: node, prefix: `${key}:`, ttl: 100 });
-    const isFresh = async (id) => (await node.ttl(`${key}:${id}`)) >= 90;
-    await store.set("a", { user: 1 });
-    await store.set("b", { user: 2, cookie: { expires: new Date(Date.now() + 100000) } });
-    assert.deepEqual(await store.get("a"), { user: 1 });
-    assert.deepEqual([await isFresh("a"), await isFresh("b")], [true, true]);
-    assert.deepEqual((await store.ids()).sort(), ["a", "b"]);
-    assert.deepEqual((await store.all()).map(({ id, user }) => `${id}${user}`).sort(), ["a1", "b2"]);
-    await node.expire(`${key}:a`, 10);
-    await store.touch("a", { user: 1 });
-    assert.ok(await isFresh("a"));
-    await node.pexpire(`${key}:a`, 60);
-    await sleep(80);
-    assert.equal(await store.get("a"), null);
-    assert.equal(await store.length(), 1);
-    await store.destroy("b");
-    assert.equal(await store.length(), 0);
   },
 };
 

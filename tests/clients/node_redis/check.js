@@ -1,11 +1,13 @@
-// Checks the client-side cache and the JSON client of node-redis with one node. Arguments: the address,
-// and a prefix for all keys.
+// Checks the client-side cache and the JSON client of node-redis, and the session store connect-redis, with
+// one node. Arguments: the address, and a prefix for all keys.
 
 "use strict";
 
 const assert = require("assert/strict");
 const { setTimeout: pause } = require("timers/promises");
 const { BasicClientSideCache, createClient } = require("redis");
+// This package offers its name only to `import`, which ignores NODE_PATH.
+const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis/dist/connect-redis.js`);
 
 const WRITES = 50;
 // Long enough for a late invalidation message.
@@ -69,8 +71,34 @@ async function documents(client) {
   assert.equal(await client.json.del(key), 1);
 }
 
+async function sessions(client) {
+  const key = `${prefix}session`;
+  const store = new RedisStore({ client, prefix: `${key}:`, ttl: 100 });
+  const isFresh = async (id) => (await client.ttl(`${key}:${id}`)) >= 90;
+  await store.set("a", { user: 1 });
+  await store.set("b", { user: 2, cookie: { expires: new Date(Date.now() + 100000) } });
+  assert.deepEqual(await store.get("a"), { user: 1 });
+  assert.deepEqual([await isFresh("a"), await isFresh("b")], [true, true]);
+  assert.deepEqual((await store.ids()).sort(), ["a", "b"]);
+  assert.deepEqual((await store.all()).map(({ id, user }) => `${id}${user}`).sort(), ["a1", "b2"]);
+  await client.expire(`${key}:a`, 10);
+  await store.touch("a", { user: 1 });
+  assert.ok(await isFresh("a"));
+  await client.pExpire(`${key}:a`, 60);
+  await pause(80);
+  assert.equal(await store.get("a"), null);
+  assert.equal(await store.length(), 1);
+  await store.destroy("b");
+  assert.equal(await store.length(), 0);
+}
+
 async function main() {
-  const checks = { "own writes": ownWrites, "writes of others": writesOfOthers, "JSON documents": documents };
+  const checks = {
+    "own writes": ownWrites,
+    "writes of others": writesOfOthers,
+    "JSON documents": documents,
+    "sessions of connect-redis": sessions,
+  };
   for (const [name, check] of Object.entries(checks)) {
     try {
       await withCache(check);

@@ -9,6 +9,8 @@
 //! * In Redis, the replies of SUNION, SDIFF and SPOP only have an order if the sets have nothing but
 //!   integers.
 
+use std::assert_matches;
+
 use quorate_base::prng::Prng;
 use quorate_store::{Restorer, Value};
 
@@ -123,7 +125,7 @@ fn reload(redis: &mut Redis, ours: &mut Ours, prng: &mut Prng) {
         1 => ours.ask(&words(&["dump", key])),
         2 => {
             let script = "redis.call('del', KEYS[1]) return string.rep('x', 2e9)";
-            assert!(matches!(ours.ask(&words(&["eval", script, "1", key])), Value::Error(_)));
+            assert_matches!(ours.ask(&words(&["eval", script, "1", key])), Value::Error(_));
             return;
         }
         _ => {

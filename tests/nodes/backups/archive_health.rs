@@ -1,5 +1,6 @@
 //! The cluster shows the age of its archive, and damage of it.
 
+use std::assert_matches;
 use std::fs;
 
 use super::archive::{Archiver, log_of_archiver, verify};
@@ -56,11 +57,11 @@ fn the_age_survives_restarts_but_no_restore_and_needs_the_permission_for_backups
     let report = ["RAFT.BACKUP", "ARCHIVE", "COMPLETE", "3600000"];
     wait_until("the cluster has the version", || client.run(&report) == Reply::ok());
     for words in [&report[..2], &report[..3], &["RAFT.BACKUP", "ARCHIVE", "COMPLETE", "-1"]] {
-        assert!(matches!(client.run(words), Reply::Error(_)), "{words:?}");
+        assert_matches!(client.run(words), Reply::Error(_), "{words:?}");
     }
     assert_eq!(client.run(&["ACL", "SETUSER", "u", "on", ">p", "+@all", "-raft.backup"]), Reply::ok());
     assert_eq!(client.run(&["AUTH", "u", "p"]), Reply::ok());
-    assert!(matches!(client.run(&["RAFT.BACKUP", "ARCHIVE", "FORGET"]), Reply::Error(_)));
+    assert_matches!(client.run(&["RAFT.BACKUP", "ARCHIVE", "FORGET"]), Reply::Error(_));
     // The node starts from this snapshot.
     succeed(&nodes, &["backup", "--connect", "unix:c1", "copy"]);
     nodes.kill(1);

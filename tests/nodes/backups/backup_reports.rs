@@ -1,5 +1,6 @@
 //! What a cluster knows about its backups: only verified ones count, and a missing one is shown.
 
+use std::assert_matches;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
@@ -47,7 +48,7 @@ fn only_verified_backups_count_and_only_regular_ones_can_be_overdue() {
     assert_eq!(back_up(&nodes, &["missing/copy", "--alert-after", "1s"]).0, Some(74));
     wait_until("it is overdue", || status(&nodes).contains("overdue: none was ever verified"));
     let overdue = times(port);
-    assert!(matches!(overdue, [None, Some(_)]));
+    assert_matches!(overdue, [None, Some(_)]);
     assert_eq!(back_up(&nodes, &["missing/copy", "--alert-after", "1s"]).0, Some(74));
     assert_eq!(times(port), overdue);
 
@@ -77,7 +78,7 @@ fn only_verified_backups_count_and_only_regular_ones_can_be_overdue() {
     }
     assert_eq!(nodes.client(1).run(&["RAFT.BACKUP", "alert", "off"]), Reply::ok());
     assert_eq!(back_up(&nodes, &["copy"]).0, Some(0));
-    assert!(matches!(times(port), [Some(_), None]));
+    assert_matches!(times(port), [Some(_), None]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Backups and archives in a bucket, with a mock of S3. `s3_servers` has the tests with real servers.
 
+use std::assert_matches;
 use std::fs::{self, File};
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -170,7 +171,7 @@ fn an_archive_is_taken_over_and_an_unreadable_one_is_never_restored() {
     let second = tools.spawn("second", &follow);
     second.await_log("archiving from");
     set(&nodes, "late", "2");
-    assert!(matches!(first.end(), (Some(64), text) if text.contains("another process has taken over")));
+    assert_matches!(first.end(), (Some(64), text) if text.contains("another process has taken over"));
     tools.await_key("s3://b/p/", "late");
     drop(second);
     tools.expect(&["archive", "verify", "s3://b/p"], 0, "no gaps and no damage");

@@ -1,5 +1,6 @@
 //! Keyspace notifications, and clients that cache values, with the nodes of a real cluster.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, Reply};
@@ -35,7 +36,7 @@ fn notifications_are_configured_once_and_published_on_all_nodes() {
 /// A client of this node that is told of changed keys.
 fn caching_client(nodes: &Nodes, id: u16) -> Client {
     let mut client = nodes.client(id);
-    assert!(matches!(client.run(&["HELLO", "3"]), Reply::Map(_)));
+    assert_matches!(client.run(&["HELLO", "3"]), Reply::Map(_));
     assert_eq!(client.run(&["CLIENT", "TRACKING", "ON"]), Reply::ok());
     client
 }
@@ -88,7 +89,7 @@ fn a_read_that_may_block_is_tracked() {
         send(&mut client, "XREAD BLOCK 0 STREAMS events $");
         wait_until("it waits", || nodes.info(id, "blocked_clients") == "1");
         run(&mut writer, "XADD events * a 1");
-        assert!(matches!(client.read_reply(), Ok(Reply::Map(_))));
+        assert_matches!(client.read_reply(), Ok(Reply::Map(_)));
 
         run(&mut writer, "XADD events * a 1");
         assert_eq!(run(&mut client, "PING"), outdated, "after a wait");

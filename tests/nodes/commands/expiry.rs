@@ -1,5 +1,6 @@
 //! No command sees a key or a field after its expiry time, whether it is deleted or not.
 
+use std::assert_matches;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ fn a_field_is_missing_while_others_wait_for_their_deletion() {
     );
     for id in both_roles(&nodes) {
         let mut client = nodes.client(id);
-        assert!(matches!(run(&mut client, &fill), Reply::Array(_)));
+        assert_matches!(run(&mut client, &fill), Reply::Array(_));
         sleep(Duration::from_millis(2));
         for (line, expected) in [
             ("HSETNX h a 2", Reply::Integer(1)),

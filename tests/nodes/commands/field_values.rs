@@ -1,5 +1,6 @@
 //! The values in INFO, CONFIG GET, CLIENT INFO and MEMORY STATS that tools for Redis read.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 use quorate_test_support::nodes::info_field;
@@ -29,8 +30,8 @@ fn a_node_is_loading_until_it_is_ready_for_the_first_time() {
 
     // Health checks and discovery.
     assert_eq!(client.run_once(&["PING"]), Reply::Status("PONG".into()));
-    assert!(matches!(client.run_once(&["ROLE"]), Reply::Array(_)));
-    assert!(matches!(client.run_once(&["SENTINEL", "MASTERS"]), Reply::Array(_)));
+    assert_matches!(client.run_once(&["ROLE"]), Reply::Array(_));
+    assert_matches!(client.run_once(&["SENTINEL", "MASTERS"]), Reply::Array(_));
     let mut sentinel = Client::connect(&nodes.folder.join("s1")).expect("the node listens");
     assert_eq!(info_field(&mut sentinel, "loading"), "0");
 

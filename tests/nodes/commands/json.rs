@@ -1,5 +1,7 @@
 //! JSON documents on real nodes.
 
+use std::assert_matches;
+
 use crate::backups::backup::succeed;
 use crate::client::Reply;
 use crate::nodes::{Nodes, wait_until};
@@ -60,5 +62,5 @@ fn documents_survive_a_failover_an_export_and_an_import() {
     let mut client = other.client(1);
     assert!(client.run(&["JSON.GET", "large"]) == Reply::bulk(large.replace(":1}", ":2}")));
     assert_eq!(client.run(&["JSON.GET", "small"]), Reply::bulk(r#"{"é":[1e16,null]}"#));
-    assert!(matches!(client.run(&["TTL", "small"]), Reply::Integer(1..)));
+    assert_matches!(client.run(&["TTL", "small"]), Reply::Integer(1..));
 }

@@ -1,5 +1,7 @@
 //! Commands that touch many elements are executed by other threads, and their memory returns to the system.
 
+use std::assert_matches;
+
 use crate::client::{Client, Reply, command};
 use crate::helpers::figures;
 use crate::nodes::{Nodes, heavy_test, wait_until};
@@ -11,7 +13,7 @@ fn fill(client: &mut Client) {
     for start in (0..MEMBERS).step_by(10_000) {
         let members = (start..start + 10_000).flat_map(|member| [member.to_string(), member.to_string()]);
         let words: Vec<String> = ["ZADD".into(), "z".into()].into_iter().chain(members).collect();
-        assert!(matches!(client.run(&words), Reply::Integer(_)));
+        assert_matches!(client.run(&words), Reply::Integer(_));
     }
 }
 

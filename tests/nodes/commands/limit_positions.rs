@@ -2,6 +2,7 @@
 //!
 //! The other commands each increment a counter, so the data shows which of them have taken effect.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -257,7 +258,7 @@ fn the_error_names_the_command_that_has_reached_a_limit() {
     assert_eq!(client.run(&["set", "a", "1"]), Reply::ok());
     let reply =
         transaction(&mut client, &["ping", "del a", "select 1", "setrange b 100000000 x", "ping"].map(words));
-    assert!(matches!(&reply, Reply::Error(text) if text.ends_with("(command 4)")), "{reply:?}");
+    assert_matches!(&reply, Reply::Error(text) if text.ends_with("(command 4)"));
     assert_eq!(client.run(&["get", "a"]), Reply::bulk("1"));
 }
 
@@ -431,8 +432,8 @@ fn a_reply_that_waits_for_its_commit_has_an_account() {
             is_held(&nodes)
         });
         followers.iter().for_each(|id| nodes.signal(*id, "CONT"));
-        assert!(matches!(client.read_reply(), Ok(Reply::Array(jobs)) if jobs.len() == 2_400));
-        assert!(matches!(client.read_reply(), Ok(Reply::Integer(_))));
+        assert_matches!(client.read_reply(), Ok(Reply::Array(jobs)) if jobs.len() == 2_400);
+        assert_matches!(client.read_reply(), Ok(Reply::Integer(_)));
         was_held
     });
     wait_until("the reply no longer counts", || !is_held(&nodes));

@@ -1,5 +1,6 @@
 //! Scripts that take longer than the election timeout.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use crate::client::{Reply, command};
@@ -63,7 +64,7 @@ fn a_script_that_takes_longer_than_a_request_may_wait_gets_its_reply() {
         assert!(reply.is_error("ERR nothing was done: the script was stopped"), "{reply:?}");
         let took = start.elapsed();
         // The followers execute the script now, so the leader has to wait for them.
-        assert!(matches!(nodes.client(leader).run_once(&["INCR", "after"]), Reply::Integer(_)));
+        assert_matches!(nodes.client(leader).run_once(&["INCR", "after"]), Reply::Integer(_));
         if took > Duration::from_millis(2_200) {
             break;
         }

@@ -1,5 +1,7 @@
 //! Scripts that could end all nodes, or give them different data.
 
+use std::assert_matches;
+
 use crate::client::{Reply, command};
 use crate::nodes::{Nodes, heavy_test, wait_until};
 
@@ -12,7 +14,7 @@ fn cluster(name: &str) -> Nodes {
 }
 
 fn assert_error(reply: &Reply, part: &str) {
-    assert!(matches!(reply, Reply::Error(text) if text.contains(part)), "{reply:?}");
+    assert_matches!(reply, Reply::Error(text) if text.contains(part));
 }
 
 #[test]
@@ -93,7 +95,7 @@ fn statuses_and_errors_of_scripts_have_a_size_limit() {
     // Each of these bytes becomes three, because it is no UTF-8.
     let script = "error(('\\255'):rep(1000):rep(2000), 0)";
     let reply = client.run(&["ONCE", "thrown", "EVAL", script, "0"]);
-    assert!(matches!(reply, Reply::Error(text) if (3 << 20..4 << 20).contains(&text.len())));
+    assert_matches!(reply, Reply::Error(text) if (3 << 20..4 << 20).contains(&text.len()));
     await_snapshots(&nodes);
 }
 

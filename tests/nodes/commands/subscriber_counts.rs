@@ -1,5 +1,7 @@
 //! PUBLISH and PUBSUB in scripts count the confirmed subscribers of all nodes.
 
+use std::assert_matches;
+
 use crate::client::{Client, Reply, command};
 use crate::nodes::{Nodes, wait_until};
 use crate::shard_set::ShardSet;
@@ -22,7 +24,7 @@ pub(crate) fn subscriber(mut client: Client, words: &[&str]) -> Client {
     client.send(&command(words)).expect("the node reads");
     for name in &words[1..] {
         let reply = client.read_reply().expect("a confirmation");
-        assert!(matches!(&reply, Reply::Array(parts) if parts[1] == Reply::bulk(name)), "{reply:?}");
+        assert_matches!(&reply, Reply::Array(parts) if parts[1] == Reply::bulk(name));
     }
     client
 }
@@ -49,7 +51,7 @@ fn check_sweep(client: &mut Client, publish: &str, listener: &mut Client) {
     }
     let sweep = ["EVAL", SWEEP, "3", "{b}entries", "{b}deadlines", "{b}gone", publish, "100"];
     assert_eq!(client.run(&sweep), Reply::Integer(100));
-    assert!(matches!(client.run(&[publish, "{b}gone", "end"]), Reply::Integer(_)));
+    assert_matches!(client.run(&[publish, "{b}gone", "end"]), Reply::Integer(_));
     let messages = std::iter::repeat_with(|| next_payload(listener));
     assert_eq!(
         messages.take_while(|payload| *payload != Reply::bulk("end")).count(),
@@ -133,7 +135,7 @@ fn counts_survive_a_failover_a_snapshot_and_a_replay() {
     let add = ["EVAL", "return redis.call('incrby', 'sum', redis.call('publish', 'c', 'm'))", "0"];
     assert_eq!(client.run(&add), Reply::Integer(3));
     nodes.kill(leader);
-    assert!(matches!(receivers(&nodes, nodes.leader(), "c"), Reply::Integer(2 | 3)));
+    assert_matches!(receivers(&nodes, nodes.leader(), "c"), Reply::Integer(2 | 3));
     nodes.restart(leader);
     wait_until("the restart has ended a subscription", || {
         receivers(&nodes, leader, "c") == Reply::Integer(2)

@@ -3,6 +3,7 @@
 //! The node must not crash, must keep serving well-behaved clients, and must limit the memory for each
 //! connection.
 
+use std::assert_matches;
 use std::io::Write;
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -53,7 +54,7 @@ fn arguments_that_are_too_long_are_rejected_before_they_arrive() {
     let before = figures::resident(process);
     let mut client = nodes.client(1);
     assert_eq!(client.run(&["SET", "k", &"x".repeat(1 << 20)]), Reply::ok());
-    assert!(matches!(client.run(&["SET", &"k".repeat((64 << 10) + 1), "v"]), Reply::Error(_)));
+    assert_matches!(client.run(&["SET", &"k".repeat((64 << 10) + 1), "v"]), Reply::Error(_));
     assert_eq!(client.run(&["STRLEN", "k"]), Reply::Integer(1 << 20), "a key too long is only an error");
     for header in [
         "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2147483648\r\n".to_owned(),
@@ -289,7 +290,7 @@ fn large_transactions_are_executed_up_to_a_limit() {
     assert_eq!(client.run(&["GET", "k"]), Reply::Nil, "nothing of it was done");
     let keys: Vec<String> = (0..100_000).map(|number| format!("key:{number}")).collect();
     let watch: Vec<&str> = std::iter::once("WATCH").chain(keys.iter().map(String::as_str)).collect();
-    assert!(matches!(client.run(&watch), Reply::Error(_)));
+    assert_matches!(client.run(&watch), Reply::Error(_));
     witness.end();
 }
 

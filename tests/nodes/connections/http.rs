@@ -1,5 +1,6 @@
 //! The HTTP port of real nodes.
 
+use std::assert_matches;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -72,7 +73,7 @@ fn a_superseded_node_is_not_ready_and_sends_its_clients_away() {
     nodes.await_log(old, reason);
     for words in [&["GET", "a"][..], &["CLUSTER", "SLOTS"]] {
         let reply = nodes.client(old).run_once(words);
-        assert!(matches!(&reply, Reply::Error(text) if text.contains(reason)), "{words:?}: {reply:?}");
+        assert_matches!(&reply, Reply::Error(text) if text.contains(reason), "{words:?}: {reply:?}");
     }
 }
 

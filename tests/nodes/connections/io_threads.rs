@@ -1,5 +1,6 @@
 //! Nodes with four I/O threads. `QUORATE_IO_THREADS=4` runs all other tests with them, too.
 
+use std::assert_matches;
 use std::io::Read;
 use std::net::Shutdown;
 use std::thread;
@@ -68,7 +69,7 @@ fn a_client_that_does_not_read_delays_no_other_and_can_be_killed() {
     }
     let growth = figures::resident(nodes.process(1)).saturating_sub(before);
     assert!(growth < 100 << 20, "{growth} bytes, for 4 GB of replies");
-    assert!(matches!(client.run(&["CLIENT", "KILL", "TYPE", "normal"]), Reply::Integer(40..)));
+    assert_matches!(client.run(&["CLIENT", "KILL", "TYPE", "normal"]), Reply::Integer(40..));
     for client in &mut greedy {
         let mut replies = Vec::new();
         // The connection may be reset, too.
@@ -123,7 +124,7 @@ fn a_client_that_has_closed_its_side_gets_all_replies_while_another_is_blocked()
     (0..50).for_each(|_| assert!(client.read_reply().expect("a reply") == Reply::bulk(&value)));
     assert_eq!(client.read_reply().expect("a reply"), Reply::Integer(1));
     assert!(client.is_closed());
-    assert!(matches!(blocked.read_reply().expect("a reply"), Reply::Array(_)));
+    assert_matches!(blocked.read_reply().expect("a reply"), Reply::Array(_));
 }
 
 #[test]

@@ -203,8 +203,8 @@ impl Comparison {
 
     /// Waits until all nodes have passed on their messages.
     fn await_messages(&mut self) {
-        for at in 0..OBSERVERS {
-            self.connections[at].ends.iter_mut().for_each(|end| drop(end.run("INFO keyspace")));
+        for connection in &mut self.connections[..OBSERVERS] {
+            connection.ends.iter_mut().for_each(|end| drop(end.run("INFO keyspace")));
         }
         (0..OBSERVERS).for_each(|at| drop(self.both(at, "CLIENT LIST", 0)));
     }

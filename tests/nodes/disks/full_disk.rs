@@ -3,6 +3,7 @@
 //! A write is rejected before anything is proposed, reads continue, and when there is space again, writes
 //! continue without manual action. A node does not fill a small disk by itself.
 
+use std::assert_matches;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -334,7 +335,7 @@ fn assert_only_growth_stops(nodes: &Nodes, id: u16, keys: usize) {
     // An eviction would be in the log before this write.
     assert_eq!(client.run(&["DEL", "0"]), Reply::Integer(1), "the oldest key was evicted");
     assert_eq!(client.run(&["DBSIZE"]), Reply::Integer(i64::try_from(keys - 1).unwrap()));
-    assert!(matches!(&errors[..], [error] if error.is_error(TOO_LARGE)), "{errors:?}");
+    assert_matches!(&errors[..], [error] if error.is_error(TOO_LARGE));
     let (code, text) = program(nodes, &["status", "--connect", &format!("unix:c{id}")]);
     assert!(code == Some(1) && text.contains("too large for the disks"), "{text}");
 }

@@ -1,5 +1,6 @@
 //! Wrong, copied and empty data directories (R18).
 
+use std::assert_matches;
 use std::fs;
 
 use crate::client::Reply;
@@ -59,7 +60,7 @@ fn a_node_with_a_wiped_disk_is_rejected_and_does_not_vote() {
     assert_eq!(nodes.client(leader).run(&["SET", "k", "w"]), Reply::ok());
     nodes.kill(other);
     let answer = nodes.client(leader).run_once(&["SET", "k", "x"]);
-    assert!(matches!(&answer, Reply::Error(_)), "{answer:?}");
+    assert_matches!(&answer, Reply::Error(_));
     nodes.kill(leader);
     nodes.start(other, &[]);
     let answer = nodes.client(other).run_once(&["GET", "k"]);
@@ -89,7 +90,7 @@ fn two_nodes_with_wiped_disks_do_not_elect_a_leader() {
         nodes.await_log(*id, &format!("rejects this node: node {id} has come back with an empty disk"));
     }
     let answer = nodes.client(kept).run_once(&["GET", "k"]);
-    assert!(matches!(answer, Reply::Error(_)), "the store must not be empty: {answer:?}");
+    assert_matches!(answer, Reply::Error(_), "the store must not be empty: {answer:?}");
     for id in wiped {
         let answer = nodes.client(id).run_once(&["GET", "k"]);
         assert!(answer.is_error("CLUSTERDOWN"), "there must not be a new, empty cluster: {answer:?}");

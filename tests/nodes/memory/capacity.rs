@@ -1,5 +1,6 @@
 //! What the memory of one node means for the writes of the cluster.
 
+use std::assert_matches;
 use std::fs;
 use std::io::Write;
 use std::process::Command;
@@ -91,5 +92,5 @@ fn a_transaction_whose_strings_cannot_fit_is_refused_at_once() {
     for line in ["SETBIT day# 8000000 1", "SETRANGE day# 1000000 x", "BITFIELD day# SET u8 8000000 1"] {
         assert!(transaction(line).is_error("EXECABORT Transaction discarded because of: OOM"), "{line}");
     }
-    assert!(matches!(transaction("SETBIT day 8000000 1"), Reply::Array(_)), "a key counts once");
+    assert_matches!(transaction("SETBIT day 8000000 1"), Reply::Array(_), "a key counts once");
 }

@@ -1,5 +1,7 @@
 //! Short requests that need more memory than the smallest voter has, or than `maxmemory` allows.
 
+use std::assert_matches;
+
 use super::small_restarts::succeed_in_group;
 use crate::client::{Reply, command};
 use crate::helpers::control_group::ControlGroup;
@@ -113,6 +115,9 @@ fn a_full_leader_reads_large_entries_for_a_follower_while_scripts_use_their_room
         assert!(reply == Reply::Integer(700) || reply.is_error("OOM"), "{reply:?}");
         applied(&nodes, followers[0]) >= missed
     });
+
+    // While the follower receives the other entries, it has too little free memory for the script.
+    wait_until("the follower has caught up", || applied(&nodes, followers[0]) >= applied(&nodes, leader));
     wait_until("the reservation has ended", || client.run(&["EVAL_RO", script, "0"]) == Reply::Integer(700));
 }
 
@@ -139,7 +144,7 @@ fn what_a_script_has_freed_is_returned_before_large_values_need_it() {
     first.send(&command(&["EVAL", script, "0"])).unwrap();
     second.send(&command(&["EXEC"])).unwrap();
     nodes.signal(1, "CONT");
-    assert!(matches!(second.read_reply().expect("the node is alive"), Reply::Array(_)));
+    assert_matches!(second.read_reply().expect("the node is alive"), Reply::Array(_));
     assert!(first.read_reply().unwrap().is_error(""));
     // The next entry records that both are committed, so the replay executes them.
     assert_eq!(first.run(&["DEL", "large"]), Reply::Integer(1));

@@ -1,5 +1,6 @@
 //! Short log entries that take much time, or leave much garbage.
 
+use std::assert_matches;
 use std::fs;
 use std::process::{Command, Stdio};
 
@@ -77,7 +78,7 @@ fn short_entries_that_take_long_trigger_a_snapshot() {
         client.run(&["EVAL", "for i = 1, 20000 do redis.call('zadd', 'a', i, i) end", "0"]);
         client.run(&["SETBIT", "bits", "32000000", "1"]);
         while nodes.files(1, "snapshots", ".snapshot").is_empty() {
-            assert!(matches!(client.run(words), Reply::Integer(_)));
+            assert_matches!(client.run(words), Reply::Integer(_));
             assert!(figures::processor(nodes.process(1)) < 30_000, "no snapshot after {words:?}");
         }
     }

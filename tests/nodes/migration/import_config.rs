@@ -1,5 +1,6 @@
 //! `quorate import-config`: the result is never more open than the old server, unless the exit code says so.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -297,7 +298,7 @@ fn a_user_that_could_not_change_the_cluster_cannot_move_slots_or_skip_entries() 
             |line: &str| nodes.client(1).run(&format!("ACL DRYRUN u {line}").split(' ').collect::<Vec<_>>());
         assert_eq!(dry_run("SET k v"), Reply::ok());
         for command in commands.split(',') {
-            assert!(matches!(dry_run(command), Reply::Bulk(_)), "{rule} permits {command}");
+            assert_matches!(dry_run(command), Reply::Bulk(_), "{rule} permits {command}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! MIGRATE, to a real Redis and to a server that the test plays.
 
+use std::assert_matches;
 use std::io::{BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 
@@ -56,7 +57,7 @@ fn keys_of_all_sizes_arrive_in_redis() {
     assert_eq!(run(&mut client, "DBSIZE"), Reply::Integer(0));
     assert_eq!(run(&mut target, "DBSIZE"), Reply::Integer(601));
     assert_eq!(run(&mut target, "GET k500"), Reply::bulk(&large));
-    assert!(matches!(run(&mut target, "TTL h"), Reply::Integer(1..=10_000)));
+    assert_matches!(run(&mut target, "TTL h"), Reply::Integer(1..=10_000));
     assert_eq!(run(&mut target, "TTL k1"), Reply::Integer(-1));
     assert_eq!((run(&mut target, "SELECT 0"), run(&mut target, "DBSIZE")), (Reply::ok(), Reply::Integer(0)));
 }

@@ -1,6 +1,8 @@
 //! Rolling upgrades from one release to the next, and the way back. A node of the previous release is this
 //! build without the latest cluster version.
 
+use std::assert_matches;
+
 use crate::client::Reply;
 use crate::helpers::load::{Load, Outcome};
 use crate::nodes::{Nodes, wait_until};
@@ -45,7 +47,7 @@ fn a_rolling_upgrade_and_the_way_back_do_not_interrupt_clients() {
     let written = replace(&mut nodes, 3, NEW, 14);
     for id in 1..=3 {
         wait_until("the new version is active", || nodes.info(id, "cluster_version") == NEW.to_string());
-        assert!(matches!(nodes.client(id).run(&SCRIPT), Reply::Integer(_)));
+        assert_matches!(nodes.client(id).run(&SCRIPT), Reply::Integer(_));
     }
     // From now on, there is no way back.
     nodes.kill(2);

@@ -1,6 +1,7 @@
 //! Commands with bugs: replicas differ, or nodes cannot execute a request. `src/replica/test_faults.rs` has
 //! the keys that cause this.
 
+use std::assert_matches;
 use std::time::Instant;
 
 use crate::backups::backup::{program, succeed};
@@ -73,7 +74,7 @@ fn without_a_majority_the_cluster_stops_until_an_administrator_chooses() {
     assert!(client.run(&["RAFT.TRUST"]).is_error("ERR nothing was done"));
     client.run_once(&["SET", "test:differ:all", "1"]);
     await_info(&nodes, &[1, 2, 3], "data_condition:disputed");
-    assert!(matches!(client.run_once(&["GET", "kept"]), Reply::Error(_)));
+    assert_matches!(client.run_once(&["GET", "kept"]), Reply::Error(_));
     let (code, text) = status(&nodes, 1);
     assert!(code == Some(1) && text.contains("RAFT.TRUST"), "{text}");
     let mut client = nodes.client(2);

@@ -1,5 +1,6 @@
 //! Log entries that end the process: by overflowing its stack, by using all memory, or with SIGKILL.
 
+use std::assert_matches;
 use std::fs;
 use std::process::Command;
 
@@ -65,7 +66,7 @@ fn assert_runs(nodes: &Nodes, runs: &Reply) {
 /// Checks that failed nodes skip nothing while a request waits for them. Returns the entry.
 fn assert_stuck(nodes: &Nodes) -> String {
     let leader = nodes.leader();
-    assert!(matches!(nodes.client(leader).run_once(&["GET", "runs"]), Reply::Error(_)));
+    assert_matches!(nodes.client(leader).run_once(&["GET", "runs"]), Reply::Error(_));
     assert_eq!(nodes.info(leader, "data_condition"), "failed");
     nodes.info(leader, "failed_entry")
 }

@@ -1,5 +1,6 @@
 //! Nodes repair damaged files: from the other nodes when they start, and from their memory while they run.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -146,9 +147,9 @@ fn a_node_that_has_lost_the_entry_with_the_password_is_not_open() {
     flip_in_log(&nodes, 3, &value(3));
     nodes.start(3, &[]);
     let (mut anonymous, mut client) = (assert_closed(&nodes), nodes.client(3));
-    assert!(matches!(client.run_once(&["AUTH", "default", "wrong"]), Reply::Error(_)));
+    assert_matches!(client.run_once(&["AUTH", "default", "wrong"]), Reply::Error(_));
     assert_eq!(client.run_once(&["READONLY"]), Reply::ok());
-    assert!(matches!(client.run_once(&["GET", "k0"]), Reply::Error(_)));
+    assert_matches!(client.run_once(&["GET", "k0"]), Reply::Error(_));
     let mut status = std::process::Command::new(program());
     status.args(["status", "--connect", "unix:c3", "--password-file", "password"]).current_dir(&nodes.folder);
     let shown = String::from_utf8(status.output().unwrap().stdout).unwrap();

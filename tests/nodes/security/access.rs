@@ -1,5 +1,6 @@
 //! What users of the cluster and of the machine must not see or change.
 
+use std::assert_matches;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -141,7 +142,7 @@ fn a_mistyped_password_reaches_neither_the_log_nor_the_archive() {
         assert!(client.run(&words).is_error("ERR"), "{mistake}");
         assert!(client.run(&[&["ONCE", &number.to_string()], &words[..]].concat()).is_error("ERR"));
         let [.., replies] = [&["MULTI"][..], &words, &["EXEC"]].map(|words| client.run(words));
-        assert!(matches!(&replies, Reply::Array(all) if all[0].is_error("ERR")), "{mistake}: {replies:?}");
+        assert_matches!(&replies, Reply::Array(all) if all[0].is_error("ERR"), "{mistake}: {replies:?}");
     }
     let reply = client.run(&["ACL", "SETUSER", "u", "hunter2"]);
     assert!(reply.is_error("ERR Error in ACL SETUSER modifier 'hunter2': Syntax error"), "{reply:?}");

@@ -1,5 +1,6 @@
 //! Passwords and permissions, with real processes.
 
+use std::assert_matches;
 use std::fs;
 use std::process::{Command, Stdio};
 
@@ -56,7 +57,7 @@ fn the_first_password_holds_on_every_node_and_after_a_restart() {
         assert!(client.run(&["AUTH", "wrong"]).is_error("WRONGPASS"));
         assert!(client.run(&["GET", "a"]).is_error("NOAUTH"));
         assert!(client.run(&["HELLO", "2", "AUTH", "default", "wrong"]).is_error("WRONGPASS"));
-        assert!(matches!(client.run(&["HELLO", "2", "AUTH", "default", PASSWORD]), Reply::Array(_)));
+        assert_matches!(client.run(&["HELLO", "2", "AUTH", "default", PASSWORD]), Reply::Array(_));
         assert_eq!(client.run(&["SET", "a", "1"]), Reply::ok());
     }
     // It is only for a cluster without users.

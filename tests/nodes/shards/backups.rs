@@ -1,5 +1,6 @@
 //! Backups, archives, exports and restores of shards.
 
+use std::assert_matches;
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -62,7 +63,7 @@ pub(crate) fn file(set: &ShardSet, backup: &str, at: usize) -> String {
 pub(crate) fn restore(file: &str, options: &[&str]) -> (Nodes, Option<i32>, String) {
     let mut nodes = Nodes::new("restored-shard", 1).for_shard();
     let (code, text) = program(&nodes, &[&["restore", file, "--data", "d1"], options].concat());
-    assert!(matches!(code, Some(0 | 1)), "{text}");
+    assert_matches!(code, Some(0 | 1), "{text}");
     nodes.start_with_options(1, &[]);
     nodes.await_ready(1);
     (nodes, code, text)

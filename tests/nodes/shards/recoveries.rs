@@ -1,5 +1,6 @@
 //! Shards that have lost their majority, and their old nodes.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::net::UnixStream;
 use std::process::Command;
@@ -181,7 +182,7 @@ fn a_rehearsal_changes_no_user_of_the_running_shards() {
     start(&mut copy);
     copy.await_log(1, "its old nodes still work");
     let reply = copy.client(1).run_once(&["ACL", "SETUSER", "rehearsed"]);
-    assert!(matches!(&reply, Reply::Error(text) if text.contains("nothing was done")), "{reply:?}");
+    assert_matches!(&reply, Reply::Error(text) if text.contains("nothing was done"));
     assert_eq!(run(&mut set.client(0), "ACL DELUSER rehearsed"), Reply::Integer(0));
 }
 

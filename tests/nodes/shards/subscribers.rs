@@ -1,5 +1,7 @@
 //! With shards, too, a subscriber whose connection stays open misses nothing.
 
+use std::assert_matches;
+
 use quorate_base::limits::RELAY_BYTES_MAX;
 
 use super::clients::restart_from_snapshot;
@@ -8,7 +10,7 @@ use crate::nodes::{Nodes, wait_until};
 use crate::shard_set::{ShardSet, id};
 
 fn subscriber(mut client: Client, words: &[&str]) -> Client {
-    assert!(matches!(client.run(words), Reply::Array(_)));
+    assert_matches!(client.run(words), Reply::Array(_));
     client
 }
 

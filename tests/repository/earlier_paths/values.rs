@@ -1,5 +1,6 @@
 //! Programs for releases 0.3.0 and 0.4.0 that use values, whose types differ between the two.
 
+use std::assert_matches;
 use std::ops::Bound;
 
 use quorate::commands::visit;
@@ -13,11 +14,11 @@ fn a_stored_value_matches_the_patterns_of_both_releases() {
     let (mut keys, key) = (Keyspace::default(), Key::from("key"));
     keys.put(key.clone(), Object::String("text".into()), Expiry::Never);
     let stored = keys.get(&key).unwrap();
-    assert!(matches!(stored.value(), Object::String(bytes) if bytes[..] == *b"text"));
-    assert!(matches!(stored.value(), ObjectRef::String(b"text")));
+    assert_matches!(stored.value(), Object::String(bytes) if bytes[..] == *b"text");
+    assert_matches!(stored.value(), ObjectRef::String(b"text"));
     let taken = keys.take(&key).unwrap();
     let value: &Object = taken.value();
-    assert!(matches!(value, Object::String(bytes) if *bytes == Bytes::from("text")));
+    assert_matches!(value, Object::String(bytes) if *bytes == Bytes::from("text"));
     assert!(!taken.is_expired(ClusterTime(1)) && taken.next_field_expiry().is_none());
     assert_eq!(taken.memory(&key), key.memory() + 80);
     let mut parts = 0;

@@ -3,6 +3,7 @@
 
 mod model;
 
+use std::assert_matches;
 use std::io::ErrorKind;
 
 use model::{
@@ -163,10 +164,10 @@ fn a_full_disk_cancels_the_snapshot_and_frees_its_space() {
     for capacity in first.bytes..first.bytes + sent.0.bytes {
         disk.set_capacity(Some(capacity));
         let error = build(&mut snapshots, &content(2)).unwrap_err();
-        assert!(matches!(error, SnapshotError::Full { bytes } if bytes > 0), "{error}");
+        assert_matches!(error, SnapshotError::Full { bytes } if bytes > 0, "{error}");
         assert!(!snapshots.is_building() && disk.content("building").is_none());
         let error = receive(&mut snapshots, &sent, 70).unwrap_err();
-        assert!(matches!(error, SnapshotError::Full { .. }), "{error}");
+        assert_matches!(error, SnapshotError::Full { .. }, "{error}");
         assert!(disk.content("receiving").is_none());
     }
     assert_eq!(snapshots.ids().collect::<Vec<_>>(), [first]);
@@ -190,15 +191,15 @@ fn assert_bad(newer: Vec<u8>, context: &str) {
     if found.snapshots.len() == 2 {
         let other = found.snapshots[0];
         let error = load(&mut snapshots, other).unwrap_err();
-        assert!(matches!(&error, SnapshotError::Damaged { file, .. } if *file == name_of(id)), "{error}");
+        assert_matches!(&error, SnapshotError::Damaged { file, .. } if *file == name_of(id), "{error}");
         assert!(
             snapshots.read_chunk(other, 0, 10).unwrap().is_none(),
             "{context}: a damaged snapshot is not sent"
         );
     } else {
-        assert!(matches!(&found.damaged[..], [SnapshotError::Damaged { .. }]), "{context}: {found:?}");
+        assert_matches!(&found.damaged[..], [SnapshotError::Damaged { .. }], "{context}: {found:?}");
     }
-    assert!(matches!(load(&mut snapshots, id), Err(SnapshotError::NotFound { .. })), "{context}");
+    assert_matches!(load(&mut snapshots, id), Err(SnapshotError::NotFound { .. }), "{context}");
     assert_eq!(load(&mut snapshots, older).unwrap(), content(3), "{context}");
     assert!(disk.content(&name_of(id)).is_some(), "{context}: damaged files are kept");
 }
@@ -238,7 +239,7 @@ fn every_flipped_bit_and_missing_byte_of_a_backup_is_detected() {
     assert_eq!(read_stream(&bytes).unwrap(), content(4));
     let assert_bad = |bytes: &[u8], context: &str| {
         let error = read_stream(bytes).map(drop).unwrap_err();
-        assert!(matches!(error, StreamError::Damaged { .. }), "{context}: {error}");
+        assert_matches!(error, StreamError::Damaged { .. }, "{context}: {error}");
     };
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
@@ -315,10 +316,10 @@ fn the_id_depends_on_the_whole_content() {
 fn foreign_and_newer_snapshots_are_rejected() {
     let (disk, _, id) = opened_with(file_of(&content(4)).1);
     let error = Snapshots::open(disk.clone(), ClusterId(9)).map(drop).unwrap_err();
-    assert!(matches!(error, SnapshotError::Foreign { found: CLUSTER, .. }), "{error}");
+    assert_matches!(error, SnapshotError::Foreign { found: CLUSTER, .. }, "{error}");
     let (mut strangers, _) = Snapshots::open(SimDisk::new(), ClusterId(9)).unwrap();
     let error = receive(&mut strangers, &file_of(&content(4)), 100).unwrap_err();
-    assert!(matches!(error, SnapshotError::Foreign { found: CLUSTER, .. }), "{error}");
+    assert_matches!(error, SnapshotError::Foreign { found: CLUSTER, .. }, "{error}");
     assert_eq!(strangers.ids().count(), 0);
     let mut newer = file_of(&content(4)).1;
     newer[8] = 2;
@@ -341,7 +342,7 @@ fn a_snapshot_that_was_changed_in_transfer_is_rejected() {
         let mut flipped = bytes.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
         let error = receive(&mut snapshots, &(id, flipped), 1_000).unwrap_err();
-        assert!(matches!(error, SnapshotError::InvalidTransfer { .. }), "bit {bit}: {error}");
+        assert_matches!(error, SnapshotError::InvalidTransfer { .. }, "bit {bit}: {error}");
         assert!(disk.content("receiving").is_none() && disk.content(&name_of(id)).is_none(), "bit {bit}");
     }
     // A valid file with another id than announced.
@@ -353,7 +354,7 @@ fn a_snapshot_that_was_changed_in_transfer_is_rejected() {
         SnapshotId { bytes: 7, ..id },
     ] {
         let error = snapshots.receive(announced, 0, &bytes).unwrap_err();
-        assert!(matches!(error, SnapshotError::InvalidTransfer { .. }), "{announced:?}: {error}");
+        assert_matches!(error, SnapshotError::InvalidTransfer { .. }, "{announced:?}: {error}");
     }
     assert_eq!(receive(&mut snapshots, &(id, bytes), 1_000).unwrap(), id);
 }

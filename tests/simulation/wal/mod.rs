@@ -5,6 +5,7 @@ mod model;
 mod reading;
 mod recycling;
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
@@ -197,7 +198,7 @@ fn a_disk_error_is_final_and_recovery_rewrites_unsynced_data() {
             progress.confirm(Model::default());
             assert!(!steps.iter().all(|step| progress.step(&mut writer, step)), "{context}");
             let done = disk.operations();
-            assert!(matches!(writer.prepare(), Err(WriteError::Failed(_))), "{context}");
+            assert_matches!(writer.prepare(), Err(WriteError::Failed(_)), "{context}");
             let after = progress.model().start;
             assert!(
                 matches!(
@@ -337,7 +338,7 @@ fn a_lost_sector_before_valid_records_is_damage() {
         let mut wiped = bytes.clone();
         wiped[from..start].fill(0);
         disk.tamper(THIRD, Some(wiped));
-        assert!(matches!(reopen(&disk, TINY), Err(OpenError::Damaged { .. })), "from {from} on");
+        assert_matches!(reopen(&disk, TINY), Err(OpenError::Damaged { .. }), "from {from} on");
     }
 }
 
@@ -356,13 +357,13 @@ fn records_of_another_segment_are_ignored() {
     }
     // A segment with the name of another one, and an older version of a segment.
     disk.tamper(THIRD, Some(second.clone()));
-    assert!(matches!(reopen(&disk, TINY), Err(OpenError::Damaged { offset: 32, .. })));
+    assert_matches!(reopen(&disk, TINY), Err(OpenError::Damaged { offset: 32, .. }));
     disk.tamper(THIRD, Some(third));
     let (start, stop) = last_record(&second);
     let mut older = second;
     older[start..stop].fill(0);
     disk.tamper(SECOND, Some(older));
-    assert!(matches!(reopen(&disk, TINY), Err(OpenError::Damaged { file, .. }) if file == SECOND));
+    assert_matches!(reopen(&disk, TINY), Err(OpenError::Damaged { file, .. }) if file == SECOND);
 }
 
 #[test]
@@ -383,7 +384,7 @@ fn records_in_the_wrong_place_are_detected() {
     moved[before_it + stop - start..].fill(0);
     disk.tamper(THIRD, Some(moved));
     let error = reopen(&disk, TINY).map(drop).unwrap_err();
-    assert!(matches!(&error, OpenError::Damaged { offset, .. } if *offset == before_it as u64), "{error}");
+    assert_matches!(&error, OpenError::Damaged { offset, .. } if *offset == before_it as u64, "{error}");
 }
 
 #[test]
@@ -404,7 +405,7 @@ fn a_record_with_another_predecessor_is_detected() {
     mixed[start..stop].copy_from_slice(&disks[1].content(FIRST).unwrap()[start..stop]);
     disks[0].tamper(FIRST, Some(mixed));
     let error = reopen(&disks[0], TINY).map(drop).unwrap_err();
-    assert!(matches!(&error, OpenError::Damaged { offset, .. } if *offset == start as u64), "{error}");
+    assert_matches!(&error, OpenError::Damaged { offset, .. } if *offset == start as u64, "{error}");
 }
 
 fn u32_at(bytes: &[u8], offset: usize) -> usize {
@@ -425,7 +426,7 @@ fn a_lost_vote_at_the_end_of_an_older_segment_is_detected() {
     bytes[start..].fill(0);
     disk.tamper(FIRST, Some(bytes));
     let error = reopen(&disk, TINY).map(drop).unwrap_err();
-    assert!(matches!(&error, OpenError::Damaged { offset, .. } if *offset == start as u64), "{error}");
+    assert_matches!(&error, OpenError::Damaged { offset, .. } if *offset == start as u64, "{error}");
 }
 
 #[test]
@@ -490,7 +491,7 @@ fn foreign_newer_missing_and_existing_logs_are_distinguished() {
     ];
     for stranger in strangers {
         let error = open(disk.clone(), stranger, TINY).map(drop).unwrap_err();
-        assert!(matches!(error, OpenError::Foreign { .. }), "{error}");
+        assert_matches!(error, OpenError::Foreign { .. }, "{error}");
     }
     let mut newer = disk.content(FIRST).unwrap();
     newer[8] = 2;
@@ -504,9 +505,9 @@ fn foreign_newer_missing_and_existing_logs_are_distinguished() {
          quorate"
     );
     let absent = reopen(&SimDisk::new(), TINY).map(drop).unwrap_err();
-    assert!(matches!(absent, OpenError::NotFound), "{absent}");
+    assert_matches!(absent, OpenError::NotFound, "{absent}");
     let present = create(disk, IDENTITY, TINY).map(drop).unwrap_err();
-    assert!(matches!(present, OpenError::AlreadyExists { .. }), "{present}");
+    assert_matches!(present, OpenError::AlreadyExists { .. }, "{present}");
 }
 
 #[test]
@@ -517,8 +518,8 @@ fn a_full_disk_rejects_a_batch_before_writing_it() {
     let mut progress = Progress::at(Model::default());
     assert!(progress.step(&mut writer, &Step::Batch(vec![voted(1, 2)])));
     disk.set_capacity(Some(options.segment_bytes + 300));
-    assert!(matches!(writer.prepare(), Ok(NextSegment::Preparing)));
-    assert!(matches!(writer.prepare(), Err(WriteError::Full { bytes: 700 })), "an early warning");
+    assert_matches!(writer.prepare(), Ok(NextSegment::Preparing));
+    assert_matches!(writer.prepare(), Err(WriteError::Full { bytes: 700 }), "an early warning");
     while progress
         .step(&mut writer, &Step::Batch(vec![progress.model().entries_at(progress.model().next(), 1, &[90])]))
     {
@@ -704,7 +705,7 @@ fn a_directory_is_locked_by_one_process() {
     let mut progress = Progress::at(Model::default());
     let mut writer = create(Directory::open(&path).unwrap(), IDENTITY, TINY).unwrap();
     let busy = Directory::open(&path).map(drop).unwrap_err();
-    assert!(matches!(busy, LockError::Busy { .. }), "{busy}");
+    assert_matches!(busy, LockError::Busy { .. }, "{busy}");
     for step in script() {
         assert!(progress.step(&mut writer, &step));
     }

@@ -1,6 +1,7 @@
 //! Reads entries of an open log, compares them with the model, and checks that damage is detected and that
 //! little more than the requested data is read.
 
+use std::assert_matches;
 use std::io::{self, ErrorKind, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -158,7 +159,7 @@ fn entries_before_a_received_snapshot_are_not_read() {
     pair.append(2, &[5]);
     assert!(pair.progress.step(&mut pair.writer, &Step::Compact(LogStart { after, keeps_tail: false })));
     pair.check("dropped");
-    assert!(matches!(pair.writer.read(Index(6), 1), Err(ReadError::Unavailable { next: Index(6) })));
+    assert_matches!(pair.writer.read(Index(6), 1), Err(ReadError::Unavailable { next: Index(6) }));
     pair.append(3, &[7, 8]);
     pair.check("written anew");
     pair.reopen(TINY);
@@ -198,7 +199,7 @@ fn a_read_ends_before_the_entry_that_exceeds_the_limit() {
 #[test]
 fn a_read_returns_the_term_of_the_previous_entry() {
     let mut pair = Pair::new(TINY);
-    assert!(matches!(pair.writer.read(Index(1), 9), Err(ReadError::Unavailable { next: Index(1) })));
+    assert_matches!(pair.writer.read(Index(1), 9), Err(ReadError::Unavailable { next: Index(1) }));
     pair.append(1, &[50, 50]);
     pair.append(3, &[50]);
     pair.append(4, &[50, 50]);
@@ -210,7 +211,7 @@ fn a_read_returns_the_term_of_the_previous_entry() {
     );
     assert_eq!(pair.writer.read(Index(4), 9).unwrap().previous, third);
     let gone = pair.writer.read(Index(3), 9).unwrap_err();
-    assert!(matches!(gone, ReadError::Compacted { start } if start == third), "{gone}");
+    assert_matches!(gone, ReadError::Compacted { start } if start == third, "{gone}");
     assert_eq!(gone.to_string(), "the log starts after index 3; earlier entries are in a snapshot");
 }
 
@@ -356,8 +357,8 @@ fn read_all<D: Disk>(writer: &mut Writer<D>, bytes_max: usize) -> Result<Vec<Ent
 /// Checks that the writer does not access the disk after a final error.
 fn check_dead(disk: &SimDisk, writer: &mut Writer<SimDisk>) {
     let operations = disk.operations();
-    assert!(matches!(writer.read(Index(1), 1), Err(ReadError::Failed(_))));
-    assert!(matches!(writer.prepare(), Err(WriteError::Failed(_))));
+    assert_matches!(writer.read(Index(1), 1), Err(ReadError::Failed(_)));
+    assert_matches!(writer.prepare(), Err(WriteError::Failed(_)));
     assert!(!Progress::at(Model::default()).step(writer, &Step::Batch(vec![voted(99, 1)])));
     assert_eq!(disk.operations(), operations);
 }
@@ -378,7 +379,7 @@ fn an_older_record_of_the_same_entries_is_not_read() {
     let file = disk.open(super::FIRST).unwrap();
     disk.write(&file, start as u64, &mut [IoSlice::new(&content[older..start])]).unwrap();
     let error = read_all(&mut pair.writer, 1_000).unwrap_err();
-    assert!(matches!(error, ReadError::Damaged { offset, .. } if offset == start as u64), "{error}");
+    assert_matches!(error, ReadError::Damaged { offset, .. } if offset == start as u64, "{error}");
 }
 
 #[test]
@@ -396,7 +397,7 @@ fn a_failed_read_is_final() {
         let (_, mut writer) = reopen(&disk, TINY).unwrap();
         disk.fail_at(disk.operations() + operation, ErrorKind::Other);
         let error = read_all(&mut writer, 150).unwrap_err();
-        assert!(matches!(error, ReadError::Failed(_)), "{operation}: {error}");
+        assert_matches!(error, ReadError::Failed(_), "{operation}: {error}");
         check_dead(&disk, &mut writer);
     }
 }

@@ -197,7 +197,8 @@ impl Converter<'_> {
                 break;
             }
             let is_needed = !self.is_unstorable();
-            replies.extend(Some(self.convert(value)?).filter(|_| is_needed));
+            let reply = self.convert(value)?;
+            replies.extend(is_needed.then_some(reply));
         }
         Ok(replies)
     }

@@ -75,7 +75,7 @@ pub(super) fn of_delete(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
 
 /// `key path json ...`
 pub(super) fn of_set(space: &Keyspace, args: &Arguments<'_>) -> Estimate {
-    let changes = args.chunks_exact(3).filter(|triple| !is_root(triple[1]));
+    let changes = args.as_chunks::<3>().0.iter().filter(|triple| !is_root(triple[1]));
     // An earlier value can be part of the document in which a later one is set.
     let earlier = if args.len() > 5 { argument_bytes(args) } else { 0 };
     let searches = changes.map(|triple| of_search(document_bytes(space, triple[0]) + earlier, triple[1]));

@@ -208,15 +208,15 @@ fn tau(mut x: f64) -> f64 {
 
 fn decode_dense(body: &[u8]) -> Vec<u8> {
     // Three bytes contain four registers.
-    let registers = body.chunks_exact(3).flat_map(|bytes| {
-        let bits = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0]);
+    let registers = body.as_chunks().0.iter().flat_map(|&[first, second, third]| {
+        let bits = u32::from_le_bytes([first, second, third, 0]);
         [0, 6, 12, 18].map(|shift| (bits >> shift).to_le_bytes()[0] & 63)
     });
     registers.collect()
 }
 
 fn encode_dense(registers: &[u8]) -> Vec<u8> {
-    let bytes = registers.chunks_exact(4).flat_map(|registers| {
+    let bytes = registers.as_chunks::<4>().0.iter().flat_map(|registers| {
         let bits = registers.iter().rev().fold(0, |bits, register| bits << 6 | u32::from(*register));
         let [first, second, third, _] = bits.to_le_bytes();
         [first, second, third]

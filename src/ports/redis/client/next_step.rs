@@ -180,6 +180,8 @@ fn room_for_reads(tried: Option<ReplySize>, has_progressed: bool) -> Option<Repl
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use quorate_commands::Batch;
 
     use super::*;
@@ -233,7 +235,7 @@ mod tests {
         assert_eq!((reads.batch.request.batch.len(), reads.room), (2, Some(Short)));
 
         let failed = Outcome::Failed("CLUSTERDOWN".into());
-        assert!(matches!(next_step(&attempt, None, reads.later.clone(), failed), NextStep::Refuse(_)));
+        assert_matches!(next_step(&attempt, None, reads.later.clone(), failed), NextStep::Refuse(_));
 
         let done = Outcome::Done(vec![Value::Nil; 2]);
         let (count, write) = repeated(next_step(&attempt, None, reads.later, done));
@@ -252,7 +254,7 @@ mod tests {
         assert_eq!((count, rest.batch.request.batch.len()), (1, 2));
 
         let last = Attempt { room: Some(Longest), ..Attempt::default() };
-        assert!(matches!(next_step(&last, None, None, outcome()), NextStep::Reply(all) if all.len() == 3));
+        assert_matches!(next_step(&last, None, None, outcome()), NextStep::Reply(all) if all.len() == 3);
     }
 
     /// The names of the commands that are submitted next.
@@ -285,7 +287,7 @@ mod tests {
 
         let end = step(last.later, Outcome::Done(vec![Value::Nil]));
         let wanted = [Value::Nil, Value::Error(AFTER_REFUSAL.into())];
-        assert!(matches!(&end, NextStep::Reply(values) if *values == wanted), "{end:?}");
+        assert_matches!(&end, NextStep::Reply(values) if *values == wanted);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! R10: batches for followers that the majority does not need.
 
+use std::assert_matches;
+
 use quorate_raft::{Change, ChangeOutcome, Config, Index, Message, NodeId, ReadMode, Replication, Span};
 
 use super::modes::{Mode, in_each_mode, mode};
@@ -122,7 +124,7 @@ fn r21_a_follower_gets_the_commit_index_as_soon_as_its_reads_can_use_it() {
             node.settle();
             let sent = node.take_one();
             assert_eq!(sent.to, NodeId(2));
-            assert!(matches!(sent.message, Message::Heartbeat { commit: Index(2), reply: false, .. }));
+            assert_matches!(sent.message, Message::Heartbeat { commit: Index(2), reply: false, .. });
             node.raft.record_read_index(NodeId(2), Index(2));
             assert!(node.raft.deadline() > node.now, "further reads need no further turn");
         }
@@ -279,7 +281,7 @@ fn r12_there_is_no_batching_during_a_membership_change() {
         let add = Change::Add { id: NodeId(3), note: "there".into() };
         for change in [remove, add] {
             let mut node = idle_leader(3);
-            assert!(matches!(node.raft.change(node.now, &change), ChangeOutcome::Started(_)));
+            assert_matches!(node.raft.change(node.now, &change), ChangeOutcome::Started(_));
             node.settle();
             node.take_sent();
             for first in 3..6 {

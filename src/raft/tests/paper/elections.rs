@@ -1,5 +1,7 @@
 //! R1 (terms), R6 (elections), R7 (a leader needs a majority) and R23 (the known leader).
 
+use std::assert_matches;
+
 use quorate_raft::{AppendOutcome, Config, Envelope, Index, Instant, Message, NodeId, Span, Term, Transport};
 
 use super::modes::in_each_mode;
@@ -277,10 +279,10 @@ fn r5_votes_contain_the_commit_index() {
         node.now = node.now + TIMEOUT;
         node.receive(2, 1, pre_vote(at(3, 1)));
         node.turn();
-        assert!(matches!(
+        assert_matches!(
             node.take_one().message,
             Message::PreVoteReply { granted: true, commit: Index(2), .. }
-        ));
+        );
         node.receive(2, 2, vote(at(3, 1)));
         node.settle();
         assert_eq!(node.take_one().message, Message::VoteReply { granted: true, commit: Index(2) });

@@ -1,5 +1,7 @@
 //! R28 (a leader that is down), R29 (short waits in the next election) and R30 (a busy node).
 
+use std::assert_matches;
+
 use quorate_raft::{Config, Index, LeaderHeader, Message, MessageStamp, NodeId, ReadMode, Span, Term};
 
 use super::modes::{Mode, in_each_mode, mode};
@@ -162,7 +164,7 @@ fn r30_a_busy_leader_sends_heartbeats_and_keeps_its_leadership_but_not_its_lease
     in_each_mode(|| {
         let mut node = Node::leading(Config { reads: ReadMode::Lease, ..config(3) });
         let messages = heartbeats_while_busy(&node);
-        assert!(matches!(messages[..], [(1, Message::Heartbeat { .. }), (2, Message::Heartbeat { .. })]));
+        assert_matches!(messages[..], [(1, Message::Heartbeat { .. }), (2, Message::Heartbeat { .. })]);
         node.raft.record_busy_time(TIMEOUT.times(3));
         node.read(1);
         node.advance(TIMEOUT.times(3));

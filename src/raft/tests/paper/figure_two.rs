@@ -1,5 +1,7 @@
 //! Figure 2 of the paper, in its order.
 
+use std::assert_matches;
+
 use quorate_raft::{AppendOutcome, Index, Message, NodeId, Payload, ProposalOutcome, Span, Term};
 
 use super::modes::{Mode, in_each_mode, mode};
@@ -57,7 +59,7 @@ fn append_1_an_earlier_term_is_rejected() {
         node.settle();
         let reply = node.take_one();
         assert_eq!(reply.term, Term(5), "the reply contains the current term");
-        assert!(matches!(reply.message, Message::AppendReply { outcome: AppendOutcome::StaleTerm, .. }));
+        assert_matches!(reply.message, Message::AppendReply { outcome: AppendOutcome::StaleTerm, .. });
         assert_eq!((node.last(), node.commit(), node.leader()), (at(1, 1), 0, None));
     });
 }
@@ -69,7 +71,7 @@ fn append_2_a_missing_previous_entry_is_rejected() {
         for previous in [at(3, 1), at(2, 2)] {
             node.receive(1, 2, append(previous, &[2], 0));
             node.settle();
-            assert!(matches!(outcome(&mut node), AppendOutcome::Mismatch { .. }), "{previous:?}");
+            assert_matches!(outcome(&mut node), AppendOutcome::Mismatch { .. }, "{previous:?}");
             assert_eq!(node.last(), at(2, 1));
         }
     });

@@ -1,5 +1,7 @@
 //! R14 (leadership transfer) and R8 (stalled disks).
 
+use std::assert_matches;
+
 use quorate_raft::{Message, NodeId, ProposalOutcome};
 
 use super::modes::{Mode, in_each_mode, mode};
@@ -63,7 +65,7 @@ fn r14_a_transfer_is_cancelled_after_a_timeout() {
             node.reply_to_heartbeat(1);
             node.reply_to_heartbeat(2);
         }
-        assert!(matches!(node.propose("a"), ProposalOutcome::Appended(_)), "it still leads");
+        assert_matches!(node.propose("a"), ProposalOutcome::Appended(_), "it still leads");
     });
 }
 

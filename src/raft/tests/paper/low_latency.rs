@@ -1,5 +1,7 @@
 //! R9 and R34 to R36: requests that wait for no single disk, and commits by followers.
 
+use std::assert_matches;
+
 use quorate_raft::{
     AppendOutcome, Config, Entry, Index, LeaderProgress, Message, MessageStamp, NodeId, Payload, ReadId,
     ReadMode, Replication, Span, Term, has_log_backlog, set_busy_disks,
@@ -85,7 +87,7 @@ fn r9_a_confirmation_waits_for_the_term_but_not_for_entries() {
         let mut node = follower(3);
         node.receive(1, 2, heartbeat(1));
         node.turn();
-        assert!(matches!(node.take_one().message, Message::HeartbeatReply { stamp } if stamp.is_copy));
+        assert_matches!(node.take_one().message, Message::HeartbeatReply { stamp } if stamp.is_copy);
         node.receive(2, 3, heartbeat(1));
         node.turn();
         assert_eq!(node.take_sent(), []);

@@ -1,5 +1,6 @@
 //! R12 and R13: members and membership changes.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use quorate_raft::{
@@ -382,7 +383,7 @@ fn r12_a_voter_that_is_still_catching_up_does_not_count() {
     in_each_mode(|| {
         let mut node = Node::leading(config(3));
         for _ in 0..1_100 {
-            assert!(matches!(node.propose("a"), ProposalOutcome::Appended(_)));
+            assert_matches!(node.propose("a"), ProposalOutcome::Appended(_));
             node.settle();
         }
         let last = node.last().index.0;

@@ -1,5 +1,6 @@
 //! With `cluster-version-max`, all nodes run this build, and then return to release 0.7.0 with all writes.
 
+use std::assert_matches;
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
@@ -127,7 +128,7 @@ fn a_redis_server_with_a_held_version_returns_to_release_0_7_0() {
             fill(&mut client);
         }
         assert_eq!(client.run(&["SAVE"]), Reply::ok());
-        assert!(matches!(client.run(&["INCR", "after the snapshot"]), Reply::Integer(_)));
+        assert_matches!(client.run(&["INCR", "after the snapshot"]), Reply::Integer(_));
         assert_eq!(info_field(&mut client, "cluster_version"), "9");
         let before = content(&mut client);
         if is_killed {

@@ -11,6 +11,7 @@
 //! two requests in milliseconds; the number of writers for each apiserver and type. The program prints a line
 //! with the results, and exits with status 1 if a check has failed.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -187,7 +188,7 @@ impl Objects {
             match client.txn(request).await {
                 Ok(response) if !response.succeeded() => {
                     self.run.conflicts.fetch_add(1, Ordering::Relaxed);
-                    assert!(matches!(response.op_responses()[..], [TxnOpResponse::Get(_)]));
+                    assert_matches!(response.op_responses()[..], [TxnOpResponse::Get(_)]);
                 }
                 Ok(_) => {}
                 Err(_) => {

@@ -2,7 +2,8 @@
 //!
 //! * **Freed memory.** The allocator, mimalloc, returns it to the system after a delay, but only while it is
 //!   called. A node can be idle after FLUSHALL, so a thread calls it regularly.
-//! * **Gaps.** It cannot return pages that are partly used, so the store is defragmented.
+//! * **Gaps.** It cannot return pages that are partly used, so the store is defragmented. In a cache whose
+//!   memory is scarce, threads keep few pages for themselves; see `OWN_PAGES_MAX`.
 //! * **Huge pages.** The store is read at random, and with pages of 4 KiB most lookups miss the TLB. So the
 //!   allocator requests pages of 2 MiB, and only returns whole ones. With little data they would be mostly
 //!   empty, so the process uses them only while the store is large. Buffers for writes leave gaps in them. So
@@ -15,11 +16,11 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, io, thread};
 
-use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_purge_delay};
+use mimalloc::sys::{mi_option_arena_purge_min_size, mi_option_page_max_reclaim, mi_option_purge_delay};
 use quorate_base::pool::Pool;
 use quorate_base::time::{Instant, Span};
 use quorate_node::{Node, Task};
-use quorate_store::ClusterTime;
+use quorate_store::{ClusterTime, EvictionPolicy, MemoryLimit, Settings};
 use quorate_system::process::{allow_huge_pages, has_huge_pages, huge_page_bytes, kernel_file};
 
 use super::defragmenter::Defragmenter;
@@ -63,6 +64,15 @@ const IMMEDIATE_PURGE_KIB: c_long = 1 << 10;
 const SMALL_PURGE_KIB: c_long = 64;
 const HUGE_PURGE_KIB: c_long = 2 << 10;
 
+/// How many partly used pages of each size of blocks a thread takes back when it frees a block.
+///
+/// A thread fills its own pages in turn. If it has all of them, a defragmentation refills each one as fast as
+/// it empties it, and frees nothing until about a third of the memory is gaps. The other pages are filled in
+/// the order of their addresses, so the last ones become empty. But freeing a block in them takes longer, and
+/// they are only reused when an eighth is free. The limit must be set before the gaps arise.
+const OWN_PAGES_MAX: c_long = 4;
+const OWN_PAGES_UNLIMITED: c_long = -1;
+
 /// The steps of a defragmentation in one turn while the gaps threaten the node.
 const URGENT_STEPS: usize = 8;
 
@@ -89,7 +99,9 @@ pub fn restart_with_small_pages() {
 
 /// For commands that load the data of a node. They must not need more memory for that than the node.
 pub fn avoid_gaps() {
-    Pages { is_managed: true, may_be_huge: true, ..Pages::unmanaged() }.save_memory();
+    let mut pages = Pages { is_managed: true, may_be_huge: true, ..Pages::unmanaged() };
+    pages.save_memory();
+    pages.limit_own_pages(true);
     mimalloc::option_set(mi_option_purge_delay, 0);
 }
 
@@ -107,6 +119,10 @@ pub struct Pages {
     may_be_huge: bool,
     /// From which size on blocks are returned without a delay, in KiB.
     immediate_kib: Option<c_long>,
+    /// The `maxmemory` and the eviction policy in the configuration of the node.
+    configured: MemoryLimit,
+    /// Whether [`OWN_PAGES_MAX`] applies.
+    limits_own_pages: bool,
     is_store_large: bool,
     /// Whether the store is large, and was written recently.
     wants_huge: bool,
@@ -144,6 +160,11 @@ impl Pages {
         Ok(pages)
     }
 
+    /// Sets the limit that applies unless the settings in the store have another one.
+    pub(super) fn with_memory_limit(self, configured: MemoryLimit) -> Pages {
+        Pages { configured, ..self }
+    }
+
     /// For a process with little memory: forbids huge pages, whose gaps are resident, and returns large
     /// blocks without a delay. A size that [`Pages::adapt_to_pool`] has chosen stays.
     pub(super) fn save_memory(&mut self) {
@@ -154,8 +175,10 @@ impl Pages {
     }
 
     /// A replay does not measure after each long entry. So a node that may use only `total` bytes returns all
-    /// blocks without a delay until its first turn.
+    /// blocks without a delay until its first turn. A larger node can fill up during the replay, too, so each
+    /// one limits its own pages.
     pub(super) fn prepare_replay(&mut self, total: u64) {
+        self.limit_own_pages(true);
         if (1..=SCARCE_BYTES as u64).contains(&total) {
             self.return_at_once(SMALL_PURGE_KIB);
         }
@@ -171,6 +194,21 @@ impl Pages {
         }
     }
 
+    /// Once its memory has been scarce, a cache limits its own pages: it takes writes for the keys that it
+    /// evicts, so their gaps must be closed. Other stores refuse writes instead.
+    pub(super) fn adapt_to_settings(&mut self, settings: &Settings) {
+        let limit = settings.memory_limit(self.configured);
+        let is_cache = limit.bytes > 0 && limit.policy != EvictionPolicy::NoEviction;
+        self.limit_own_pages(is_cache && self.immediate_kib.is_some());
+    }
+
+    fn limit_own_pages(&mut self, is_limited: bool) {
+        if self.is_managed && std::mem::replace(&mut self.limits_own_pages, is_limited) != is_limited {
+            let count = if is_limited { OWN_PAGES_MAX } else { OWN_PAGES_UNLIMITED };
+            mimalloc::option_set(mi_option_page_max_reclaim, count);
+        }
+    }
+
     fn return_at_once(&mut self, kib: c_long) {
         if self.is_managed && self.immediate_kib.replace(kib) != Some(kib) {
             mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_immediate_size, kib);
@@ -183,6 +221,8 @@ impl Pages {
             is_managed: false,
             may_be_huge: false,
             immediate_kib: None,
+            configured: MemoryLimit::default(),
+            limits_own_pages: false,
             is_store_large: true,
             wants_huge: true,
             written: ClusterTime(0),
@@ -298,6 +338,26 @@ mod tests {
         assert_eq!(pages.deadline(), Some(deadline));
         pages.adapt(deadline, 0, ClusterTime(2));
         assert_eq!(pages.deadline(), Some(deadline + OWN_INTERVAL), "a past deadline would be a busy loop");
+    }
+
+    #[test]
+    fn after_the_replay_only_a_cache_whose_memory_has_been_scarce_limits_its_own_pages() {
+        let cache = MemoryLimit { bytes: 8 << 30, policy: EvictionPolicy::AllKeysLru };
+        let mut pages = Pages { is_managed: true, ..Pages::unmanaged() }.with_memory_limit(cache);
+        let (pool, mut settings) = (Pool::new(8 << 30), Settings::default());
+        pages.prepare_replay(8 << 30);
+        assert!(pages.limits_own_pages);
+
+        for (keys, is_limited) in [(1 << 30, false), (7 << 30, true), (0, true)] {
+            pool.hold(Account::Keys, keys);
+            pages.adapt_to_pool(&pool);
+            pages.adapt_to_settings(&settings);
+            assert_eq!(pages.limits_own_pages, is_limited, "{keys}");
+        }
+
+        settings.set("maxmemory-policy", "noeviction").unwrap();
+        pages.adapt_to_settings(&settings);
+        assert!(!pages.limits_own_pages);
     }
 
     #[test]

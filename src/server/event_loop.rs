@@ -256,6 +256,7 @@ impl EventLoop {
         let databases = self.node.group.store().databases();
         self.pages.adapt(now.monotonic, databases.memory(), databases.clock());
         self.pages.adapt_to_pool(self.node.group.pool());
+        self.pages.adapt_to_settings(databases.settings());
         self.pages.defragment(now.monotonic, &mut self.node);
         // Writes the Raft log, if that is this thread's task.
         let reports = self.log.work(self.clock)?;

@@ -245,7 +245,7 @@ pub(super) fn run_in(host: Host, setup: Setup, mut options: Options) -> io::Resu
         jobs,
         io,
         heartbeats,
-        pages,
+        pages: pages.with_memory_limit(setup.memory_limit),
         host_names,
         on_ready,
         state,

@@ -52,16 +52,31 @@ fn a_node_with_large_values_in_its_log_is_restarted_recovered_and_restored_in_64
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn a_cache_with_more_maxmemory_than_memory_restarts_after_values_of_many_sizes() {
-    let Some(group) = ControlGroup::new("small-cache", 64 << 20) else { return };
-    let nodes =
-        Nodes::new("small-cache", 1).with(&["--maxmemory", "1g", "--maxmemory-policy", "allkeys-lru"]);
+    let loads = [&[(15_000, 4_000)][..], &[(100, 200_000), (15_000, 200), (6, 2_000_000)]];
+    fill_and_restart_cache("small-cache", &loads);
+}
+
+/// The evicted keys leave gaps in all pages, into which the large values do not fit.
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_cache_that_has_replaced_its_small_values_many_times_takes_large_ones() {
+    for small in [(100_000, 1_000), (30_000, 4_000), (6_000, 20_000)] {
+        fill_and_restart_cache("old-cache", &[&[small, (12, 2_000_000)]]);
+    }
+}
+
+/// Writes new keys to a cache of 64 MiB, and restarts it after each list of loads. A load is a number of
+/// values and their size. The last one must have at least six values of 2 MB.
+fn fill_and_restart_cache(name: &str, lists: &[&[(usize, usize)]]) {
+    let Some(group) = ControlGroup::new(name, 64 << 20) else { return };
+    let nodes = Nodes::new(name, 1).with(&["--maxmemory", "1g", "--maxmemory-policy", "allkeys-lru"]);
     let mut nodes = nodes.in_group(&group.processes()).started();
 
-    for loads in [&[(15_000, 4_000)][..], &[(100, 200_000), (15_000, 200), (6, 2_000_000)]] {
+    for loads in lists {
         let mut client = nodes.client(1);
-        for &(count, bytes) in loads {
+        for &(count, bytes) in *loads {
             let depth = (100_000_usize / bytes).max(1);
             for first in (bytes * 100..bytes * 100 + count).step_by(depth) {
                 set_all(&mut client, first..first + depth, bytes).unwrap();

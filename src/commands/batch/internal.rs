@@ -25,7 +25,10 @@ pub fn transaction(watched: &[WatchedKey], commands: &Batch) -> Result<Batch, Co
         words.push(watched.key.as_bytes());
         words.push(revision);
     }
+
+    // If the buffer grew for the watched keys, it would copy the commands once more.
     let mut batch = Batch::default();
+    batch.reserve(words.iter().chain([&EXEC]).map(|word| word.len() + size_of::<u64>()).sum());
     batch.push(find_name(EXEC).expect("it is in the table"), &words)?;
     Ok(batch)
 }

@@ -1,5 +1,6 @@
 //! The clients of a small node stay within its memory budget, and a small client is served meanwhile.
 
+use std::assert_matches;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::thread;
@@ -103,7 +104,7 @@ fn eight_clients_read_a_list_that_fits_only_once() {
     let mut nodes = start(Nodes::new("budget-list", 1), "96m", "0");
     let (mut client, element) = (nodes.client(1), "e".repeat(10_000));
     let push = [vec!["RPUSH", "list"], vec![&element; 100]].concat();
-    (0..10).for_each(|_| assert!(matches!(client.run(&push), Reply::Integer(_))));
+    (0..10).for_each(|_| assert_matches!(client.run(&push), Reply::Integer(_)));
     let mut observer = Observer::new(&mut nodes, 1);
     let mut clients = slow_clients(&nodes, 1, 8, b"LRANGE list 0 -1\r\n");
     observer.await_unread(clients.len());
@@ -130,7 +131,7 @@ fn clients_that_send_without_reading_are_disconnected_before_the_memory_is_full(
             assert!(grown < 40, "{grown} MiB");
             nodes.log(1).contains("disconnected the client")
         });
-        assert!(matches!(observer.client.run(&["CLIENT", "KILL", "USER", "default"]), Reply::Integer(1..)));
+        assert_matches!(observer.client.run(&["CLIENT", "KILL", "USER", "default"]), Reply::Integer(1..));
     });
 }
 
@@ -158,10 +159,27 @@ fn a_value_of_16_mib_works_on_a_half_full_node_of_256_mib() {
     let nodes = start(Nodes::new("budget-single", 1), "256m", "2");
     let (mut client, value) = (nodes.client(1), "v".repeat(16 * MIB));
     for key in ["a", "b"] {
-        assert!(matches!(client.run(&["SETRANGE", key, "38000000", "x"]), Reply::Integer(_)));
+        assert_matches!(client.run(&["SETRANGE", key, "38000000", "x"]), Reply::Integer(_));
     }
     assert_eq!(client.run(&["SET", "k", &value]), Reply::ok());
     assert!(client.run(&["GET", "k"]) == Reply::bulk(&value));
+}
+
+/// A request may have a quarter of the spare memory, so four copies would leave nothing.
+#[test]
+fn a_large_transaction_is_in_memory_at_most_three_times() {
+    let mut nodes = start(Nodes::new("budget-transaction", 1), "256m", "0");
+    let (mut client, value) = (nodes.client(1), "v".repeat(16 * MIB));
+    let before = figures::peak_resident(nodes.process(1));
+
+    assert_eq!(client.run(&["WATCH", "k"]), Reply::ok());
+    let commands = [command(&["MULTI"]), command(&["SET", "k", &value]), command(&["EXEC"])];
+    client.send(&commands.concat()).unwrap();
+    let [_, _, exec] = commands.map(|_| client.read_reply().unwrap());
+    assert_eq!(exec, Reply::Array(vec![Reply::ok()]));
+
+    let growth = figures::peak_resident(nodes.process(1)) - before;
+    assert!(2 * growth < 7 * value.len() as u64, "{growth} bytes");
 }
 
 #[test]
@@ -210,7 +228,7 @@ fn subscriptions_can_use_the_spare_memory_and_tracked_keys_make_room() {
 fn messages_for_a_subscriber_that_does_not_read_have_a_share() {
     let nodes = start(Nodes::new("budget-messages", 1), "32m", "0");
     let (mut subscriber, mut publisher) = (nodes.client(1), nodes.client(1));
-    assert!(matches!(subscriber.run(&["SUBSCRIBE", "news"]), Reply::Array(_)));
+    assert_matches!(subscriber.run(&["SUBSCRIBE", "news"]), Reply::Array(_));
     // Less than `subscriber-bytes-max`.
     let message = "m".repeat(100_000);
     let receivers = (0..80).map(|_| publisher.run(&["PUBLISH", "news", &message])).last();

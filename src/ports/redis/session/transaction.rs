@@ -244,6 +244,8 @@ impl Session {
             node.tracking.borrow_mut().record_all_reads(self.state.id, transaction.batch.commands());
         }
         self.note_sources(batch.request.batch.len(), &transaction.batch);
+        // The input can still have the commands, too. A fourth copy would need all of the spare memory.
+        drop(transaction.batch);
         batch.request.batch.append(&command);
 
         // After a SELECT in the transaction, the database of later commands depends on the result of EXEC.

@@ -14,6 +14,15 @@ use crate::environment::world::World;
 use crate::oracle::Checked;
 use crate::runs::settings::{ELECTION_TIMEOUT, up_to};
 
+/// What is decided about a fault in advance. The rest is random.
+#[derive(Clone, Copy)]
+enum Aim {
+    Nothing,
+    /// The fault interrupts this node.
+    Node(usize),
+    Kind(Fault),
+}
+
 impl World {
     /// Injects the next fault, unless the options of the run exclude it. Each injection has its own random
     /// number generator, so that skipping one changes the rest of the run as little as possible.
@@ -28,20 +37,25 @@ impl World {
             }
             return Ok(());
         }
-        self.inject_numbered_fault(None)
+        self.inject_numbered_fault(Aim::Nothing)
+    }
+
+    /// Like [`World::inject_next_fault`], for one of the kinds that this run has.
+    pub(crate) fn inject_fault_of_kind(&mut self, fault: Fault) -> Checked {
+        self.inject_numbered_fault(Aim::Kind(fault))
     }
 
     /// While members change, a node often crashes or is cut off between a snapshot and the entries after it.
     pub(crate) fn inject_fault_after_snapshot(&mut self, at: usize) -> Checked {
         let is_possible = self.settings.changes_members() && self.settings.tested_bug.is_none();
         if is_possible && !self.faults_stopped && self.prng.chance(500) {
-            self.inject_numbered_fault(Some(at))
+            self.inject_numbered_fault(Aim::Node(at))
         } else {
             Ok(())
         }
     }
 
-    fn inject_numbered_fault(&mut self, target: Option<usize>) -> Checked {
+    fn inject_numbered_fault(&mut self, aim: Aim) -> Checked {
         let number = self.injections;
         self.injections += 1;
         let is_excluded =
@@ -51,14 +65,14 @@ impl World {
         }
         let own = Prng::new(self.injection_seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
         let shared = std::mem::replace(&mut self.prng, own);
-        let outcome = self.inject_fault(number, target);
+        let outcome = self.inject_fault(number, aim);
         self.prng = shared;
         outcome
     }
 
     /// Injects a random fault. Leaders are affected more often than other nodes, since most rules of Raft
     /// concern the state that a failed leader leaves behind.
-    fn inject_fault(&mut self, number: u64, target: Option<usize>) -> Checked {
+    fn inject_fault(&mut self, number: u64, aim: Aim) -> Checked {
         if self.bug_waits_for_cluster() {
             return Ok(());
         }
@@ -66,14 +80,24 @@ impl World {
             self.trace_line(|| format!("-- fault {number}: aimed at the bug"));
             return Ok(());
         }
+        let target = if let Aim::Node(at) = aim { Some(at) } else { None };
         let any = target.unwrap_or(self.prng.place(self.machines.len()));
         let leader = (0..self.machines.len()).find(|at| self.leads(*at)).unwrap_or(any);
         let at = target.unwrap_or(if self.prng.chance(500) { leader } else { any });
         let interruptions = [Fault::Crash, Fault::Isolate, Fault::InterruptSnapshot];
         let mut kinds = self.settings.injected_faults.clone();
-        kinds.retain(|fault| target.is_none() || interruptions.contains(fault));
-        let kind =
-            self.prng.place(kinds.len() + if target.is_some() { 1 } else { self.settings.heal_weight });
+        let heal_weight = match aim {
+            Aim::Nothing => self.settings.heal_weight,
+            Aim::Node(_) => {
+                kinds.retain(|fault| interruptions.contains(fault));
+                1
+            }
+            Aim::Kind(fault) => {
+                kinds = vec![fault];
+                0
+            }
+        };
+        let kind = self.prng.place(kinds.len() + heal_weight);
         let fault = kinds.get(kind).copied();
         // The number 100 distinguishes faults from other events in the hash of the run.
         self.trace.add_event(&[100, at as u64, kind as u64]);

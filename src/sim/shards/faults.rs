@@ -23,6 +23,13 @@ impl ShardSet {
             self.delay_requests(shard, receiver);
             return self.enqueue_within(ELECTION_TIMEOUT.times(8), SetEvent::RestorePath(shard, receiver));
         }
+        // Few runs have this fault, and the cleanup is short, so the two hardly ever meet by chance.
+        if self.settings.dies_during_cleanup
+            && self.checker.step_of(shard) == Some(MoveStep::Cleaning)
+            && self.worlds[shard].settings.injected_faults.contains(&Fault::DieAtEntry)
+        {
+            return self.enqueue(Span(0), SetEvent::DieAtEntry(shard));
+        }
         // The two steps behind the seal are the shortest ones, and decide the move.
         let is_sealed = matches!(self.checker.step_of(shard), Some(MoveStep::Sealed | MoveStep::Adopted));
         if self.prng.chance(self.settings.faults_after_steps * if is_sealed { 3 } else { 1 }) {
@@ -59,6 +66,13 @@ impl ShardSet {
             self.enqueue_within(ELECTION_TIMEOUT.times(8), SetEvent::RestorePath(shard, other));
         }
         Ok(())
+    }
+
+    pub(super) fn inject_death(&mut self, shard: usize) -> Checked {
+        if self.recoveries.is_away(shard) {
+            return Ok(());
+        }
+        self.worlds[shard].inject_fault_of_kind(Fault::DieAtEntry)
     }
 
     /// The sender gives up its connections, but what it has sent arrives when the path is restored.

@@ -27,7 +27,7 @@ pub(super) struct Links {
     wires: BTreeMap<ShardWire, Half>,
     /// The paths from one shard to another that deliver nothing at the moment.
     pub(super) cut: BTreeSet<(usize, usize)>,
-    /// When a shard has last sent an operation to another one, or has waited for the reply.
+    /// When a shard has last sent an operation to another one, has waited for the reply, or was cut off.
     pub(super) last_traffic: Instant,
 }
 

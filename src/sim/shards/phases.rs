@@ -225,11 +225,12 @@ impl ShardSet {
                 }
             }
             self.help_shards(majorities)?;
-            // A request to a node that is cut off is repeated after a long timeout.
+            // A request to a node that is cut off is repeated after a long timeout. A path between two shards
+            // can stay cut for a while after the last fault, and hold up the handshake before a request.
             let clusters = self.worlds.iter().zip(majorities);
             let mut processes =
                 clusters.flat_map(|(world, nodes)| nodes.iter().flat_map(|at| &world.machines[*at].process));
-            if processes.any(|it| it.node.ports.shards.awaits_reply()) {
+            if !self.links.cut.is_empty() || processes.any(|it| it.node.ports.shards.awaits_reply()) {
                 self.links.last_traffic = self.now;
             }
             let mut result = self.check_recovery(majorities).and_then(|()| self.check_directories());

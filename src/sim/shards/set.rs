@@ -42,6 +42,8 @@ pub(super) enum SetEvent {
     RandomFault,
     /// A fault in this shard.
     Fault(usize),
+    /// This shard gets an entry at which its nodes die.
+    DieAtEntry(usize),
     /// The network within this shard works again.
     Heal(usize),
     /// The path from one shard to another works again.
@@ -286,6 +288,7 @@ impl ShardSet {
                 return self.inject_fault(shard);
             }
             SetEvent::Fault(shard) => return self.inject_fault(shard),
+            SetEvent::DieAtEntry(shard) => return self.inject_death(shard),
             SetEvent::ResetLinks(shard, other) => self.reset_links(shard, other),
             SetEvent::Recover(at) => return self.recover(at),
             SetEvent::Return(at) => self.start_old_nodes(at),

@@ -67,6 +67,8 @@ pub(super) struct SetSettings {
     pub(super) fault_gap: Span,
     /// The rate of the steps of moves that are followed by a fault.
     pub(super) faults_after_steps: u64,
+    /// Whether a shard that has [`Fault::DieAtEntry`] gets that fault when a cleanup begins.
+    pub(super) dies_during_cleanup: bool,
     /// For how long the shards must send each other nothing at the end.
     pub(super) idle_phase: Span,
 }
@@ -85,13 +87,11 @@ impl SetSettings {
         let loses_power = options.faults.as_ref().is_none_or(|faults| faults.contains(&Fault::CrashAll));
         let mut settings = SetSettings {
             is_for_bug,
-            sizes: Sizes {
-                large: Some(150).filter(|_| other.chance(200) && !is_for_bug),
-                ..Sizes::default()
-            },
+            sizes: Sizes { large: (other.chance(200) && !is_for_bug).then_some(150), ..Sizes::default() },
             has_large_values: other.chance(20) && !is_for_bug,
             favors_moves: other.chance(750) || is_for_bug,
             recoveries: if other.chance(350) && loses_power { other.pick(&[1, 2, 4]) } else { 0 },
+            dies_during_cleanup: other.chance(300),
             nodes,
             clients: options.clients.unwrap_or(prng.pick(&[2, 3, 5])),
             tags: prng.pick(&[1, 2, 4]),
@@ -104,13 +104,13 @@ impl SetSettings {
             cancels: prng.pick(&[0, 0, 150]),
             flushes: prng.pick(&[0, 0, 0, 100]),
             first_shards: 2 + prng.place(shards - 1),
-            leaver: Some(prng.place(shards)).filter(|_| prng.chance(300)),
+            leaver: some_shard(prng, shards, 300),
             work_max: prng.pick(&[12, 150, 600, 600, 3_000, 3_000]),
             events: options.events.unwrap_or(2_000 + prng.below(4_000) + further_events),
             fault_gap: Span(prng.pick(&[500_000, 2_000_000, 5_000_000])),
             faults_after_steps: prng.pick(&[50, 150, 300]),
             idle_phase: ELECTION_TIMEOUT.times(if prng.chance(10) { 70 } else { 2 }),
-            small_shard: Some(prng.place(shards)).filter(|_| prng.chance(100)),
+            small_shard: some_shard(prng, shards, 100),
             changes_user: prng.chance(300),
             caches: 0..if prng.chance(100) { shards } else { 0 },
         };
@@ -146,6 +146,12 @@ impl SetSettings {
             (self.faults_after_steps, self.work_max, self.client_gap) = (500, 3_000, Span(200_000));
         }
     }
+}
+
+/// A random shard, in `rate` of 1,000 runs.
+fn some_shard(prng: &mut Prng, shards: usize, rate: u64) -> Option<usize> {
+    let shard = prng.place(shards);
+    prng.chance(rate).then_some(shard)
 }
 
 impl Settings {

@@ -87,6 +87,11 @@ class LoadPlan:
     def value_size(self) -> int:
         return max(self.parameters.get("size", 1), self.data // ITEMS_MAX)
 
+    @property
+    def growth(self) -> int:
+        """How many bytes it adds in the rounds."""
+        return self.data * self.parameters.get("growth_percent", 0) // 100
+
     def __getitem__(self, name: str) -> int:
         return self.parameters[name]
 
@@ -204,7 +209,7 @@ def draw(seed: int, mebibytes: Optional[int] = None) -> Plan:
     policy = dice.pick("policy", policies) if has_cache else "noeviction"
     # Two thirds are the most that docs/memory.md advises.
     maxmemory = memory * dice.pick("maxmemory sixths", (2, 3, 4)) // 6
-    growth = sum(load.data * load.parameters.get("growth_percent", 0) // 100 for load in loads)
+    growth = sum(load.growth for load in loads)
     disk = dice.pick("disk", list(Disk))
     # With release 0.5.0, the data can have a quarter of a disk.
     small = 128 * MIB + min(data + growth, memory) * dice.pick("disk factor", (4, 6))

@@ -6,8 +6,8 @@ import unittest
 
 from comparison.compare_command import FAILED, NOT_COMPARED, PASSED, result_of
 from comparison.outcome import Harm, Outcome, Symptom
-from comparison.plan import DOWNLOAD, UPLOAD, Event, draw
-from comparison.prices import LIMITED_BUFFERS, WITHOUT_LIMITED_BUFFERS, price_of
+from comparison.plan import DOWNLOAD, UPLOAD, Disk, Event, draw
+from comparison.prices import EARLY_FULL_DISK, LIMITED_BUFFERS, WITHOUT_PROTECTIONS, price_of
 from comparison.verdict import ETCD, OURS, VALKEY, Kind, Needs, Row, judge
 
 REFUSED = Symptom(Harm.REFUSED, "queue", "push", "OOM")
@@ -111,7 +111,7 @@ class Verdict(unittest.TestCase):
 
 
 class KnownPrice(unittest.TestCase):
-    def price(self, symptom=SLOW, release=WITHOUT_LIMITED_BUFFERS, mebibytes=512, distance_ms=40):
+    def price(self, symptom=SLOW, release=WITHOUT_PROTECTIONS, mebibytes=512, distance_ms=40):
         plan = dataclasses.replace(draw(0, mebibytes), distance_ms=distance_ms)
         return price_of(plan, symptom, release)
 
@@ -123,6 +123,15 @@ class KnownPrice(unittest.TestCase):
                       {"symptom": REFUSED._replace(load="uploads")},
                       {"symptom": waits, "distance_ms": 0}):
             self.assertEqual(self.price(**other), "", other)
+
+    def test_a_full_disk_has_it_only_if_the_data_exceeds_what_another_program_leaves(self):
+        plan, full = draw(1265642562), REFUSED._replace(detail="MISCONF nothing was done")
+        self.assertEqual(price_of(plan, full, WITHOUT_PROTECTIONS), EARLY_FULL_DISK)
+        self.assertEqual(price_of(plan, full, "90c9d7b4"), "")
+        self.assertEqual(price_of(plan, REFUSED, WITHOUT_PROTECTIONS), "")
+        for other in ({"disk": Disk.SMALL}, {"disk_left": 2 * plan.disk_left}):
+            changed = dataclasses.replace(plan, **other)
+            self.assertEqual(price_of(changed, full, WITHOUT_PROTECTIONS), "", other)
 
     def test_it_excuses_nothing_beside_another_release(self):
         beside = functools.partial(play, [{SLOW: 4}], [{SLOW: 0.1}], peer=[{SLOW: 4}],

@@ -88,9 +88,8 @@ class Servers:
 
     def kill(self, name: str) -> None:
         with interruption.deferred():
-            server = self._running.pop(name)
-            server.signal(signal.SIGKILL)
-            server.end()
+            # Valkey writes its files in a child process, which would go on.
+            self._running.pop(name).kill_with_children()
 
     def is_running(self, name: str) -> bool:
         return name in self._running

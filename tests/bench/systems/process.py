@@ -55,6 +55,12 @@ class ServerProcess:
         if self._process.poll() is None:
             self._process.send_signal(number)
 
+    def kill_with_children(self) -> None:
+        """Sends SIGKILL to the process group. The server must have its own session."""
+        if self._process.poll() is None:
+            os.killpg(self.pid, signal.SIGKILL)
+        self._process.wait()
+
     def end(self) -> None:
         """Sends SIGTERM, and SIGKILL if that is not enough. Resumes a stopped process first."""
         with interruption.deferred():

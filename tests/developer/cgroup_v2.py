@@ -27,6 +27,9 @@ MODULES = ["entry_memory", "full_memory", "last_defence", "small_memory", "small
 DATA = Path(build.REPOSITORY, "target", "tmp")
 
 # As under systemd or in a container, the test begins in a group that has other processes.
+# That group reads the program of the tests first, whose code is too large to run beside the data in
+# 64 MiB. It stays open, or hostfs would drop its pages. The code of QUORATE_PROGRAM counts for the
+# group of its node, as in a container.
 INIT = """#!/bin/sh -e
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin TMPDIR=/run {variables}
 trap 'echo o > /proc/sysrq-trigger; sleep 60' EXIT
@@ -40,6 +43,8 @@ ulimit -n 20000
 echo +memory > /sys/fs/cgroup/cgroup.subtree_control
 mkdir /sys/fs/cgroup/session
 echo $$ > /sys/fs/cgroup/session/cgroup.procs
+exec 9< {program}
+cat <&9 > /dev/null
 {command}
 """
 # Without this library, the kernel cannot start a process on a processor with AMX.
@@ -60,6 +65,7 @@ def _job(test: Test, parent: str) -> jobs.Job:
                  if name.startswith(("QUORATE_PROGRAM", "SOAK_", "TEST_"))]
     init = Path(tempfile.mkdtemp(dir=parent), "init")
     init.write_text(INIT.format(variables=shlex.join(variables), data=shlex.quote(str(DATA)),
+                                program=shlex.quote(build.binary_of(levels.CHECKED)),
                                 command=shlex.join([*test.command, "--color=never"])))
     init.chmod(0o755)
     return jobs.Job(test.name, ["sh", "-ec", BOOT], KERNELS, levels.STEP_SECONDS,

@@ -28,6 +28,8 @@ WHOLE_MACHINE = Queue("whole machine", 1)
 
 # The time limits only end what hangs.
 TEST_SECONDS = 600
+# For tests that compute for minutes, and share the cores with all others.
+LONG_TEST_SECONDS = 1500
 STEP_SECONDS = 3600
 # 10,000 seeds with shards need more than three hours of CPU time.
 MANY_SEEDS_SECONDS = 4 * 3600
@@ -71,12 +73,15 @@ ON_REQUEST = [
     "compare --first 2082352939 --seeds 1",
     # A leader of 64 MiB gets a read with too large a reply in one batch with a script.
     "compare --first 2009043241 --seeds 1",
+    # The data outgrows what another program has left of the disks.
+    "compare --first 1265642562 --seeds 1",
     # Only a build with assertions can be stopped in each step of a move.
     "shards resize --program target/checked/quorate",
 ]
 
+# It compiles at the lowest priority, so it gets little time while other tests run.
 EXAMPLES = Job("examples in the documentation", [*CARGO_TEST, "--profile", CHECKED, "--doc"],
-               COMPILER, TEST_SECONDS, WRAPPER)
+               COMPILER, STEP_SECONDS, WRAPPER)
 
 Filter = Callable[[Job], bool]
 
@@ -134,8 +139,7 @@ def _rust(test: Test, *needs: str) -> Job:
         needs += (LAST_RELEASE,)
     if needs and "::arm64::" in test.path:
         needs += (ARM64,)
-    # These run hundreds of seeds at a low priority.
-    seconds = 2 * TEST_SECONDS if test.suite == "simulation" else TEST_SECONDS
+    seconds = LONG_TEST_SECONDS if test.suite == "simulation" else TEST_SECONDS
     return Job(test.name, test.command, queue, seconds, folder=test.folder, needs=needs)
 
 
@@ -145,7 +149,8 @@ def _python(pattern: str, *needs: str) -> Iterator[Job]:
         command = [*PYTHON, "-m", "unittest", "--verbose", name]
         # The guide to an upgrade begins with the last release.
         release = (LAST_RELEASE,) if needs and name == "manual.tests.test_recipes.Run" else ()
-        yield Job(name, command, queue, TEST_SECONDS, _programs(CHECKED), needs=needs + release)
+        seconds = LONG_TEST_SECONDS if ".slow_test_" in name else TEST_SECONDS
+        yield Job(name, command, queue, seconds, _programs(CHECKED), needs=needs + release)
 
 
 def _first_tests(tests: list[Test], profile: str) -> Iterator[Job]:
@@ -212,7 +217,9 @@ def _third_tests(tests: list[Test]) -> Iterator[Job]:
     yield Job("hints in all stages of the scenarios",
               [*PYTHON, "-m", "unittest", "course.simulator.tests.slow_test_hints"], WHOLE_MACHINE,
               STEP_SECONDS, _programs("release") | {"SCENARIO_RUNS": "1"}, needs=(RELEASE.name,))
-    yield _module("control groups of version 2", "-m developer.cgroup_v2", WHOLE_MACHINE)
+    groups = _module("control groups of version 2", "-m developer.cgroup_v2", WHOLE_MACHINE)
+    yield dataclasses.replace(groups, environment={**groups.environment, **program},
+                              needs=(RELEASE.name,))
     yield _module("known vulnerabilities", "-m developer.dependencies --advisories", INSTALLER)
     yield _module("recorded public items", "-m developer.public_items --check-record", PUBLIC_ITEMS)
     yield _step("cargo doc --locked --no-deps --lib", LINTER, RUSTDOCFLAGS="-Dwarnings")

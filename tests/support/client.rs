@@ -63,7 +63,7 @@ impl Reply {
 }
 
 /// Whether a command failed only for the moment, and can be repeated without another effect than once.
-fn may_repeat<W: AsRef<[u8]>>(words: &[W], reply: &Reply) -> bool {
+pub fn may_repeat<W: AsRef<[u8]>>(words: &[W], reply: &Reply) -> bool {
     // Repeating these commands has no further effect.
     let name = words[0].as_ref();
     let is_plain_write = name == b"SET" && words.len() == 3

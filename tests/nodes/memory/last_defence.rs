@@ -2,16 +2,21 @@
 
 use std::io::{BufReader, Write};
 use std::net::TcpStream;
+use std::ops::Range;
 use std::thread;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::client::{Client, Reply, command, read_reply};
+use crate::client::{Client, Reply, command, may_repeat, read_reply};
 use crate::helpers::control_group::ControlGroup;
 use crate::nodes::{Nodes, free_port, wait_until};
 
 fn start(name: &str, size: u16, group: &ControlGroup, options: &[&str]) -> Nodes {
-    let nodes = Nodes::new(name, size).with(options).in_group(&group.processes()).started();
+    start_in(group, Nodes::new(name, size).with(options))
+}
+
+fn start_in(group: &ControlGroup, nodes: Nodes) -> Nodes {
+    let nodes = nodes.in_group(&group.processes()).started();
     wait_until("the cluster has its version", || nodes.info(1, "cluster_version") != "3");
     nodes
 }
@@ -295,33 +300,44 @@ fn thousands_of_clients_can_subscribe_at_once_until_the_memory_is_used() {
     assert!(confirmed >= 50 && confirmed + refused.count() == replies.len(), "{confirmed}");
 }
 
-/// Only control groups of version 2 are charged for the buffers of TCP.
+/// Sets these keys in one pipeline. Like [`Client::run`], it repeats what has timed out, and nothing else.
+fn set_over_tcp(mut stream: &TcpStream, keys: Range<usize>, bytes: usize) {
+    let value = "v".repeat(bytes);
+    let keys = Vec::from_iter(keys.map(|key| format!("key:{key:012}")));
+    let mut pending = Vec::from_iter(keys.iter().map(|key| ["SET", key, &value]));
+    let mut replies = BufReader::new(stream);
+
+    for _ in 0..10 {
+        let pipeline = Vec::from_iter(pending.iter().map(|words| command(words))).concat();
+        stream.write_all(&pipeline).expect("the node is alive");
+        pending.retain(|words| {
+            let reply = read_reply(&mut replies).expect("the node is alive");
+            assert!(reply == Reply::ok() || may_repeat(words, &reply), "{reply:?}");
+            reply != Reply::ok()
+        });
+    }
+
+    assert_eq!(pending.len(), 0, "these writes have timed out in each attempt");
+}
+
+/// Only control groups of version 2 are charged for the buffers of TCP. The kernel that has them may be
+/// emulated on a busy machine, and then stands still for seconds.
 #[test]
 fn requests_that_wait_in_sockets_do_not_end_a_node() {
     let Some(group) = ControlGroup::new("sockets", 128 << 20) else { return };
     let address = format!("127.0.0.1:{}", free_port());
-    let nodes = start("sockets", 1, &group, &["--client", &format!("tcp:{address}")]);
+    let nodes = Nodes::new("sockets", 1).with(&["--client", &format!("tcp:{address}")]);
+    let nodes = start_in(&group, nodes.with_long_timeouts());
     // As in a pool, the connections are older than the data.
     let streams: Vec<_> = (0..50).map(|_| TcpStream::connect(&address).unwrap()).collect();
     for first in (0..7_200).step_by(100) {
-        set_all(&mut nodes.client(1), first..first + 100, 10_000).unwrap();
+        set_over_tcp(&TcpStream::connect(&address).unwrap(), first..first + 100, 10_000);
     }
 
-    let value = "v".repeat(10_000);
-    let overwrite = |first: usize, mut stream: TcpStream| {
-        let set = |key| command(&["SET", &format!("key:{key:012}"), &value]);
-        let pipeline = Vec::from_iter((first..first + 200).map(set)).concat();
-        let mut replies = BufReader::new(stream.try_clone().unwrap());
-        for _ in 0..5 {
-            stream.write_all(&pipeline).expect("the node is alive");
-            for _ in 0..200 {
-                assert_eq!(read_reply(&mut replies).expect("the node is alive"), Reply::ok());
-            }
-        }
-    };
     thread::scope(|scope| {
         for (number, stream) in streams.into_iter().enumerate() {
-            scope.spawn(move || overwrite(number * 140, stream));
+            let first = number * 140;
+            scope.spawn(move || (0..5).for_each(|_| set_over_tcp(&stream, first..first + 200, 10_000)));
         }
     });
 

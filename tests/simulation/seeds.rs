@@ -171,6 +171,10 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(2_545, None);
     // In a run without faults, several replies to heartbeats in a row wait behind other frames.
     run_clean(5_002_498, None);
+    // A node extends the timeout of a write, and finds in the same turn that the write was lost.
+    run_clean(8_002_454, None);
+    // SCRIPT FLUSH makes a changed store right again before its node compares an earlier checkpoint.
+    run_clean(8_002_578, None);
     let seeds = [
         377,   // The only voter is replaced after the last fault.
         3_538, // Documents move to a shard that holds its version.

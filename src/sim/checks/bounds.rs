@@ -8,7 +8,7 @@ use quorate_group::pending::{Pending, RequestState, TIMEOUTS_FOR_LOG, additional
 use quorate_raft::{Envelope, Index, Message};
 use quorate_store::Database;
 
-use crate::environment::machine::Process;
+use crate::environment::machine::{Process, WaitingRequest};
 use crate::environment::world::{IdleTraffic, World};
 use crate::oracle::{Checked, fail};
 use crate::reports::excuse::Excuse;
@@ -94,8 +94,12 @@ impl World {
         let may_be_delayed =
             self.settings.work_max.is_some() || self.settings.limits_data() || self.settings.has_memory_gaps;
         for (number, request) in pending.requests().iter().filter(|(_, request)| can_time_out(request)) {
-            let since = machine.requests.entry(*number).or_insert(time);
-            let is_behind = request.may_take_effect() && was_behind;
+            let first_seen = WaitingRequest { since: time, may_take_effect: false };
+            let WaitingRequest { since, may_take_effect } =
+                machine.requests.entry(*number).or_insert(first_seen);
+            // The applied entries can show that a write was lost, after its timeout was extended.
+            let could_take_effect = std::mem::replace(may_take_effect, request.may_take_effect());
+            let is_behind = (could_take_effect || *may_take_effect) && was_behind;
             if (may_be_delayed || is_behind)
                 && request.deadline.is_some_and(|it| (time..=time + timeout).contains(&it))
             {

@@ -25,6 +25,13 @@ pub(crate) struct Process {
     pub(crate) workers: Workers,
 }
 
+/// A request of a node at the last check of its timeout.
+pub(crate) struct WaitingRequest {
+    /// When its timeout has last begun, on the node's clock for requests.
+    pub(crate) since: Instant,
+    pub(crate) may_take_effect: bool,
+}
+
 /// A machine with its disks and clocks, and the node that runs on it.
 pub(crate) struct Machine {
     pub(crate) data: DataDirectory,
@@ -98,8 +105,8 @@ pub(crate) struct Machine {
     pub(crate) snapshots_are_busy: bool,
     /// Worker steps that finished while the process was paused.
     pub(crate) deferred: Vec<Event>,
-    /// The client requests in progress at the node, and since when, to check that they time out.
-    pub(crate) requests: BTreeMap<RequestNumber, Instant>,
+    /// The client requests in progress at the node, to check that they time out.
+    pub(crate) requests: BTreeMap<RequestNumber, WaitingRequest>,
     /// When `requests` was last checked.
     pub(crate) checked_at: Instant,
     /// The last applied entry at that time.

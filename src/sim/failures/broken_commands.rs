@@ -146,6 +146,12 @@ impl World {
         replica.is_some_and(|it| self.oracle.digest_at(it.status().applied) == Some(it.store().digest()))
     }
 
+    /// Whether a checkpoint of a node is wrong. Its state may be right again, after `SCRIPT FLUSH`.
+    fn has_wrong_checkpoint(&self, at: usize) -> bool {
+        let mut checkpoints = self.machines[at].process.iter().flat_map(|it| it.replica().checkpoints());
+        checkpoints.any(|it| self.oracle.digest_at(it.index).is_some_and(|right| right != it.digest))
+    }
+
     /// Whether the right state must win. With changes of the membership, a wrong node can be a majority.
     pub(crate) fn must_end_right(&self) -> bool {
         // `SCRIPT FLUSH` removes what distinguishes the changed stores, so they can form a majority, too.
@@ -170,7 +176,8 @@ impl World {
         let (is_justified, counter) = match notice {
             Notice::Disputed { .. } => (!self.broken.changed.is_empty(), &mut self.sometimes.states_disputed),
             Notice::Diverged { .. } => {
-                (!self.has_right_state(at) || !self.must_end_right(), &mut self.sometimes.states_diverged)
+                let was_wrong = !self.has_right_state(at) || self.has_wrong_checkpoint(at);
+                (was_wrong || !self.must_end_right(), &mut self.sometimes.states_diverged)
             }
             Notice::Incident(Incident::EntryFailed { cause, .. } | Incident::RequestFailed { cause, .. }) => {
                 (cause == test_faults::CAUSE || cause == FATAL_ENTRY, &mut self.sometimes.commands_panicked)

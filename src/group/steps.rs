@@ -7,6 +7,7 @@ use quorate_base::identity::Incarnation;
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::Member;
 use quorate_raft::{Index, InvalidMessage, Membership, NodeId, Status};
+use quorate_replica::membership_before_removal;
 use quorate_store::{ClusterVersion, Defragmentation, Store, Value};
 
 use crate::disk::recovery::Findings;
@@ -194,6 +195,9 @@ impl Group {
             ids.dedup();
         }
 
+        if let Some(earlier) = membership_before_removal(&self.replica) {
+            peers.recall_own_entry(earlier);
+        }
         peers.configure(now, &ids, membership);
 
         // Clients are sent to addresses of their own kind, with or without TLS.

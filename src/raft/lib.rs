@@ -143,7 +143,7 @@ pub use flow_control::MemoryLimits;
 pub use follower_commit::LeaderProgress;
 pub use lease::{LeaseMessage, LeaseStep};
 pub use membership::{Change, ChangeRejection, MEMBERS_MAX, Member, MemberRole, Membership, VOTERS_MAX};
-pub use membership_change::ChangeOutcome;
+pub use membership_change::{ChangeOutcome, membership_before_removal};
 pub use message::{AppendOutcome, Envelope, LeaderHeader, Message, MessageStamp, SnapshotOutcome};
 pub use node::{ProposalOutcome, Raft, Status};
 pub use quorate_base::time::{Instant, Span};

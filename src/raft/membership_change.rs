@@ -48,6 +48,14 @@ pub(super) struct MembersVersion {
     is_removed: bool,
 }
 
+/// The last membership that contains this node, if a later one removes it and may be uncommitted. The node
+/// may then be the only one that can win an election (thesis 4.2.2).
+pub fn membership_before_removal(raft: &Raft) -> Option<&Membership> {
+    let is_leaving =
+        raft.membership().get(raft.config.id).is_none() && raft.memberships.index() > raft.commit;
+    is_leaving.then(|| raft.memberships.latest_with(raft.config.id))?
+}
+
 impl Raft {
     /// Whether members or peers may have changed since the last call.
     pub(super) fn take_members_changed(&mut self) -> bool {

@@ -66,6 +66,11 @@ impl MembershipHistory {
         self.0.iter().map(|record| &record.membership)
     }
 
+    /// The latest membership that contains `id`.
+    pub(super) fn latest_with(&self, id: NodeId) -> Option<&Membership> {
+        self.0.iter().map(|record| &record.membership).rfind(|membership| membership.get(id).is_some())
+    }
+
     /// Whether `id` is a voter in any membership of the history. A voter whose removal is not committed may
     /// still start an election (thesis 4.2.2).
     pub(super) fn is_voter_in_any(&self, id: NodeId) -> bool {

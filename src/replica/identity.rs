@@ -2,10 +2,16 @@
 
 use quorate_base::identity::ClusterId;
 use quorate_base::time::Now;
+use quorate_raft::Membership;
 use quorate_store::{Rule, UniqueId};
 
 use crate::Replica;
 use crate::leadership::Proposal;
+
+/// See [`quorate_raft::membership_before_removal`].
+pub fn membership_before_removal(replica: &Replica) -> Option<&Membership> {
+    quorate_raft::membership_before_removal(&replica.raft)
+}
 
 impl Replica {
     /// See [`Raft::abstain`](quorate_raft::Raft::abstain).

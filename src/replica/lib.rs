@@ -80,6 +80,7 @@ pub use events::{
 };
 pub use execution::{EntryTime, execute_entry};
 pub use health::{Health, Incident, describe, skipped_by};
+pub use identity::membership_before_removal;
 pub use latency::{has_log_backlog, set_busy_disks};
 use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
 use quorate_base::lower_limits;

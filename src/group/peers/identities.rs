@@ -239,7 +239,7 @@ impl PeerIdentities {
     }
 
     /// Adopts the roster of a membership, and finds out which log entry has added this node (`added_by`).
-    fn find_own_entry(&mut self, membership: &Membership) {
+    pub(super) fn find_own_entry(&mut self, membership: &Membership) {
         let own = membership.get(self.node).map(|member| member.since);
         // A node that was removed and added again first receives old log entries. In them, its id belongs to
         // the founder that it replaces, which was added at index 0.
@@ -337,8 +337,12 @@ impl PeerIdentities {
     /// have lost the entry that added it. It does not campaign anyway, and its vote only counts at nodes that
     /// have recorded its data directory.
     pub fn must_abstain(&self, is_repairing: bool) -> bool {
-        let waits_for_entry = self.first_entry > Index(0) && self.added_by.is_none();
-        self.has_lost_disk || (waits_for_entry || self.other_directory().is_some()) && !is_repairing
+        self.has_lost_disk || (self.waits_for_entry() || self.other_directory().is_some()) && !is_repairing
+    }
+
+    /// Whether this node knows the first entry that may add it, but none that has.
+    pub(super) fn waits_for_entry(&self) -> bool {
+        self.first_entry > Index(0) && self.added_by.is_none()
     }
 
     /// Whether the cluster may have had entries after `index` before it got the data directory of this node.

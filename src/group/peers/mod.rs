@@ -295,6 +295,17 @@ impl Peers {
         self.close_unneeded();
     }
 
+    /// Looks for the entry that added this node in the last membership before its uncommitted removal. A
+    /// process that has started since would otherwise keep waiting for that entry, and not vote.
+    pub(super) fn recall_own_entry(&mut self, earlier: &Membership) {
+        if self.identities.waits_for_entry() {
+            self.identities.find_own_entry(earlier);
+            if self.identities.own_added_by().is_some() {
+                self.repeat_hellos();
+            }
+        }
+    }
+
     /// Stores that no log entry before this one adds this node to the cluster.
     pub(super) fn expect_addition(&mut self, first_entry: Index) {
         if first_entry > self.identities.stored_first_entry() {

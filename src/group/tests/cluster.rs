@@ -1,14 +1,20 @@
 //! A leader and a follower whose disks and network take no time.
 
+use std::rc::Rc;
+use std::sync::Arc;
+
 use quorate_base::time::{Instant, Now, Span, WallClock};
-use quorate_commands::Batch;
+use quorate_commands::{Batch, NodeInfo, NodeProcess, ProcessInfo};
 use quorate_raft::{Config, Index, Message, Recovered, WriteAck};
 use quorate_replica::Replica;
 use quorate_store::Store;
 
 use super::network::{IDS, Network};
 use crate::peers::PeerMessage;
-use crate::{ClientBatch, ConnectionId, Group, Outcome, Requester, SnapshotSchedule, StorageRequests};
+use crate::{
+    ClientBatch, ClientsState, ConnectionId, Group, Outcome, Requester, Shared, SnapshotSchedule,
+    StorageRequests,
+};
 
 pub(super) const LEADER: usize = 0;
 pub(super) const FOLLOWER: usize = 1;
@@ -98,4 +104,18 @@ impl Cluster {
         group.send_messages(peers);
         group.deliver(now, peers);
     }
+}
+
+/// What the group shares with the ports, on a node without clients.
+pub(super) fn shared_state(now: Now) -> Shared {
+    let clients = ClientsState {
+        counts: NodeInfo::default().clients,
+        modes: Rc::default(),
+        statistics: Rc::default(),
+        subscriptions: Rc::default(),
+        tracking: Rc::default(),
+        denials: Arc::default(),
+    };
+    let process = NodeProcess { run_id: [0; 20], secret_tag: 0, info: ProcessInfo::default, random: |_| () };
+    Shared::new(now, process, clients)
 }

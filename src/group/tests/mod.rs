@@ -5,5 +5,6 @@ mod connections;
 mod idle_waits;
 mod network;
 mod requests;
+mod restarts;
 mod shared_changes;
 mod small_budgets;

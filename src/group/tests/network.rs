@@ -68,6 +68,14 @@ impl Network {
 }
 
 fn founder(id: NodeId, other: NodeId) -> Peers {
+    let identities = PeerIdentities::new(id, Incarnation(id.0.into()), true, BTreeMap::new());
+    let mut peers = peers_with(id, identities);
+    peers.configure(Instant(0), &[other], &Membership::of_voters(&IDS));
+    peers
+}
+
+/// The connections of a node that knows no members yet.
+pub(super) fn peers_with(id: NodeId, identities: PeerIdentities) -> Peers {
     let address = |id: NodeId| format!("unix:/node{}", id.0).parse().expect("an address");
     let settings = PeerSettings {
         key: ClusterKey::new(ClusterId(7), b""),
@@ -75,12 +83,10 @@ fn founder(id: NodeId, other: NodeId) -> Peers {
         id,
         client_addresses: ClientAddresses::default(),
         etcd_url: format!("http://node{}", id.0).into(),
-        identities: PeerIdentities::new(id, Incarnation(id.0.into()), true, BTreeMap::new()),
+        identities,
         process: Process { number: id.0.into(), pid: 1 },
         addresses: IDS.map(|id| (id, address(id))).into(),
         election_timeout: Span::milliseconds(1_000),
     };
-    let mut peers = Peers::new(settings, id.0.into());
-    peers.configure(Instant(0), &[other], &Membership::of_voters(&IDS));
-    peers
+    Peers::new(settings, id.0.into())
 }

@@ -1,24 +1,19 @@
 //! What a group does for the clients of its node.
 
 use std::assert_matches;
-use std::rc::Rc;
-use std::sync::Arc;
 
 use quorate_base::identity::ClusterId;
 use quorate_base::limits::QUEUED_BYTES_MAX;
 use quorate_base::time::{Instant, Span};
-use quorate_commands::{Batch, Condition, Flags, NodeInfo, NodeProcess, ProcessInfo, Rejection};
+use quorate_commands::{Batch, Condition, Flags, ProcessInfo, Rejection};
 use quorate_raft::Change;
 use quorate_replica::{AdminRequest, ReplyTo};
 use quorate_store::ClusterVersion;
 
-use super::cluster::{CLIENT, Cluster, FOLLOWER, LEADER};
+use super::cluster::{CLIENT, Cluster, FOLLOWER, LEADER, shared_state};
 use super::network::{IDS, Network};
 use crate::requests::pending::PendingRequests;
-use crate::{
-    ClientBatch, ClientsState, ClusterView, Duty, Group, Outcome, RequestNumber, Shared, StateReport,
-    StorageRequests,
-};
+use crate::{ClientBatch, ClusterView, Duty, Group, Outcome, RequestNumber, StateReport, StorageRequests};
 
 #[test]
 fn a_node_that_joins_does_not_take_the_removal_of_its_predecessor_for_its_own() {
@@ -126,16 +121,8 @@ fn the_size_of_the_requests_that_wait_for_a_leader_is_limited() {
 #[test]
 fn a_rejection_at_any_port_appears_in_the_statistics_of_the_node() {
     let mut cluster = Cluster::new(Network::new());
-    let clients = ClientsState {
-        counts: NodeInfo::default().clients,
-        modes: Rc::default(),
-        statistics: Rc::default(),
-        subscriptions: Rc::default(),
-        tracking: Rc::default(),
-        denials: Arc::default(),
-    };
-    let process = NodeProcess { run_id: [0; 20], secret_tag: 0, info: ProcessInfo::default, random: |_| () };
-    let mut shared = Shared::new(cluster.now(), process, clients.clone());
+    let mut shared = shared_state(cluster.now());
+    let clients = shared.clients.clone();
     let group = &mut cluster.groups[LEADER];
     let peers = &mut cluster.network.nodes[LEADER];
     ClusterView::new(group, peers, &mut shared, &mut StorageRequests::default())

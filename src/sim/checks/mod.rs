@@ -13,4 +13,5 @@ pub(crate) mod history;
 pub(crate) mod log_image;
 mod majority;
 mod older_copies;
+pub(crate) mod promotions;
 mod repairs;

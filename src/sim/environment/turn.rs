@@ -22,6 +22,7 @@ use super::events::Report;
 use super::machine::{Machine, Process};
 use super::world::World;
 use crate::bugs::bug::Bug;
+use crate::checks::promotions::check_promotions;
 use crate::oracle::{Checked, ScriptUsage, StampInterval, Turn, Violation, fail, memory_of_last_script};
 use crate::reports::trace_text;
 
@@ -362,6 +363,7 @@ impl World {
         let write = newest.filter(|write| Some(write.sequence) != held_write);
         let turn = Turn { at, id, process_number, status: *status, membership, write, stamped, clock_term };
         let events = self.oracle.check_turn(&turn)?;
+        check_promotions(&node.group.replica, &turn)?;
         for (batch, reply) in self.oracle.take_executed() {
             batch.commands().for_each(|command| self.history.note_executed(&command, &reply, self.events));
         }

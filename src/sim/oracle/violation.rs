@@ -59,6 +59,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("D13", "A node votes for no log that lacks an entry which a connected voter has reported as committed."),
     ("D14", "A removal lasts, and the setting peers of one node removes no member."),
     ("D15", "No outsider stops a cluster with a leader, and a restored node yields to peers with data."),
+    ("D16", "The roster names the directory of a staging member before the leader promotes it."),
     ("B1", "Every queue is limited."),
     ("B2", "Messages and uncommitted entries are limited in size."),
     ("B3", "A node keeps two snapshots, and those that it is sending."),

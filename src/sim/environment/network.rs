@@ -360,8 +360,8 @@ impl World {
             return Ok(());
         }
         let path = from.machine().zip(end.machine());
-        let is_lost = path.is_some_and(|path| self.network.is_blocked(self.now, path));
-        if is_lost || !matches!(end, End::Node { .. }) {
+        let is_blocked = path.is_some_and(|path| self.network.is_blocked(self.now, path));
+        if is_blocked || wire.pipes[to].has_gap || !matches!(end, End::Node { .. }) {
             self.sometimes.messages_lost += 1;
             return Ok(());
         }
@@ -393,6 +393,8 @@ impl World {
             End::Subscriber => self.subscriber_receive(id, bytes),
             End::CachingClient => self.caching_client_receive(id, bytes),
             End::Etcd(client) => self.etcd_receive(client, id, bytes),
+            // The node can still send after this client has noticed a reset.
+            End::ShardClient if wire.pipes[to].has_ended => Ok(()),
             end @ (End::ShardClient | End::OtherShard) if !bytes.is_empty() => {
                 let event =
                     if end == End::OtherShard { OutsideEvent::ToShard } else { OutsideEvent::ToClient };
@@ -439,7 +441,9 @@ impl World {
         for side in [0, 1] {
             let delay = up_to(&mut self.prng, ELECTION_TIMEOUT);
             if let Some(wire) = self.network.wires.get_mut(&id) {
-                wire.pipes[side].in_flight.clear();
+                let pipe = &mut wire.pipes[side];
+                pipe.has_gap |= !pipe.in_flight.is_empty();
+                pipe.in_flight.clear();
             }
             self.enqueue(delay, Event::Reset(id, side));
         }

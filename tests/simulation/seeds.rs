@@ -186,6 +186,7 @@ fn rare_orders_of_events_violate_no_invariant() {
         2_993, // Replaced nodes publish with later times than the new ones.
         3_041, // A removed shard knows only a node that is cut off.
         4_321, // A recovered shard is to leave before its confirmation.
+        2_960, // A recovered shard is to leave while the sender commits a verdict of its old nodes.
         261,   // A node replies to a publisher that has noticed a reset.
         5_695, // A reset discards the hello of a new member, while its acknowledgement waits as a datagram.
         9_558, // A path between two shards stays cut for two seconds after the last fault.

@@ -59,6 +59,8 @@ named! {
     SlotsResumed = "slots-resumed",
     /// The nodes end with equal, wrong data, because most of them had it, or an administrator has chosen it.
     WrongDataWins = "wrong-data-wins",
+    /// An administrator waits for the moves to a recovered shard before its removal.
+    RemovalWaits = "removal-waits",
 }
 
 impl Excuse {
@@ -99,6 +101,7 @@ impl Excuse {
                 "A new or recovered shard that knows no working node of the others needs quorate shard add."
             }
             Excuse::SlotsResumed => "Slots whose arrival it has missed wait for quorate shard resume.",
+            Excuse::RemovalWaits => "A bare SHARD.LEAVE can strand them; quorate shard remove waits.",
             Excuse::WrongClocks => {
                 "After all nodes were down, the leader uses the wall clocks if a majority agrees"
             }

@@ -151,10 +151,25 @@ impl ShardSet {
                 self.checker.coverage.excuse(Excuse::OlderVersion);
                 return None;
             }
+            if self.checker.shard_of(leaver) != leaver && self.has_slots_on_the_way(shard.id) {
+                self.checker.coverage.excuse(Excuse::RemovalWaits);
+                return None;
+            }
             return Some((leaver, words("shard.leave")));
         }
         let slots = unplanned_slots(shard);
         self.plan_move(leaver, &slots)
+    }
+
+    /// Whether others move slots to a shard that knows of none, or have done so. After a recovery, only its
+    /// old nodes may have learned of them.
+    fn has_slots_on_the_way(&self, id: ShardId) -> bool {
+        let mut members = self.checker.members().into_iter().filter_map(|at| self.checker.shard(at));
+
+        members.any(|shard| {
+            shard.departure.as_ref().is_some_and(|departure| departure.to == id)
+                || !shard.directory.slots_of(id).is_empty()
+        })
     }
 
     /// Usually moves the slots around a hash tag. Sometimes disturbs a move instead.

@@ -81,7 +81,7 @@ impl Group {
         // gauge compares its measurement with them.
         let replica = &mut self.replica;
         let resources = &mut self.resources;
-        let Resources { pool, gauge, source, .. } = resources;
+        let Resources { pool, gauge, source, replication_peak, .. } = resources;
         hold_store(pool, replica.store());
 
         // A measurement is due at once if an entry begins to wait for memory, or if the commands of this turn
@@ -100,7 +100,7 @@ impl Group {
         // A node that loads a snapshot or does not serve is not steady. It must not lower the limits of the
         // others, so it reports only its total.
         let (pressure, report) = if is_steady {
-            (gauge.judge(now, pool, running), MemoryReport::of(pool))
+            (gauge.judge(now, pool, running), MemoryReport::of(pool).leaving(replication_peak.margin(pool)))
         } else {
             gauge.cancel_tasks();
             (Pressure::None, MemoryReport::nominal(pool.total()))
@@ -239,8 +239,13 @@ impl Group {
         let old_values = self.replica.store().old_values_bytes();
         let unsent = peers.unshared_entry_bytes();
         let results = self.replica.large.result_bytes();
-        self.pool().hold(Account::Replication, self.replication_bytes(peers) - old_values + unsent + results);
-        let Resources { pool, pressure, log_reads, .. } = &mut self.resources;
+        let log_and_messages = self.replication_bytes(peers) - old_values;
+        self.pool().hold(Account::Replication, log_and_messages + unsent + results);
+
+        let Resources { pool, pressure, log_reads, replication_peak, .. } = &mut self.resources;
+        let is_alone = self.replica.membership().members().len() == 1;
+        replication_peak.record(now, if is_alone { 0 } else { log_and_messages });
+
         if let Some(limit) = log_reads.update(now, pool, unsent, || self.replica.promised_bytes()) {
             self.log_requests.push_back(LogRequest::LimitRecords(limit));
             self.has_new_requests = true;

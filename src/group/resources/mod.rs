@@ -14,6 +14,7 @@ mod checks;
 pub(crate) mod gauge;
 mod log_reads;
 mod refusals;
+mod replication_peak;
 
 pub use gauge::{MeasureMemory, Measurement, Task};
 use quorate_base::pool::{Account, Pool, to_usize};
@@ -23,6 +24,7 @@ use quorate_replica::{MemoryReport, Pressure};
 
 use self::gauge::Gauge;
 use self::log_reads::LogReads;
+use self::replication_peak::ReplicationPeak;
 
 /// Small values need up to this many times as much memory as space in a snapshot.
 const LOADED_FACTOR: usize = 4;
@@ -62,6 +64,7 @@ pub(crate) struct Resources {
     pool: Pool,
     gauge: Gauge,
     pub(crate) log_reads: LogReads,
+    replication_peak: ReplicationPeak,
     source: Option<MeasureMemory>,
     pressure: Pressure,
     /// The last entry of a snapshot that arrives. Its keys need memory before an account holds them.

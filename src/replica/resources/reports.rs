@@ -39,6 +39,13 @@ impl MemoryReport {
         MemoryReport::of(&Pool::new(total))
     }
 
+    /// This report, if rooms must leave this much of the free memory. The capacity stays.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leaving(self, bytes: usize) -> MemoryReport {
+        MemoryReport { free_level: self.free_level.saturating_sub(bytes), ..self }
+    }
+
     /// Whether a size differs from that in another report by more than this.
     pub fn differs(self, other: MemoryReport, tolerance: usize) -> bool {
         let sizes = |it: MemoryReport| [it.spare_level, it.free_level, it.foreign];

@@ -72,3 +72,46 @@ fn three_nodes_in_256_mib_get_large_values_without_end() {
 fn three_nodes_in_256_mib_get_small_values_without_end() {
     survives("full-small", 20);
 }
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn scripts_leave_memory_for_the_next_burst_of_large_writes() {
+    let _alone = heavy_test();
+    let groups = (1..=3).map(|id| ControlGroup::new(&format!("bursts{id}"), LIMIT));
+    let Some(groups) = groups.collect::<Option<Vec<_>>>() else { return };
+    let processes: Vec<_> = groups.iter().map(ControlGroup::processes).collect();
+    let nodes = Nodes::new("bursts", 3).with(&["--snapshot-bytes", "2g", "--value-bytes-max", "32m"]);
+    let mut nodes = nodes.with_long_timeouts().in_groups(&processes).started();
+    let (leader, followers) = nodes.roles();
+    wait_until("the cluster has its version", || nodes.info(leader, "cluster_version") != "3");
+
+    let (mut client, value) = (nodes.client(leader), "v".repeat(16 << 20));
+    for key in (0..600).map(|key| key.to_string()) {
+        wait_until("the key is written", || client.run(&["SET", &key, &value[..200_000]]) == Reply::ok());
+    }
+
+    // The script uses all of its room. The first burst has no script, because nothing announces it.
+    let script = "local t, s = {}, ('x'):rep(1e5) for i = 1, 1e9 do t[i] = i .. s end";
+    let write = command(&["SET", "large", &value]);
+    for scripts in [0, 3, 3, 3, 3] {
+        std::thread::scope(|scope| {
+            for id in [leader, leader, followers[0], followers[1]] {
+                let (mut writer, write) = (nodes.client(id), &write);
+                scope.spawn(move || {
+                    writer.send(write).expect("the node is running");
+                    let reply = writer.read_reply().expect("the node is running");
+                    assert!(reply == Reply::ok() || reply.is_error("OOM"), "{reply:?}");
+                });
+            }
+            (0..scripts).for_each(|_| assert!(client.run(&["EVAL", script, "0"]).is_error("OOM")));
+        });
+
+        let applied = |id| nodes.info(id, "applied");
+        wait_until("the followers have caught up", || {
+            followers.iter().all(|id| applied(*id) == applied(leader))
+        });
+    }
+
+    (1..=3).for_each(|id| assert_eq!(nodes.exit_status(id), None));
+    assert_eq!(client.run(&["STRLEN", "large"]), Reply::Integer(16 << 20));
+}

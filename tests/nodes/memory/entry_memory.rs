@@ -121,6 +121,59 @@ fn a_full_leader_reads_large_entries_for_a_follower_while_scripts_use_their_room
     wait_until("the reservation has ended", || client.run(&["EVAL_RO", script, "0"]) == Reply::Integer(700));
 }
 
+/// Lets each follower forward a large write after the script has entered the log, and before it is executed.
+fn run_script_during_burst(nodes: &mut Nodes, script: &str) -> Reply {
+    let (leader, followers) = nodes.roles();
+    let write = command(&["SET", "large", &"v".repeat(16 << 20)]);
+    let (start, end) = write.split_at(write.len() - 1);
+
+    let upload = |id: &u16| {
+        let mut client = nodes.client(*id);
+        client.send(start).unwrap();
+        client
+    };
+    let mut writers: Vec<_> = followers.iter().map(upload).collect();
+    // These make the leader the voter with the least free memory.
+    let _uploads = [leader, leader].iter().map(upload).collect::<Vec<_>>();
+
+    followers.iter().for_each(|id| nodes.signal(*id, "STOP"));
+    let (mut client, last) = (nodes.client(leader), nodes.info(leader, "last"));
+    client.send(&command(&["EVAL", script, "0"])).unwrap();
+    wait_until("the script is in the log", || nodes.info(leader, "last") != last);
+    writers.iter_mut().for_each(|writer| writer.send(end).unwrap());
+    followers.iter().for_each(|id| nodes.signal(*id, "CONT"));
+
+    let reply = client.read_reply().expect("the leader is running");
+    let replies: Vec<Reply> = writers.iter_mut().map(|writer| writer.read_reply().unwrap()).collect();
+    // The queue of the leader may be too short for all of them.
+    assert!(replies.contains(&Reply::ok()), "{replies:?}");
+    reply
+}
+
+#[test]
+#[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
+fn a_script_leaves_memory_for_the_next_burst_of_large_writes() {
+    let Some(group) = ControlGroup::new("burst", 256 << 20) else { return };
+    let options = ["--snapshot-bytes", "2g", "--memory-budget", "256m", "--value-bytes-max", "32m"];
+    let mut nodes = Nodes::new("burst", 5).with(&options).with_election_timeout(2_000).on_disk("burst");
+    // Even a busy machine must reach the second burst before the leader forgets the first.
+    nodes.set_prelude("export TEST_SLOW_CLOCK=4");
+    nodes.start_all();
+    let leader = nodes.leader();
+    wait_until("the cluster has its version", || nodes.info(leader, "cluster_version") != "3");
+    std::fs::write(group.processes(), nodes.process(leader).to_string()).unwrap();
+
+    let (mut client, value) = (nodes.client(leader), "v".repeat(60_000));
+    for key in (0..1_750).map(|key| key.to_string()) {
+        wait_until("the key is written", || client.run(&["SET", &key, &value]) == Reply::ok());
+    }
+
+    assert_eq!(run_script_during_burst(&mut nodes, "return redis.call('incr', 'n')"), Reply::Integer(1));
+    let endless = "local t, s = {}, ('x'):rep(1e5) for i = 1, 1e9 do t[i] = i .. s end";
+    assert!(run_script_during_burst(&mut nodes, endless).is_error("OOM"));
+    assert_eq!(nodes.exit_status(leader), None);
+}
+
 #[test]
 #[ignore = "slow"] // Too long for the first level; `./run.py test --peers` runs it.
 fn what_a_script_has_freed_is_returned_before_large_values_need_it() {

@@ -94,7 +94,7 @@ use quorate_raft::{
 use quorate_store::{BlockingEvent, ClusterTime, ClusterVersion, OutdatedKey, Rule, Store};
 pub use resources::{
     Bottleneck, Headroom, MemoryReport, NodeReport, Pressure, ReplicationLimits, Resource, hold_store,
-    set_own_disk,
+    report_with_margin, set_own_disk,
 };
 pub use skips::{Skip, Skips};
 pub use upgrade::UpgradeNote;

@@ -5,7 +5,7 @@ use quorate_base::pool::{Account, Pool, UNLIMITED, to_usize};
 use quorate_base::time::{Instant, Span};
 use quorate_commands::{Condition, ProcessInfo};
 use quorate_raft::NodeId;
-use quorate_replica::{MemoryReport, NodeReport, Pressure, hold_store, set_own_disk};
+use quorate_replica::{MemoryReport, NodeReport, Pressure, hold_store, report_with_margin, set_own_disk};
 use quorate_store::Rule;
 
 use super::{MeasureMemory, Measured, Measurement, Resources, Task};
@@ -100,7 +100,7 @@ impl Group {
         // A node that loads a snapshot or does not serve is not steady. It must not lower the limits of the
         // others, so it reports only its total.
         let (pressure, report) = if is_steady {
-            (gauge.judge(now, pool, running), MemoryReport::of(pool).leaving(replication_peak.margin(pool)))
+            (gauge.judge(now, pool, running), report_with_margin(pool, replication_peak.margin(pool)))
         } else {
             gauge.cancel_tasks();
             (Pressure::None, MemoryReport::nominal(pool.total()))

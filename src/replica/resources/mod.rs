@@ -35,7 +35,7 @@ use quorate_commands::{Batch, Growth, creates_index};
 use quorate_raft::{MemoryLimits, NodeId};
 use quorate_store::{MemoryLimit, Room, Rule, Store, indexes};
 pub use replication_limits::ReplicationLimits;
-pub use reports::{MemoryReport, NodeReport};
+pub use reports::{MemoryReport, NodeReport, report_with_margin};
 
 use self::execution::Copies;
 use self::headroom::RoomCheck;

@@ -39,13 +39,6 @@ impl MemoryReport {
         MemoryReport::of(&Pool::new(total))
     }
 
-    /// This report, if rooms must leave this much of the free memory. The capacity stays.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn leaving(self, bytes: usize) -> MemoryReport {
-        MemoryReport { free_level: self.free_level.saturating_sub(bytes), ..self }
-    }
-
     /// Whether a size differs from that in another report by more than this.
     pub fn differs(self, other: MemoryReport, tolerance: usize) -> bool {
         let sizes = |it: MemoryReport| [it.spare_level, it.free_level, it.foreign];
@@ -67,6 +60,13 @@ impl MemoryReport {
             [self.spare_level, self.free_level].map(|level| level.saturating_sub(foreign));
         MemoryReport { spare_level, free_level, foreign: 0, ..self }
     }
+}
+
+/// The report of the node with this pool, if rooms must leave `margin` bytes of its free memory. That does
+/// not lower its capacity.
+pub fn report_with_margin(pool: &Pool, margin: usize) -> MemoryReport {
+    let report = MemoryReport::of(pool);
+    MemoryReport { free_level: report.free_level.saturating_sub(margin), ..report }
 }
 
 /// All that is known about the resources of one node. `None` stands for unknown.

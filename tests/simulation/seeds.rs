@@ -169,6 +169,8 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(10_981, None);
     // All nodes crash after the leader has read messages that have waited for a long script.
     run_clean(2_545, None);
+    // A node is elected after a hang, with the cluster time of a message that has waited for it.
+    run_clean(11_000_278, None);
     // In a run without faults, several replies to heartbeats in a row wait behind other frames.
     run_clean(5_002_498, None);
     // A node extends the timeout of a write, and finds in the same turn that the write was lost.

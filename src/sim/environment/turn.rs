@@ -381,6 +381,9 @@ impl World {
         if events.is_joint {
             self.note_clocks();
         }
+        if events.was_elected {
+            self.allow_for_hang_of_new_leader(at);
+        }
         self.check_stable_leader(at, &events)?;
         self.sometimes.note_members(&events);
         self.sometimes.elections += u64::from(events.was_elected);

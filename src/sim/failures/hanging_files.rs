@@ -7,6 +7,7 @@ use crate::environment::events::Event;
 use crate::environment::world::World;
 use crate::failures::fault::Fault;
 use crate::oracle::{Checked, fail};
+use crate::reports::excuse::Excuse;
 use crate::runs::options::RunOptions;
 use crate::runs::settings::{ELECTION_TIMEOUT, Settings, up_to};
 
@@ -36,6 +37,7 @@ enum Caller {
 pub(crate) struct Hang {
     caller: Caller,
     process_number: u64,
+    since: Instant,
     until: Instant,
     is_over: bool,
     /// The steps of the workers that wait for its end.
@@ -78,7 +80,9 @@ impl World {
         if awaits_takeover.is_some() {
             self.coverage.note(Fault::HangFiles);
         }
-        let hang = Hang { caller, process_number, until, is_over: false, steps: Vec::new(), awaits_takeover };
+        let since = self.now;
+        let hang =
+            Hang { caller, process_number, since, until, is_over: false, steps: Vec::new(), awaits_takeover };
         self.hangs.insert(at, hang);
         self.enqueue(INTERVAL, Event::CheckHang(at));
     }
@@ -101,6 +105,18 @@ impl World {
     /// Whether requests at this node may have waited for a call that hangs.
     pub(crate) fn has_hung_recently(&self, at: usize) -> bool {
         self.hangs.get(&at).is_some_and(|hang| self.now < hang.until + self.settings.request_timeout)
+    }
+
+    /// Called when a node is elected. If its thread has just hung, it may continue cluster time from a
+    /// message that has waited meanwhile.
+    pub(crate) fn allow_for_hang_of_new_leader(&mut self, at: usize) {
+        let Some(hang) = self.hangs.get(&at).filter(|_| self.has_hung_recently(at)) else { return };
+        let has_waited = matches!(hang.caller, Caller::Execution | Caller::NodeThread)
+            && hang.process_number == self.machines[at].process_number;
+
+        if has_waited && self.oracle.allow_message_delay(hang.until.min(self.now) - hang.since) {
+            self.coverage.excuse(Excuse::ElectedAfterHang);
+        }
     }
 
     /// Keeps the step of a worker whose calls hang. Otherwise returns it.

@@ -141,6 +141,14 @@ impl TimestampCheck {
         self.was_never_lost &= self.ahead_max.is_none();
     }
 
+    /// Records that a new leader may have its time from a message with this delay. Returns whether that is
+    /// more than each election allows.
+    pub(super) fn allow_message_delay(&mut self, delay: Span) -> bool {
+        let excess = (nanoseconds(delay) - nanoseconds(ELECTION_ERROR)).max(0);
+        self.ahead_min = self.ahead_min.map(|min| min - excess);
+        excess > 0
+    }
+
     /// Records that some wall clocks are wrong. If `is_time_recoverable` is false, a majority of the clocks
     /// may be wrong, and a leader would derive a wrong time from them.
     pub(super) fn note_wrong_clocks(&mut self, is_time_recoverable: bool) {

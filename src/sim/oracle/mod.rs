@@ -35,7 +35,7 @@ pub(super) use generated::GeneratedReplies;
 use members::Configurations;
 use model::ReferenceModel;
 pub(super) use model::is_denial_text;
-use quorate_base::time::Instant;
+use quorate_base::time::{Instant, Span};
 use quorate_commands::{Batch, Update};
 use quorate_raft::{
     AppendOutcome, Entry, Envelope, HardState, Index, LogAppend, LogWrite, Membership, Message, NodeId,
@@ -981,6 +981,11 @@ impl Oracle {
             }
         }
         Ok(())
+    }
+
+    /// See [`TimestampCheck::allow_message_delay`].
+    pub(super) fn allow_message_delay(&mut self, delay: Span) -> bool {
+        self.elapsed.allow_message_delay(delay)
     }
 
     /// Records that some wall clocks are wrong. `is_time_recoverable` is whether cluster time can still be

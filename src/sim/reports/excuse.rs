@@ -41,6 +41,8 @@ named! {
     WrongClocks = "wrong-clocks",
     /// Leases and moved keys may expire early, because clocks have other rates, or the voters have restarted.
     InexactTime = "inexact-time",
+    /// Keys may expire late, because a new leader has read the time from a message that waited for it.
+    ElectedAfterHang = "elected-after-hang",
     /// An administrator upgrades a node.
     ReleaseTooOld = "release-too-old",
     /// A client gets an error because of another shard, although its own hides all failures.
@@ -105,6 +107,7 @@ impl Excuse {
             Excuse::WrongClocks => {
                 "After all nodes were down, the leader uses the wall clocks if a majority agrees"
             }
+            Excuse::ElectedAfterHang => "or a node is elected just after hanging.",
             Excuse::InexactTime => {
                 "The nodes share a cluster time, which advances with the leader's monotonic clock"
             }

@@ -213,7 +213,9 @@ fn a_backup_job_neither_reverts_writes_nor_prevents_a_start() {
         if script.contains("download") {
             assert_eq!(volume.cli("--rdb download").0, 0);
         }
-        let status = Command::new("sh").args(["-c", script]).current_dir(&volume.0.0).status();
+        // A node that has seen a half-written file looks again only after a pause, and not at the next write.
+        let job = format!("kill -STOP {0} && {script} && kill -CONT {0}", server.0.id());
+        let status = Command::new("sh").args(["-c", &job]).current_dir(&volume.0.0).status();
         assert!(status.expect("it starts").success());
         if expected == "last" {
             await_file_clock(&volume, &mut client);

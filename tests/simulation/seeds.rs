@@ -171,6 +171,8 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(2_545, None);
     // A node is elected after a hang, with the cluster time of a message that has waited for it.
     run_clean(11_000_278, None);
+    // A repair takes a skipped entry from the damaged segments of another node.
+    run_clean(11_021, None);
     // In a run without faults, several replies to heartbeats in a row wait behind other frames.
     run_clean(5_002_498, None);
     // A node extends the timeout of a write, and finds in the same turn that the write was lost.

@@ -18,8 +18,9 @@ use quorate_base::lower_limits;
 use quorate_base::pool::SINGLE_BYTES_MIN;
 use quorate_base::time::Span;
 use quorate_raft::{EntryRange, Envelope, Index, LogFragment, LogOutline, LogWrite, NodeId, WriteAck};
+use quorate_replica::{Skip, Skips};
 use quorate_storage::disk::{CheckProgress, Disk, ZEROS_PER_CALL};
-use quorate_storage::wal::{LogDamage, NextSegment, ReadError, WriteError, Writer};
+use quorate_storage::wal::{LogDamage, NextSegment, ReadError, WriteError, Writer, visit_old_entries};
 
 /// The interval between two attempts to write while the disk is full.
 const FULL_RETRY: Span = Span::milliseconds(200);
@@ -98,6 +99,8 @@ pub struct LogWorker<D: Disk> {
     blocked_reads: Vec<(NodeId, Index)>,
     /// Requested fragments: the node, and its log.
     fragments: VecDeque<(NodeId, LogOutline)>,
+    /// The `_skip` entries in the old segments of a repair, once a fragment has needed them.
+    old_skips: Option<Skips>,
     /// The number of bytes to verify, if that was requested.
     check_bytes: Option<usize>,
     /// Whether [`LogReport::DiskFull`] was reported, and not yet [`LogReport::SpaceAvailable`].
@@ -135,6 +138,7 @@ impl<D: Disk> LogWorker<D> {
             reads: VecDeque::new(),
             blocked_reads: Vec::new(),
             fragments: VecDeque::new(),
+            old_skips: None,
             check_bytes: None,
             is_full: false,
             last_step_failed: false,
@@ -318,7 +322,7 @@ impl<D: Disk> LogWorker<D> {
     /// Reads the next fragment.
     fn read_fragment(&mut self, report: &mut impl FnMut(LogReport)) -> io::Result<()> {
         let Some((to, outline)) = self.fragments.pop_front() else { return Ok(()) };
-        let fragment = match self.writer.read_fragment(&outline, self.read_bytes_max) {
+        let mut fragment = match self.writer.read_fragment(&outline, self.read_bytes_max) {
             Ok(fragment) => fragment,
             Err(ReadError::Damaged { file, offset, .. }) => {
                 let what = format!("{file} is damaged at byte {offset}");
@@ -328,8 +332,28 @@ impl<D: Disk> LogWorker<D> {
             }
             Err(error) => return Err(io::Error::other(error.to_string())),
         };
+
+        if let Some(LogFragment { previous, entries, commit }) = &mut fragment
+            && self.writer.lost_end().is_some()
+        {
+            let last = Index(previous.index.0 + entries.len() as u64);
+            *commit = self.old_skips()?.commit_for(last, *commit);
+        }
         report(LogReport::Fragment(to, fragment));
         Ok(())
+    }
+
+    /// The `_skip` entries in the old segments of a repair (R33). Fragments come from there, too, but the
+    /// replica knows only the entries of the new log.
+    fn old_skips(&mut self) -> io::Result<&Skips> {
+        if let Some(skips) = self.old_skips.take() {
+            return Ok(self.old_skips.insert(skips));
+        }
+
+        let mut skips = Skips::default();
+        let add = |first, entries: &[_]| skips.add_recovered(Skip::find(first, entries).collect());
+        visit_old_entries(&mut self.writer, add).map_err(|failure| io::Error::other(failure.to_string()))?;
+        Ok(self.old_skips.insert(skips))
     }
 
     /// Verifies the next part of the log, if that was requested.
@@ -378,9 +402,11 @@ mod tests {
 
     use quorate_base::identity::{ClusterId, Incarnation};
     use quorate_base::limits::WAL_SEGMENT_BYTES;
-    use quorate_raft::{Entry, HardState, LogAppend, Payload, Term, WriteSequence};
+    use quorate_commands::{Update, skipping};
+    use quorate_raft::{Entry, HardState, LogAppend, Payload, Position, Term, WriteSequence};
     use quorate_storage::disk::SimDisk;
     use quorate_storage::wal::{Identity, LogSizes, create};
+    use quorate_store::ClusterTime;
 
     use super::*;
 
@@ -467,6 +493,40 @@ mod tests {
         assert_matches!(execute(LogRequest::LimitRecords(bytes - 1)), Some(LogReport::LargeRecord(..)));
         let allowed = execute(LogRequest::LimitRecords(bytes));
         assert_matches!(allowed, Some(LogReport::Read(NodeId(2), Index(2), Some(_))));
+    }
+
+    #[test]
+    fn a_fragment_of_a_damaged_log_commits_a_skipped_entry_only_with_its_skip() {
+        let skip = Payload::Command(Update::encode(ClusterTime(1), None, &skipping(Index(3))));
+        let payloads = [Payload::Noop, Payload::Noop, Payload::Noop, skip, Payload::Noop];
+        let identity = Identity { cluster: ClusterId(1), node: NodeId(1), incarnation: Incarnation(1) };
+        let mut writer = create(SimDisk::new(), identity, LogSizes::default()).unwrap();
+        for (index, payload) in (1..).zip(payloads) {
+            let entries = vec![Entry { term: Term(1), payload }];
+            let write = LogWrite {
+                sequence: WriteSequence(index),
+                hard_state: Some(HardState { term: Term(1), vote: None }),
+                start: None,
+                entries: Some(LogAppend { first: Index(index), entries, commit: Index(index - 1) }),
+                then_send: Vec::new(),
+            };
+            writer.write(&mut vec![write]).unwrap();
+        }
+
+        // The new log begins after `_skip`, and each fragment has one entry.
+        let at = |index| Position { index: Index(index), term: Term(1) };
+        let (_, writer) = writer.into_damaged().rebuild(at(4), true).unwrap().unwrap();
+        let mut worker = LogWorker::new(writer, 0);
+
+        let commits = [2, 3].map(|last| {
+            let outline = LogOutline { commit: at(last), term_ends: vec![at(last)] };
+            worker.add(LogRequest::ReadFragment(NodeId(2), outline));
+            let mut reports = Vec::new();
+            worker.work(&mut |report| reports.push(report)).unwrap();
+            let [LogReport::Fragment(_, Some(fragment))] = &reports[..] else { panic!("{reports:?}") };
+            fragment.commit
+        });
+        assert_eq!(commits, [Index(2), Index(4)]);
     }
 
     #[test]

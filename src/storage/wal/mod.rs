@@ -91,7 +91,7 @@ mod terms;
 mod writer;
 
 pub use error::{OpenError, ReadError, WriteError};
-pub use protection::{DamageAtStart, LogDamage};
+pub use protection::{DamageAtStart, LogDamage, visit_old_entries};
 use quorate_base::identity::{ClusterId, Incarnation};
 use quorate_base::limits::{WAL_BATCH_BYTES, WAL_RESERVE_BYTES, WAL_SEGMENT_BYTES};
 use quorate_raft::{HardState, Index, NodeId, Position};

@@ -3,7 +3,7 @@
 
 use quorate_base::limits::ENTRY_READ_BYTES;
 use quorate_raft::{
-    EntryRange, Index, LogAppend, LogFragment, LogOutline, LogWrite, NodeId, Position, WriteSequence,
+    Entry, EntryRange, Index, LogAppend, LogFragment, LogOutline, LogWrite, NodeId, Position, WriteSequence,
 };
 
 use super::RecoveredLog;
@@ -49,6 +49,20 @@ pub struct LogDamage {
     pub what: String,
     /// The damage is gone when the log starts after this entry.
     pub last: Index,
+}
+
+/// During a repair, passes the entries of the old segments to `visit`, in parts with the index of their first
+/// entry.
+///
+/// # Errors
+///
+/// If a segment cannot be read.
+pub fn visit_old_entries<D: Disk>(
+    writer: &mut Writer<D>,
+    visit: impl FnMut(Index, &[Entry]),
+) -> Result<(), DiskFailure> {
+    let Some(Protection { repair: Some(repair), .. }) = &writer.protection else { return Ok(()) };
+    repair.salvage.visit(&mut writer.disk, visit)
 }
 
 impl<D: Disk> Writer<D> {

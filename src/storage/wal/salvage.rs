@@ -3,6 +3,7 @@
 //! A *hole* is a sequence of records that cannot be read. It may have contained anything. So after a hole,
 //! the term, the vote and the last entry are unknown until a later record or the sync mark states them.
 
+use quorate_base::limits::ENTRY_READ_BYTES;
 use quorate_raft::{Entry, HardState, Index, LogFragment, LogOutline, LogStart, Position, Term};
 
 use super::Identity;
@@ -115,6 +116,28 @@ impl Salvage {
             }
         }
         Ok(None)
+    }
+
+    /// Passes all readable entries to `visit`, in parts with the index of their first entry.
+    pub(super) fn visit<D: Disk>(
+        &self,
+        disk: &mut D,
+        mut visit: impl FnMut(Index, &[Entry]),
+    ) -> Result<(), DiskFailure> {
+        for run in &self.runs {
+            let mut next = run.extent.first;
+            while next < run.extent.next {
+                let entries = run.read(disk, next, ENTRY_READ_BYTES)?;
+                if entries.is_empty() {
+                    // A record was damaged after the scan.
+                    break;
+                }
+
+                visit(next, &entries);
+                next.0 += entries.len() as u64;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -171,6 +171,8 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(2_545, None);
     // A node is elected after a hang, with the cluster time of a message that has waited for it.
     run_clean(11_000_278, None);
+    // The same, but that node gives the time to a restarted one with its vote.
+    run_clean(12_001_911, None);
     // A repair takes a skipped entry from the damaged segments of another node.
     run_clean(11_021, None);
     // In a run without faults, several replies to heartbeats in a row wait behind other frames.

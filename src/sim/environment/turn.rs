@@ -382,7 +382,7 @@ impl World {
             self.note_clocks();
         }
         if events.was_elected {
-            self.allow_for_hang_of_new_leader(at);
+            self.allow_for_recent_hangs();
         }
         self.check_stable_leader(at, &events)?;
         self.sometimes.note_members(&events);

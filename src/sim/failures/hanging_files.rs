@@ -107,14 +107,18 @@ impl World {
         self.hangs.get(&at).is_some_and(|hang| self.now < hang.until + self.settings.request_timeout)
     }
 
-    /// Called when a node is elected. If its thread has just hung, it may continue cluster time from a
-    /// message that has waited meanwhile.
-    pub(crate) fn allow_for_hang_of_new_leader(&mut self, at: usize) {
-        let Some(hang) = self.hangs.get(&at).filter(|_| self.has_hung_recently(at)) else { return };
-        let has_waited = matches!(hang.caller, Caller::Execution | Caller::NodeThread)
-            && hang.process_number == self.machines[at].process_number;
+    /// Called when a node is elected. A node whose thread has just hung may have its cluster time from a
+    /// message that has waited meanwhile, and passes that on as a leader or with its vote.
+    pub(crate) fn allow_for_recent_hangs(&mut self) {
+        let recent = self.hangs.iter().filter(|(at, hang)| {
+            hang.is_over
+                && matches!(hang.caller, Caller::Execution | Caller::NodeThread)
+                && hang.process_number == self.machines[**at].process_number
+                && self.has_hung_recently(**at)
+        });
+        let longest = recent.map(|(_, hang)| hang.until.min(self.now) - hang.since).max();
 
-        if has_waited && self.oracle.allow_message_delay(hang.until.min(self.now) - hang.since) {
+        if longest.is_some_and(|delay| self.oracle.allow_message_delay(self.now, delay)) {
             self.coverage.excuse(Excuse::ElectedAfterHang);
         }
     }

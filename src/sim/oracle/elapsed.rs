@@ -56,6 +56,8 @@ pub(super) struct TimestampCheck {
     term: Term,
     /// When leaders were elected whose voters did not know cluster time.
     cluster_time_losses: VecDeque<Instant>,
+    /// When leaders were elected whose time may be further behind, and by how many nanoseconds.
+    late_elections: VecDeque<(Instant, i128)>,
     /// Whether a majority of the wall clocks has always been correct, so that a leader could derive cluster
     /// time from them.
     is_majority_correct: bool,
@@ -78,6 +80,7 @@ impl TimestampCheck {
             ahead_min: None,
             term: Term(0),
             cluster_time_losses: VecDeque::new(),
+            late_elections: VecDeque::new(),
             is_majority_correct: true,
             are_all_correct: true,
             was_never_lost: true,
@@ -141,11 +144,13 @@ impl TimestampCheck {
         self.was_never_lost &= self.ahead_max.is_none();
     }
 
-    /// Records that a new leader may have its time from a message with this delay. Returns whether that is
-    /// more than each election allows.
-    pub(super) fn allow_message_delay(&mut self, delay: Span) -> bool {
-        let excess = (nanoseconds(delay) - nanoseconds(ELECTION_ERROR)).max(0);
-        self.ahead_min = self.ahead_min.map(|min| min - excess);
+    /// Records that the leader that is elected now may have its time from a message with this delay. Returns
+    /// whether that is more than each election allows.
+    pub(super) fn allow_message_delay(&mut self, now: Instant, delay: Span) -> bool {
+        let excess = nanoseconds(delay) - nanoseconds(ELECTION_ERROR);
+        if excess > 0 {
+            self.late_elections.push_back((now, excess));
+        }
         excess > 0
     }
 
@@ -172,8 +177,12 @@ impl TimestampCheck {
     }
 
     /// Widens the limits for each loss of cluster time up to `until`. After a loss, the timestamps come from
-    /// wall clocks, which are less exact or even wrong.
+    /// wall clocks, which are less exact or even wrong. Also widens them for each late election.
     fn widen_limits_after_losses(&mut self, until: Instant) {
+        while let Some((_, excess)) = self.late_elections.pop_front_if(|(at, _)| *at <= until) {
+            self.ahead_min = self.ahead_min.map(|min| min - excess);
+        }
+
         while self.cluster_time_losses.pop_front_if(|at| *at <= until).is_some() {
             let error = nanoseconds(WALL_CLOCK_ERROR);
             self.ahead_max = self.ahead_max.filter(|_| self.is_majority_correct).map(|max| max + error);

@@ -984,8 +984,8 @@ impl Oracle {
     }
 
     /// See [`TimestampCheck::allow_message_delay`].
-    pub(super) fn allow_message_delay(&mut self, delay: Span) -> bool {
-        self.elapsed.allow_message_delay(delay)
+    pub(super) fn allow_message_delay(&mut self, now: Instant, delay: Span) -> bool {
+        self.elapsed.allow_message_delay(now, delay)
     }
 
     /// Records that some wall clocks are wrong. `is_time_recoverable` is whether cluster time can still be

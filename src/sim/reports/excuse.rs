@@ -41,7 +41,7 @@ named! {
     WrongClocks = "wrong-clocks",
     /// Leases and moved keys may expire early, because clocks have other rates, or the voters have restarted.
     InexactTime = "inexact-time",
-    /// Keys may expire late, because a new leader has read the time from a message that waited for it.
+    /// Keys may expire late, because a new leader has its time from a message that waited for a hanging node.
     ElectedAfterHang = "elected-after-hang",
     /// An administrator upgrades a node.
     ReleaseTooOld = "release-too-old",
@@ -107,7 +107,7 @@ impl Excuse {
             Excuse::WrongClocks => {
                 "After all nodes were down, the leader uses the wall clocks if a majority agrees"
             }
-            Excuse::ElectedAfterHang => "or a node is elected just after hanging.",
+            Excuse::ElectedAfterHang => "or an election follows a node's long hang.",
             Excuse::InexactTime => {
                 "The nodes share a cluster time, which advances with the leader's monotonic clock"
             }

@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is an edge of the program")]
 
 pub mod arguments;
+mod duration;
 mod failure;
 mod input;
 mod output;
@@ -14,6 +15,7 @@ pub mod panic_hook;
 pub mod password;
 mod shell;
 
+pub use duration::{parse_duration, show_duration, show_seconds};
 pub use failure::{EXIT_DAMAGED, EXIT_FAILED, EXIT_INTERNAL, EXIT_IO, EXIT_USAGE, Failure, lock_failure};
 pub use input::{
     CLIENT_CONFIG_VARIABLE, CONNECT_VARIABLE, TOOL_VARIABLES, USER_VARIABLE, check_is_local, did_you_mean,

@@ -21,7 +21,7 @@ use log::LevelFilter;
 use quorate_base::time::{Instant, Span};
 use quorate_client::{Access, AccessOptions, Client, Reply, default_addresses, parse_addresses};
 use quorate_console::arguments::{self, operand, option, required, switch, value};
-use quorate_console::{Failure, show_bytes, show_progress, start_log, stdout_is_terminal};
+use quorate_console::{Failure, parse_duration, show_bytes, show_progress, start_log, stdout_is_terminal};
 use quorate_net::Address;
 use quorate_runtime::{Clock, arbitrary_seed};
 use quorate_storage::snapshot::{SnapshotStream, StreamError};
@@ -85,8 +85,7 @@ fn duration(option: &str, text: &str) -> Result<u64, String> {
     // Minutes instead of months would delete the archive.
     let is_unclear =
         text.split(|letter: char| !letter.is_alphabetic()).any(|unit| unit.eq_ignore_ascii_case("m"));
-    let duration =
-        humantime::parse_duration(&text.to_lowercase()).ok().filter(|it| it.as_secs() > 0 && !is_unclear);
+    let duration = parse_duration(&text.to_lowercase()).filter(|it| it.as_secs() > 0 && !is_unclear);
     duration.and_then(|duration| i64::try_from(duration.as_millis()).ok()).map(i64::unsigned_abs).ok_or_else(
         || format!("{option} is {text:?}, must be a duration such as 90min, 36h, 7days or 3months"),
     )

@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 use std::sync::LazyLock;
 use std::{env, time};
 
+use jiff::Timestamp;
 use quorate_base::time::{Instant, Now, Span, WallClock};
 
 /// The monotonic clock, which counts from the call of `Clock::start`. It includes the time in which the
@@ -64,12 +65,18 @@ fn milliseconds_since_1970() -> u64 {
 
 /// The current time in UTC, for log messages.
 pub fn timestamp() -> impl std::fmt::Display {
-    humantime::format_rfc3339_millis(time::SystemTime::now())
+    format!("{:.3}", to_timestamp(WallClock(milliseconds_since_1970())))
 }
 
 /// Formats a wall-clock time for people: RFC 3339 in UTC, in whole seconds.
 pub fn utc(clock: WallClock) -> impl std::fmt::Display {
-    humantime::format_rfc3339_seconds(time::UNIX_EPOCH + time::Duration::from_millis(clock.0))
+    format!("{:.0}", to_timestamp(clock))
+}
+
+/// A time after the year 9999 becomes the last one that RFC 3339 can express.
+fn to_timestamp(clock: WallClock) -> Timestamp {
+    let time = i64::try_from(clock.0).ok().and_then(|time| Timestamp::from_millisecond(time).ok());
+    time.unwrap_or(Timestamp::MAX)
 }
 
 /// A seed that differs at every start.
@@ -78,4 +85,19 @@ pub fn arbitrary_seed() -> u64 {
     let nanos = u64::try_from(since_epoch.as_nanos() & u128::from(u64::MAX)).expect("masked to 64 bits");
     // The process id distinguishes nodes that start at the same time.
     nanos ^ (u64::from(std::process::id()) << 40)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_shown_in_utc_with_a_fixed_width() {
+        assert_eq!(utc(WallClock(0)).to_string(), "1970-01-01T00:00:00Z");
+        assert_eq!(utc(WallClock(1_772_353_800_999)).to_string(), "2026-03-01T08:30:00Z");
+        assert!(utc(WallClock(u64::MAX)).to_string().starts_with("9999-12-"));
+
+        let shape = timestamp().to_string().replace(|letter: char| letter.is_ascii_digit(), "0");
+        assert_eq!(shape, "0000-00-00T00:00:00.000Z");
+    }
 }

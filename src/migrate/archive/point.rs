@@ -8,6 +8,7 @@ use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
 use quorate_base::time::WallClock;
 use quorate_console::arguments::option;
+use quorate_console::parse_duration;
 
 const FORMS: &str = "use a position such as 90210, or a time such as '2026-03-01 14:30:05', \
                      2026-03-01T13:30:05.250Z, 14:30 or '10 minutes ago'";
@@ -77,7 +78,7 @@ fn parse(text: &str, now: Timestamp, local: Option<TimeZone>) -> Result<Point, S
     let time = if let Some(seconds) = text.strip_prefix('@') {
         seconds.parse().ok().and_then(|seconds| Timestamp::from_second(seconds).ok()).ok_or(FORMS)?
     } else if let Some(duration) = text.to_lowercase().strip_suffix(" ago") {
-        humantime::parse_duration(duration).ok().and_then(|span| now.checked_sub(span).ok()).ok_or(FORMS)?
+        parse_duration(duration).and_then(|span| now.checked_sub(span).ok()).ok_or(FORMS)?
     } else {
         parse_time(&text.to_uppercase(), now, local)?
     };

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::time::Duration;
 
 use quorate_base::time::Instant;
 use quorate_client::Reply;
-use quorate_console::{Failure, show_progress};
+use quorate_console::{Failure, show_progress, show_seconds};
 use quorate_runtime::Clock;
 use quorate_wire::resp::errors::ErrorKind;
 use serde::{Deserialize, Serialize};
@@ -144,8 +143,7 @@ impl Report {
         // Keys may have been created since the start.
         let (visited, total) = (self.visited, self.total.max(self.visited));
         let seconds = now.0 / 1_000_000 * (total - visited) / visited.max(1);
-        let remaining = humantime::format_duration(Duration::from_secs(seconds));
-        format!("{visited} of {}, about {remaining} left", number_of_keys(total))
+        format!("{visited} of {}, about {} left", number_of_keys(total), show_seconds(seconds))
     }
 
     /// Shows the progress after every thousand keys.

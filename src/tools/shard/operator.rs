@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_client::{FoundShard, Shards};
-use quorate_console::{Failure, show_progress};
+use quorate_console::{Failure, show_duration, show_progress};
 use quorate_store::shards::{Cleanup, RECEIVER_IS_FULL, Shard, ShardId, SlotSet};
 
 use super::balance::{self, Owners, Transfer};
@@ -113,7 +113,7 @@ impl Operator {
             if present != last_activity {
                 (last_activity, since) = (present, Instant::now());
             } else if since.elapsed() >= self.timeout {
-                let (time, causes) = (humantime::format_duration(self.timeout), [problems, missing].concat());
+                let (time, causes) = (show_duration(self.timeout), [problems, missing].concat());
                 return Err(failed(format!("no progress for {time}:\n  {}\n{advice}", causes.join("\n  "))));
             }
             thread::sleep(POLL_INTERVAL);

@@ -4,7 +4,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use quorate_commands::ShardCounts;
-use quorate_console::show_progress;
+use quorate_console::{show_progress, show_seconds};
 use quorate_store::shards::Shard;
 
 /// The interval between two lines if stderr is not a terminal.
@@ -61,7 +61,7 @@ impl Progress {
             return line;
         }
         let seconds = elapsed.mul_f64(work as f64 / done as f64).as_secs() + 1;
-        format!("{line}, about {} left", humantime::format_duration(Duration::from_secs(seconds)))
+        format!("{line}, about {} left", show_seconds(seconds))
     }
 }
 

@@ -7,6 +7,7 @@ use quorate_client::{
     RequestError, ShardClient, is_same_cluster, parse_client_addresses, parse_database, parse_info,
     reported_address,
 };
+use quorate_console::show_seconds;
 use quorate_net::Address;
 use quorate_store::Database;
 
@@ -46,7 +47,7 @@ pub(super) fn obstacle(text: String) -> Finding {
 }
 
 fn ago(seconds: u64) -> String {
-    format!("{} ago", humantime::format_duration(Duration::from_secs(seconds)))
+    format!("{} ago", show_seconds(seconds))
 }
 
 fn info(client: &mut ShardClient) -> Result<Info, RequestError> {

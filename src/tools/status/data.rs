@@ -1,9 +1,8 @@
 //! Warnings about the data of a node: it differs from the others, the memory or the disks are nearly full,
 //! or the archive is old.
 
-use std::time::Duration;
-
 use quorate_client::parse_database;
+use quorate_console::show_seconds;
 use quorate_net::Address;
 use quorate_store::{ClusterVersion, Rule};
 
@@ -119,7 +118,6 @@ pub(super) fn memory_warning(report: &Report) -> Option<String> {
 
 /// The lines about the archive, with their colors. There are none without an archive.
 pub(super) fn archive_lines(report: &Report) -> Vec<(&'static str, String)> {
-    let ago = |seconds| humantime::format_duration(Duration::from_secs(seconds));
     let age = report.number("archive_age_seconds").map(|age| match age > ARCHIVE_WARNING_SECONDS {
         _ if age > NEVER_ARCHIVED_SECONDS => {
             let text = "WARNING: the archive has never worked. The log of 'quorate backup --follow' says \
@@ -127,21 +125,22 @@ pub(super) fn archive_lines(report: &Report) -> Vec<(&'static str, String)> {
             (RED, text.to_owned())
         }
         true => {
-            (RED, format!("WARNING: the archive ends {} ago. Check 'quorate backup --follow'.", ago(age)))
+            let age = show_seconds(age);
+            (RED, format!("WARNING: the archive ends {age} ago. Check 'quorate backup --follow'."))
         }
-        false => (PLAIN, format!("archive: has all writes until {} ago", ago(age))),
+        false => (PLAIN, format!("archive: has all writes until {} ago", show_seconds(age))),
     });
     let damage = report.number("archive_damage_seconds_ago").filter(|age| *age < DAMAGE_WARNING_SECONDS);
-    let damage = damage.map(|age| {
+    let damage = damage.map(show_seconds).map(|age| {
         let text = "a file of the archive was found damaged or missing";
-        (RED, format!("WARNING: {text} {} ago. 'quorate archive verify' shows what is left.", ago(age)))
+        (RED, format!("WARNING: {text} {age} ago. 'quorate archive verify' shows what is left."))
     });
     age.into_iter().chain(damage).collect()
 }
 
 /// The line about the latest backup, with its color. There is none if none was made or is expected.
 pub(super) fn backup_line(report: &Report) -> Option<(&'static str, String)> {
-    let ago = |seconds| format!("{} ago", humantime::format_duration(Duration::from_secs(seconds)));
+    let ago = |seconds| format!("{} ago", show_seconds(seconds));
     let last = report.number("backup_age_seconds").map(ago);
     if report.number("backup_overdue_seconds").is_none_or(|seconds| seconds == 0) {
         return Some((PLAIN, format!("last verified backup: {}", last?)));

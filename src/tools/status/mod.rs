@@ -14,7 +14,9 @@ use members::reports;
 use query::{Problem, TIMEOUT, query};
 use quorate_client::{Access, AccessOptions, certificate_expiries, is_same_cluster, parse_database};
 use quorate_console::arguments::{self, option, switch, value};
-use quorate_console::{EXIT_FAILED, Failure, show_bytes, stdout_has_colors, stdout_is_terminal};
+use quorate_console::{
+    EXIT_FAILED, Failure, show_bytes, show_seconds, stdout_has_colors, stdout_is_terminal,
+};
 use quorate_net::Address;
 use serde_json::json;
 use shards::ShardList;
@@ -499,7 +501,7 @@ fn describe(rows: &[Row], has_colors: bool) -> String {
         add(YELLOW, &format!("the node at {address} was removed from the cluster"));
     }
     if let Some((term, age, cause)) = last_leader_change(rows) {
-        let age = humantime::format_duration(Duration::from_secs(age));
+        let age = show_seconds(age);
         add(PLAIN, &format!("last change of the leader: {age} ago, in term {term}: {cause}"));
     }
     if leader.is_some() {

@@ -75,6 +75,8 @@ ON_REQUEST = [
     "compare --first 2009043241 --seeds 1",
     # The data outgrows what another program has left of the disks.
     "compare --first 1265642562 --seeds 1",
+    # Nodes restart one after the other, while no snapshot fits on their disks.
+    "compare --first 1079030527 --seeds 1",
     # Only a build with assertions can be stopped in each step of a move.
     "shards resize --program target/checked/quorate",
 ]

@@ -69,6 +69,12 @@ const SMALL_DATA_DIVISOR: u64 = 1 << 10;
 /// and one more for each MiB of it. It may be smaller than its estimate.
 const REPEAT_SECONDS: u64 = 5;
 
+/// For this many seconds after a snapshot, the files that it has replaced may still take space.
+const DELETION_SECONDS: u64 = 5;
+
+/// A snapshot may be smaller than its estimate by this fraction.
+const ESTIMATE_DIVISOR: u64 = 8;
+
 /// The space for a node on its disk, in bytes. Both are 0 if that is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct DiskSpace {
@@ -139,6 +145,8 @@ pub(crate) struct DiskPlan {
     pub(crate) is_newly_measured: bool,
     /// About how many seconds have passed since the last attempt to take a snapshot has ended.
     pub(crate) age_seconds: u64,
+    /// Whether this process has made that attempt, and has completed the snapshot.
+    pub(crate) has_replaced_files: bool,
     /// If that attempt has failed: the result of [`DiskPlan::spare`] afterwards.
     pub(crate) failure: Option<u64>,
     /// The result of [`DiskPlan::must_stop_log`] when no snapshot was being written.
@@ -254,14 +262,20 @@ impl DiskPlan {
         bytes - bytes % SEGMENT_BYTES_MIN
     }
 
-    /// Whether the last snapshot has failed, and the log is about to fill the disk, or to take the room that
-    /// the next snapshot needs when the files of other programs are gone.
+    /// Whether the last snapshot has failed, and the log has no space to grow.
     pub(crate) fn must_stop_log(&self, memory: u64) -> bool {
+        self.failure.is_some() && self.is_known() && !self.can_log_grow(0, memory)
+    }
+
+    /// Whether the log is far from filling the disk, and from taking the room that the next snapshot needs
+    /// when the files of other programs are gone. `written`: the bytes of a snapshot that will be cancelled.
+    pub(crate) fn can_log_grow(&self, written: u64, memory: u64) -> bool {
         let room = self.space.room();
-        let left = self.planned_room().saturating_sub(self.space.used + self.snapshot_bytes(memory));
+        let needed = self.space.used.saturating_sub(written) + self.snapshot_bytes(memory);
+        let left = self.planned_room().saturating_sub(needed);
         // A follower still writes the entries that it has received.
         let margin = 2 * room / MARGIN_DIVISOR + pending_bytes(room) + FOLLOWER_INFLIGHT_BYTES_MAX as u64;
-        self.failure.is_some() && self.is_known() && left.min(self.space.free) < margin
+        left.min(self.space.free) >= margin
     }
 
     /// Whether the disk needs a snapshot, which lets the log shrink. `growth` is the number of bytes that the
@@ -333,6 +347,14 @@ impl DiskPlan {
             allowance if allowance < margin => Waiting::Requests,
             _ => Waiting::Nothing,
         }
+    }
+
+    /// Whether a snapshot is bound to fail, of which `written` bytes are written. `memory` is the size that
+    /// the store had at its start.
+    pub(crate) fn is_bound_to_fail(&self, written: u64, memory: u64) -> bool {
+        let rest = self.snapshot_bytes(memory).saturating_sub(written);
+        let is_deleting = self.has_replaced_files && self.age_seconds <= DELETION_SECONDS;
+        self.space.free < rest - rest / ESTIMATE_DIVISOR && !is_deleting
     }
 }
 
@@ -477,6 +499,38 @@ mod tests {
             let waiting = plan(free, data, data).waiting(written * MB, growth * MB, data * MB);
             assert_eq!(waiting, expected, "{free} free, {written} of {data} written, {growth} of log");
         }
+    }
+
+    #[test]
+    fn a_snapshot_is_bound_to_fail_if_an_eighth_of_its_rest_does_not_fit() {
+        let fails = |free, written| plan(free, 600, 600).is_bound_to_fail(written * MB, 600 * MB);
+
+        assert!(!fails(525, 0) && fails(524, 0));
+        assert!(!fails(350, 200) && fails(349, 200));
+    }
+
+    #[test]
+    fn a_snapshot_may_fit_while_the_files_of_the_last_one_are_being_deleted() {
+        let fails = |age_seconds| {
+            let plan = DiskPlan { age_seconds, has_replaced_files: true, ..plan(300, 600, 600) };
+            plan.is_bound_to_fail(0, 600 * MB)
+        };
+
+        assert!(!fails(DELETION_SECONDS) && fails(DELETION_SECONDS + 1));
+    }
+
+    #[test]
+    fn the_log_can_grow_beside_a_snapshot_that_will_be_cancelled_until_the_disk_is_nearly_full() {
+        // Another program has taken 500 MB, so the margin is 106 MB.
+        let can_grow = |used: u64, written| {
+            let mut plan = plan(1_000, 600, 600);
+            plan.last.room = 1_600 * MB;
+            plan.space = DiskSpace { free: (1_100 - used) * MB, used: used * MB };
+            plan.can_log_grow(written * MB, 600 * MB)
+        };
+
+        assert!(can_grow(943, 50) && !can_grow(944, 50), "the next snapshot keeps its room");
+        assert!(can_grow(993, 300) && !can_grow(994, 300), "the margin stays free");
     }
 
     #[test]

@@ -443,6 +443,13 @@ impl SnapshotSchedule {
 
     /// Lets writes wait if the log would take the space of the snapshot in progress.
     fn limit_writes(&mut self, replica: &mut Replica, memory: u64, leads: bool) {
+        // Waiting saves no snapshot that is bound to fail, and would delay votes, too. So the log can grow as
+        // far as it could after the failure.
+        let will_fail = self.disk.is_bound_to_fail(self.block_bytes, self.memory_at_start.unwrap_or(0));
+        if will_fail && self.disk.can_log_grow(self.block_bytes, memory) {
+            return;
+        }
+
         let growth = self.log_bytes - self.log_bytes_at_start;
         let waiting = match self.disk.waiting(self.block_bytes, growth, memory) {
             // A follower cannot delay requests, so its log waits in their place.
@@ -549,6 +556,7 @@ impl SnapshotSchedule {
                 self.disk.measure(memory_of(replica));
                 self.disk.failure =
                     self.cancelled.map(|_| self.disk.spare(self.memory_at_start.unwrap_or(0)));
+                self.disk.has_replaced_files = false;
                 self.disk.age_seconds = 0;
                 // A backup may have kept an older snapshot in its place.
                 self.may_have_older = true;
@@ -596,6 +604,7 @@ impl SnapshotSchedule {
         self.last_bytes = bytes;
         self.may_have_older = true;
         self.disk.failure = None;
+        self.disk.has_replaced_files = true;
         self.disk.age_seconds = 0;
         if position == self.position {
             self.state = SnapshotState::Idle;

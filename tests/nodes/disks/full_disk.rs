@@ -15,7 +15,7 @@ use quorate_base::limits::WAL_RECYCLED_MAX;
 use crate::backups::backup::{program, succeed};
 use crate::client::{Client, Reply, command};
 use crate::commands::subscriber_counts::{in_script, next_payload, subscriber};
-use crate::disks::hanging_disk::{while_hanging, with_hanging};
+use crate::disks::hanging_disk::{while_hanging, with_hanging, with_hanging_snapshots};
 use crate::helpers::load::Load;
 use crate::nodes::{Nodes, is_root, wait_until};
 
@@ -41,6 +41,14 @@ impl Mount {
         for bytes in [1 << 20, 4096, 1] {
             while file.write_all(&vec![1; bytes]).is_ok() {}
         }
+    }
+
+    /// Fills the file system, except for this many bytes.
+    fn leave(&self, bytes: u64) {
+        let found = rustix::fs::statvfs(&self.0).unwrap();
+        let ballast = File::create(self.0.join("ballast")).unwrap();
+        let length = found.f_bavail * found.f_frsize - bytes;
+        rustix::fs::fallocate(ballast, rustix::fs::FallocateFlags::empty(), 0, length).unwrap();
     }
 
     fn empty(&self) {
@@ -210,10 +218,7 @@ fn recycled_segments_yield_to_another_program_before_the_previous_snapshot() {
         nodes.files(1, "snapshots", "").iter().filter(|file| !file.ends_with("lock")).count() == 2
             && nodes.files(1, "log", ".old").len() == recycled_segments(&nodes)
     });
-    let found = rustix::fs::statvfs(&mounts[0].0).unwrap();
-    let ballast = File::create(mounts[0].0.join("ballast")).unwrap();
-    let bytes = found.f_bavail * found.f_frsize - 30_000_000;
-    rustix::fs::fallocate(ballast, rustix::fs::FallocateFlags::empty(), 0, bytes).unwrap();
+    mounts[0].leave(30_000_000);
 
     wait_until("the node has deleted them", || recycled_segments(&nodes) <= WAL_RECYCLED_MAX);
     assert_eq!(nodes.files(1, "snapshots", ".snapshot").len(), 2);
@@ -450,6 +455,31 @@ fn after_failed_snapshots_a_cluster_takes_deletions_and_then_writes() {
     // A follower whose log has stopped first may have missed the deletion.
     (1..=3).for_each(|id| fs::remove_file(nodes.data(id).join("ballast")).unwrap());
     wait_until("all have space", || (1..=3).all(|id| nodes.info(id, "log_is_full") == "0"));
+    drop(nodes);
+}
+
+#[test]
+fn a_follower_votes_and_confirms_entries_during_a_snapshot_that_cannot_fit() {
+    let Some((nodes, mounts)) = on_disks("hopeless-snapshot", &[768; 3]) else { return };
+    let mut nodes = with_hanging_snapshots(nodes).with(&["--snapshot-bytes", "1g"]).started();
+    let (leader, followers) = nodes.roles();
+    let mut client = nodes.client(leader);
+    (0..700).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+
+    // With so little space, the log has used its share, and the node begins a snapshot of 70 MB.
+    let crowded = followers[0];
+    wait_until("it has all entries", || nodes.info(crowded, "commit") == nodes.info(leader, "commit"));
+    let hang_file = nodes.folder.join(format!("hang{crowded}"));
+    fs::write(&hang_file, "").unwrap();
+    mounts[usize::from(crowded) - 1].leave(50_000_000);
+    wait_until("the snapshot hangs", || fs::metadata(&hang_file).unwrap().len() > 0);
+
+    nodes.kill(leader);
+    wait_until("writes continue", || nodes.client(crowded).run(&["SET", "late", "v"]) == Reply::ok());
+
+    fs::remove_file(hang_file).unwrap();
+    nodes.await_log(crowded, "the snapshot was cancelled");
+    assert_eq!(nodes.client(crowded).run(&["DBSIZE"]), Reply::Integer(701));
     drop(nodes);
 }
 

@@ -9,6 +9,8 @@ use crate::nodes::{Nodes, wait_until};
 /// Enough clients for the large batches of a busy node.
 const WRITERS: usize = 40;
 
+const PRELUDE: &str = "export LD_PRELOAD=./hang.so HANG_FILE=hang$5 TEST_FAULTS=1";
+
 /// Lets this system call of a node hang while the file `hangID` exists. Test faults work, too.
 pub(crate) fn with_hanging(call: &str, mut nodes: Nodes) -> Nodes {
     fs::write(nodes.folder.join("hang.c"), include_str!("hanging_disk.c").replace("fdatasync", call))
@@ -16,7 +18,14 @@ pub(crate) fn with_hanging(call: &str, mut nodes: Nodes) -> Nodes {
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-o", "hang.so", "hang.c"]).current_dir(&nodes.folder);
     assert!(compiler.status().unwrap().success());
-    nodes.set_prelude("export LD_PRELOAD=./hang.so HANG_FILE=hang$5 TEST_FAULTS=1");
+    nodes.set_prelude(PRELUDE);
+    nodes
+}
+
+/// Like [`with_hanging`], but only a snapshot hangs, after its first megabytes.
+pub(crate) fn with_hanging_snapshots(nodes: Nodes) -> Nodes {
+    let mut nodes = with_hanging("fdatasync", nodes);
+    nodes.set_prelude(&format!("{PRELUDE} HANG_THREAD=snapshots"));
     nodes
 }
 

@@ -23,6 +23,9 @@ KERNEL = "linux.uml"
 KERNELS = jobs.Queue("kernels", jobs.CORES)
 # The modules whose tests create control groups.
 MODULES = ["entry_memory", "full_memory", "last_defence", "small_memory", "small_restarts", "soak"]
+# The five nodes of this test share one processor, so their requests time out unless their clocks
+# are much slower. Only a build with assertions allows that.
+WITH_SLOW_CLOCKS = "::a_script_leaves_memory_for_the_next_burst_of_large_writes"
 # Nodes in a control group have their data here.
 DATA = Path(build.REPOSITORY, "target", "tmp")
 
@@ -63,6 +66,9 @@ grep -q '^test result: ok' output
 def _job(test: Test, parent: str) -> jobs.Job:
     variables = [f"{name}={value}" for name, value in os.environ.items()
                  if name.startswith(("QUORATE_PROGRAM", "SOAK_", "TEST_"))]
+    if test.name.endswith(WITH_SLOW_CLOCKS):
+        variables = ["TEST_SLOW_CLOCK=16"]
+
     init = Path(tempfile.mkdtemp(dir=parent), "init")
     init.write_text(INIT.format(variables=shlex.join(variables), data=shlex.quote(str(DATA)),
                                 program=shlex.quote(build.binary_of(levels.CHECKED)),

@@ -157,7 +157,7 @@ fn a_script_leaves_memory_for_the_next_burst_of_large_writes() {
     let options = ["--snapshot-bytes", "2g", "--memory-budget", "256m", "--value-bytes-max", "32m"];
     let mut nodes = Nodes::new("burst", 5).with(&options).with_election_timeout(2_000).on_disk("burst");
     // Even a busy machine must reach the second burst before the leader forgets the first.
-    nodes.set_prelude("export TEST_SLOW_CLOCK=4");
+    nodes.set_prelude("export TEST_SLOW_CLOCK=${TEST_SLOW_CLOCK:-4}");
     nodes.start_all();
     let leader = nodes.leader();
     wait_until("the cluster has its version", || nodes.info(leader, "cluster_version") != "3");
@@ -170,7 +170,8 @@ fn a_script_leaves_memory_for_the_next_burst_of_large_writes() {
 
     assert_eq!(run_script_during_burst(&mut nodes, "return redis.call('incr', 'n')"), Reply::Integer(1));
     let endless = "local t, s = {}, ('x'):rep(1e5) for i = 1, 1e9 do t[i] = i .. s end";
-    assert!(run_script_during_burst(&mut nodes, endless).is_error("OOM"));
+    let reply = run_script_during_burst(&mut nodes, endless);
+    assert!(reply.is_error("OOM"), "{reply:?}");
     assert_eq!(nodes.exit_status(leader), None);
 }
 

@@ -108,6 +108,8 @@ pub(super) struct Changes {
     pub(super) accepted: BTreeMap<NodeId, Hello>,
     /// Accepted nodes that run in another process than before.
     pub(super) restarted: BTreeSet<NodeId>,
+    /// Whether an accepted caller has repeated its hello.
+    pub(super) has_repeated_hello: bool,
     /// Whether a connection has ended.
     pub(super) has_ended: bool,
     /// Nodes of which another part of a large message has arrived.
@@ -511,6 +513,7 @@ impl Caller {
         // An accepted caller repeats its hello when it learns which log entry added it to the cluster. Its
         // data directory can then be recorded.
         if self.stream.is_accepted() {
+            turn.changes.has_repeated_hello = true;
             return accept(turn.identities, turn.storing, hello);
         }
 

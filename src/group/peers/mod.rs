@@ -546,7 +546,7 @@ impl Peers {
 
             // A new member repeats its hello just before it acknowledges the entry that added it. The leader
             // must name its directory in this turn, or the promotion would come first (D16).
-            self.has_roster_news |= self.storing.iter().any(|id| self.incoming.is_connected(*id));
+            self.has_roster_news |= changes.has_repeated_hello;
 
             self.apply_changes(now, &changes);
             self.sending_large = changes.sending_large;

@@ -181,6 +181,10 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(8_002_454, None);
     // SCRIPT FLUSH makes a changed store right again before its node compares an earlier checkpoint.
     run_clean(8_002_578, None);
+    // The leader reads the hello of a new member, its acknowledgement and the end of its connection at once.
+    run_clean(134_000_289, None);
+    // A reset discards the hello of a new member, which sends its acknowledgement before it notices.
+    run_clean(134_000_595, None);
     let seeds = [
         377,   // The only voter is replaced after the last fault.
         3_538, // Documents move to a shard that holds its version.

@@ -337,6 +337,7 @@ impl World {
                     self.reset(id);
                     return Ok(());
                 }
+                (_, Chunk::Bytes(_)) if pipe.has_gap => {}
                 (_, Chunk::Bytes(bytes)) => self.receive(id, to, &bytes)?,
                 (_, Chunk::End) => self.receive_end(id, to),
                 (_, Chunk::EndOfInvalidFrame) => self.enqueue(CLOSE_TIMEOUT, Event::CheckClosed(id)),

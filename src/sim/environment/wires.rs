@@ -71,7 +71,7 @@ pub(crate) struct Pipe {
     pub(crate) received: Vec<u8>,
     /// Whether no further data arrives: the sender has closed its direction, or the connection was reset.
     pub(crate) has_ended: bool,
-    /// Whether a reset has discarded a part of the stream. Datagrams that wait behind it are lost, too.
+    /// Whether a reset has discarded a part of the stream. Later bytes and datagrams are lost, too.
     pub(crate) has_gap: bool,
 }
 

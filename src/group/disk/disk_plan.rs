@@ -349,8 +349,7 @@ impl DiskPlan {
         }
     }
 
-    /// Whether a snapshot is bound to fail, of which `written` bytes are written. `memory` is the size that
-    /// the store had at its start.
+    /// Whether a snapshot is bound to fail, of which `written` bytes are written.
     pub(crate) fn is_bound_to_fail(&self, written: u64, memory: u64) -> bool {
         let rest = self.snapshot_bytes(memory).saturating_sub(written);
         let is_deleting = self.has_replaced_files && self.age_seconds <= DELETION_SECONDS;

@@ -444,8 +444,9 @@ impl SnapshotSchedule {
     /// Lets writes wait if the log would take the space of the snapshot in progress.
     fn limit_writes(&mut self, replica: &mut Replica, memory: u64, leads: bool) {
         // Waiting saves no snapshot that is bound to fail, and would delay votes, too. So the log can grow as
-        // far as it could after the failure.
-        let will_fail = self.disk.is_bound_to_fail(self.block_bytes, self.memory_at_start.unwrap_or(0));
+        // far as it could after the failure. But after deletions, waiting may let the next one fit.
+        let least_memory = self.memory_at_start.unwrap_or(0).min(memory);
+        let will_fail = self.disk.is_bound_to_fail(self.block_bytes, least_memory);
         if will_fail && self.disk.can_log_grow(self.block_bytes, memory) {
             return;
         }

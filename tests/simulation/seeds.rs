@@ -177,6 +177,8 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(11_021, None);
     // In a run without faults, several replies to heartbeats in a row wait behind other frames.
     run_clean(5_002_498, None);
+    // The same, but those frames arrive in the same microsecond as the replies.
+    run_clean(135_000_848, None);
     // A node extends the timeout of a write, and finds in the same turn that the write was lost.
     run_clean(8_002_454, None);
     // SCRIPT FLUSH makes a changed store right again before its node compares an earlier checkpoint.

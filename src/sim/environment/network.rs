@@ -353,7 +353,7 @@ impl World {
         if let Some(&(arrives, _)) = wire.pipes[to].in_flight.back() {
             let event = Event::Datagram(id, to, frame.to_vec());
             // A long pause is a fault: a few of them in a row make a leader step down.
-            if self.settings.injected_faults.is_empty() && arrives > self.now {
+            if self.settings.injected_faults.is_empty() && arrives >= self.now {
                 self.enqueue(arrives - self.now + Span(1), event);
             } else {
                 self.retry(event);

@@ -187,6 +187,8 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(134_000_289, None);
     // A reset discards the hello of a new member, which sends its acknowledgement before it notices.
     run_clean(134_000_595, None);
+    // The recovery ends while a node that has restarted after its repair knows no leader.
+    run_clean(135_002_012, None);
     let seeds = [
         377,   // The only voter is replaced after the last fault.
         3_538, // Documents move to a shard that holds its version.

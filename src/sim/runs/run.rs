@@ -132,13 +132,9 @@ fn run_phases(world: &mut World, options: &RunOptions, recovery_time: &mut Span)
     if world.leader_of(&majority).is_none() && world.has_broken_commands() {
         let end = world.now + RECOVERY_TIMEOUT;
         while !world.are_repaired(&majority) && world.step(end)? {}
-        let end = world.now + LEADER_TIMEOUT;
-        while world.leader_of(&majority).is_none() && world.step(end)? {}
+        await_leader(world, &majority)?;
     }
-    if world.leader_of(&majority).is_none() {
-        let statuses = world.statuses(&majority);
-        return fail("L1", format!("nodes {majority:?} have no common leader: {statuses:?}"));
-    }
+    check_leader(world, &majority)?;
     // Every client must get replies after the faults, too.
     for client in 0..world.clients.len() {
         if world.clients[client].is_idle() {
@@ -165,6 +161,8 @@ fn check_recovered_cluster(world: &mut World, majority: &[usize]) -> Checked {
         run_for(world, CACHE_PHASE)?;
         world.check_cache_and_disconnect(&majority)?;
     }
+    // A node restarts itself after its repair, and then knows no leader for a moment.
+    await_leader(world, &majority)?;
     let leader = world.leader_of(&majority);
     run_for(world, SETTLING_PHASE)?;
     world.start_idle_check(&majority);
@@ -186,6 +184,21 @@ fn check_recovered_cluster(world: &mut World, majority: &[usize]) -> Checked {
     world.check_history()?;
     world.replace_any_member()?;
     if world.settings.has_auto_membership() { world.retire_last_node() } else { Ok(()) }
+}
+
+/// L1: these nodes must agree on a leader within the time for an election.
+fn await_leader(world: &mut World, nodes: &[usize]) -> Checked {
+    let end = world.now + LEADER_TIMEOUT;
+    while world.leader_of(nodes).is_none() && world.step(end)? {}
+    check_leader(world, nodes)
+}
+
+/// L1: these nodes must agree on a leader now.
+fn check_leader(world: &World, nodes: &[usize]) -> Checked {
+    if world.leader_of(nodes).is_none() {
+        return fail("L1", format!("nodes {nodes:?} have no common leader: {:?}", world.statuses(nodes)));
+    }
+    Ok(())
 }
 
 fn run_for(world: &mut World, span: Span) -> Checked {

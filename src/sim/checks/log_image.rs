@@ -17,6 +17,8 @@ pub(crate) struct LogImage {
     pub(crate) entries: BTreeSet<Position>,
     /// The entries for which the same records also state the term of the entry before.
     pub(crate) linked: BTreeSet<Position>,
+    /// The last entry before the start of the log. The entries up to there stay until their segment goes.
+    start: Index,
     /// The file and the offset of each record with new entries.
     pub(crate) records: Vec<(String, usize)>,
     /// The file and the bytes of the last record.
@@ -84,8 +86,11 @@ impl LogImage {
     fn read_parts(&mut self, mut parts: &[u8], run: &mut Vec<Position>) {
         while let [kind, keeps_tail, ..] = *parts {
             let (count, first) = (if kind == 2 { number(parts, 4, 4) } else { 0 }, number(parts, 8, 8));
-            if kind == 3 && (keeps_tail == 0 || run.is_empty()) {
-                *run = vec![Position { index: Index(first), term: Term(number(parts, 16, 8)) }];
+            if kind == 3 {
+                self.start = Index(first);
+                if keeps_tail == 0 || run.is_empty() {
+                    *run = vec![Position { index: self.start, term: Term(number(parts, 16, 8)) }];
+                }
             }
             parts = &parts[if kind == 3 { 24 } else { 16 }..];
             for index in first..first + count {
@@ -99,6 +104,13 @@ impl LogImage {
                 parts = &parts[16 + size(parts, 8)..];
             }
         }
+    }
+
+    /// Leaves out the entries that were compacted.
+    pub(crate) fn without_compacted(mut self) -> LogImage {
+        self.entries.retain(|entry| entry.index > self.start);
+        self.linked.retain(|entry| entry.index > self.start);
+        self
     }
 
     /// The highest batch number of which the files show that it was written.

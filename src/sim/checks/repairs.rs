@@ -206,7 +206,7 @@ impl World {
 
     /// Whether the files of these nodes contain a log for which a majority of them may vote.
     fn can_repair(&self, nodes: &[usize]) -> Result<bool, Violation> {
-        let images: Vec<_> = nodes.iter().map(|at| LogImage::of(&self.machines[*at].data.log_disk)).collect();
+        let images: Vec<_> = nodes.iter().map(|at| self.offered_entries(*at)).collect();
         let has_copy = |previous: Position, entry: Position| {
             let copies = |image: &'_ LogImage| match previous.term == entry.term {
                 true => image.entries.contains(&entry),
@@ -223,6 +223,15 @@ impl World {
             }
         }
         Ok(false)
+    }
+
+    /// The entries that a node gives to others. Only one that repairs its own log reads compacted ones.
+    fn offered_entries(&self, at: usize) -> LogImage {
+        let machine = &self.machines[at];
+        let image = LogImage::of(&machine.data.log_disk);
+        let is_complete = machine.process.as_ref().is_some_and(|it| it.replica().lost_end().is_none());
+
+        if is_complete { image.without_compacted() } else { image }
     }
 
     pub(crate) fn can_elect(&self, nodes: &[usize], candidate: usize, last: Position) -> bool {

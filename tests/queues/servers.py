@@ -20,10 +20,18 @@ REPLY_TIMEOUT = 0.5
 # could take the port of a server while it is down.
 PORTS = range(10000, 30000)
 
+# These look free until their server has started, and while it is down.
+_chosen_ports: set[int] = set()
+
 
 def choose_ports(count: int) -> int:
-    """The first of `count` free ports."""
-    return find_ports(count, random.choice(PORTS))
+    """The first of `count` free ports that this process has not chosen before."""
+    while True:
+        first = find_ports(count, random.choice(PORTS))
+        ports = range(first, first + count)
+        if _chosen_ports.isdisjoint(ports):
+            _chosen_ports.update(ports)
+            return first
 
 
 class Servers:

@@ -1,11 +1,11 @@
-"""What is left of a server that was killed."""
+"""The ports of servers, and what is left of a server that was killed."""
 
 import os
 import select
 import tempfile
 import unittest
 
-from queues.servers import Servers
+from queues.servers import Servers, choose_ports
 
 END_TIMEOUT = 20.0
 
@@ -29,3 +29,11 @@ class Kill(unittest.TestCase):
                 servers.kill("server")
                 closed, _, _ = select.select([pipe], [], [], END_TIMEOUT)
                 self.assertEqual(closed, [pipe])
+
+
+class Ports(unittest.TestCase):
+    def test_no_port_is_chosen_twice_although_no_server_listens_yet(self) -> None:
+        firsts = [choose_ports(6) for _ in range(300)]
+
+        ports = {first + place for first in firsts for place in range(6)}
+        self.assertEqual(len(ports), 300 * 6)

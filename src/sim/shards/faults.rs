@@ -9,6 +9,10 @@ use crate::oracle::Checked;
 use crate::reports::shard_counters::{MoveStep, Situation};
 use crate::runs::settings::ELECTION_TIMEOUT;
 
+/// Few runs have these faults, and the cleanup is short, so the two hardly ever meet by chance.
+const RARE_FAULTS: [Fault; 4] =
+    [Fault::ChangeState, Fault::PanicOnSome, Fault::PanicOnAll, Fault::DieAtEntry];
+
 impl ShardSet {
     /// Called when a move has reached another step in this shard.
     pub(super) fn plan_fault_after_step(&mut self, shard: usize) {
@@ -23,12 +27,11 @@ impl ShardSet {
             self.delay_requests(shard, receiver);
             return self.enqueue_within(ELECTION_TIMEOUT.times(8), SetEvent::RestorePath(shard, receiver));
         }
-        // Few runs have this fault, and the cleanup is short, so the two hardly ever meet by chance.
-        if self.settings.dies_during_cleanup
+        if self.settings.has_rare_faults_in_cleanup
             && self.checker.step_of(shard) == Some(MoveStep::Cleaning)
-            && self.worlds[shard].settings.injected_faults.contains(&Fault::DieAtEntry)
+            && let Some(fault) = self.pick_rare_fault(shard)
         {
-            return self.enqueue(Span(0), SetEvent::DieAtEntry(shard));
+            return self.enqueue(Span(0), SetEvent::FaultOfKind(shard, fault));
         }
         // The two steps behind the seal are the shortest ones, and decide the move.
         let is_sealed = matches!(self.checker.step_of(shard), Some(MoveStep::Sealed | MoveStep::Adopted));
@@ -37,6 +40,13 @@ impl ShardSet {
             let delay_max = Span(self.prng.pick(&[1, 2_000, 20_000]));
             self.enqueue_within(delay_max, SetEvent::Fault(partner.unwrap_or(shard)));
         }
+    }
+
+    /// One of the [`RARE_FAULTS`], if this shard has any.
+    fn pick_rare_fault(&mut self, shard: usize) -> Option<Fault> {
+        let of_shard = &self.worlds[shard].settings.injected_faults;
+        let faults: Vec<Fault> = RARE_FAULTS.into_iter().filter(|fault| of_shard.contains(fault)).collect();
+        (!faults.is_empty()).then(|| self.prng.pick(&faults))
     }
 
     /// Injects one of the faults of a shard, or one between it and another shard.
@@ -68,11 +78,11 @@ impl ShardSet {
         Ok(())
     }
 
-    pub(super) fn inject_death(&mut self, shard: usize) -> Checked {
+    pub(super) fn inject_fault_of_kind(&mut self, shard: usize, fault: Fault) -> Checked {
         if self.recoveries.is_away(shard) {
             return Ok(());
         }
-        self.worlds[shard].inject_fault_of_kind(Fault::DieAtEntry)
+        self.worlds[shard].inject_fault_of_kind(fault)
     }
 
     /// The sender gives up its connections, but what it has sent arrives when the path is restored.

@@ -42,8 +42,8 @@ pub(super) enum SetEvent {
     RandomFault,
     /// A fault in this shard.
     Fault(usize),
-    /// This shard gets an entry at which its nodes die.
-    DieAtEntry(usize),
+    /// This fault in this shard.
+    FaultOfKind(usize, Fault),
     /// The network within this shard works again.
     Heal(usize),
     /// The path from one shard to another works again.
@@ -288,7 +288,7 @@ impl ShardSet {
                 return self.inject_fault(shard);
             }
             SetEvent::Fault(shard) => return self.inject_fault(shard),
-            SetEvent::DieAtEntry(shard) => return self.inject_death(shard),
+            SetEvent::FaultOfKind(shard, fault) => return self.inject_fault_of_kind(shard, fault),
             SetEvent::ResetLinks(shard, other) => self.reset_links(shard, other),
             SetEvent::Recover(at) => return self.recover(at),
             SetEvent::Return(at) => self.start_old_nodes(at),

@@ -67,8 +67,8 @@ pub(super) struct SetSettings {
     pub(super) fault_gap: Span,
     /// The rate of the steps of moves that are followed by a fault.
     pub(super) faults_after_steps: u64,
-    /// Whether a shard that has [`Fault::DieAtEntry`] gets that fault when a cleanup begins.
-    pub(super) dies_during_cleanup: bool,
+    /// Whether a shard that has rare faults gets one of them when a cleanup begins.
+    pub(super) has_rare_faults_in_cleanup: bool,
     /// For how long the shards must send each other nothing at the end.
     pub(super) idle_phase: Span,
 }
@@ -91,7 +91,7 @@ impl SetSettings {
             has_large_values: other.chance(20) && !is_for_bug,
             favors_moves: other.chance(750) || is_for_bug,
             recoveries: if other.chance(350) && loses_power { other.pick(&[1, 2, 4]) } else { 0 },
-            dies_during_cleanup: other.chance(300),
+            has_rare_faults_in_cleanup: other.chance(300),
             nodes,
             clients: options.clients.unwrap_or(prng.pick(&[2, 3, 5])),
             tags: prng.pick(&[1, 2, 4]),

@@ -88,7 +88,7 @@ impl Settings {
         }
         let is_free = is_free && options.faults.is_none() && !self.is_fast && !self.hides_failures;
         self.has_memory_gaps = is_free && self.small_machine.is_some();
-        let breaks = |fault: &Fault| (Fault::ChangeState..=Fault::DieAtEntry).contains(fault);
+        let breaks = |fault: &Fault| Fault::BROKEN_COMMANDS.contains(fault);
         if matches!(options.bug, Some(Bug::ForgetExecution | Bug::TrustJournalAfterPowerCut)) {
             self.limit_to(&[Fault::DieAtRestart]);
             // The key must be written, and must stay in the log.

@@ -91,6 +91,10 @@ named! {
 }
 
 impl Fault {
+    /// The faults that stand for a bug in a command.
+    pub(crate) const BROKEN_COMMANDS: [Fault; 4] =
+        [Fault::ChangeState, Fault::PanicOnSome, Fault::PanicOnAll, Fault::DieAtEntry];
+
     /// Whether the fault is injected at random times, rather than active throughout the run.
     pub fn is_injected(self) -> bool {
         self < Fault::Lose

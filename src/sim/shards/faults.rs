@@ -9,10 +9,6 @@ use crate::oracle::Checked;
 use crate::reports::shard_counters::{MoveStep, Situation};
 use crate::runs::settings::ELECTION_TIMEOUT;
 
-/// Few runs have these faults, and the cleanup is short, so the two hardly ever meet by chance.
-const RARE_FAULTS: [Fault; 4] =
-    [Fault::ChangeState, Fault::PanicOnSome, Fault::PanicOnAll, Fault::DieAtEntry];
-
 impl ShardSet {
     /// Called when a move has reached another step in this shard.
     pub(super) fn plan_fault_after_step(&mut self, shard: usize) {
@@ -42,10 +38,11 @@ impl ShardSet {
         }
     }
 
-    /// One of the [`RARE_FAULTS`], if this shard has any.
+    /// Few runs have broken commands, and the cleanup is short, so the two hardly ever meet by chance.
     fn pick_rare_fault(&mut self, shard: usize) -> Option<Fault> {
         let of_shard = &self.worlds[shard].settings.injected_faults;
-        let faults: Vec<Fault> = RARE_FAULTS.into_iter().filter(|fault| of_shard.contains(fault)).collect();
+        let faults: Vec<Fault> =
+            Fault::BROKEN_COMMANDS.into_iter().filter(|fault| of_shard.contains(fault)).collect();
         (!faults.is_empty()).then(|| self.prng.pick(&faults))
     }
 

@@ -77,6 +77,8 @@ ON_REQUEST = [
     "compare --first 1265642562 --seeds 1",
     # Nodes restart one after the other, while no snapshot fits on their disks.
     "compare --first 1079030527 --seeds 1",
+    # The leader is killed while the logs of its followers wait for their snapshots.
+    "compare --first 995056379 --seeds 1",
     # Only a build with assertions can be stopped in each step of a move.
     "shards resize --program target/checked/quorate",
 ]

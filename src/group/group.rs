@@ -476,8 +476,8 @@ impl Group {
         self.request_entries(now.monotonic);
         self.check_files(now.monotonic, storage);
 
-        let leads = self.leads();
-        let mut next = self.snapshots.next(&mut self.replica, leads);
+        let follows = self.status().leader.is_some_and(|leader| leader != self.id);
+        let mut next = self.snapshots.next(&mut self.replica, follows);
         // The disk counts as full if log writes fail, or if the schedule keeps the rest for a snapshot.
         self.is_disk_full = self.is_log_blocked || self.snapshots.disk.is_log_stopped;
         if let Some(SnapshotRequest::Finish { pinned } | SnapshotRequest::DeleteOlder { pinned }) = &mut next

@@ -344,8 +344,8 @@ impl SnapshotSchedule {
     /// write its next block, to complete it, or to delete an older one. Called in every turn.
     ///
     /// Also decides anew whether writes must wait, because the log would take the disk space that a snapshot
-    /// needs. `leads`: whether this node is the leader.
-    pub(crate) fn next(&mut self, replica: &mut Replica, leads: bool) -> Option<SnapshotRequest> {
+    /// needs. `follows`: whether another node is known to lead.
+    pub(crate) fn next(&mut self, replica: &mut Replica, follows: bool) -> Option<SnapshotRequest> {
         // Writes wait only if `limit_writes` says so again below.
         self.set_waiting(Waiting::Nothing, replica);
         if !self.is_in_progress() {
@@ -370,7 +370,7 @@ impl SnapshotSchedule {
         // `awaited` is the last entry in the snapshot. The snapshot waits until the log has that entry on the
         // disk, so log writes must not wait for the snapshot before then.
         if self.is_in_progress() && durable >= self.awaited {
-            self.limit_writes(replica, memory, leads);
+            self.limit_writes(replica, memory, follows);
         }
 
         match self.state {
@@ -442,7 +442,7 @@ impl SnapshotSchedule {
     }
 
     /// Lets writes wait if the log would take the space of the snapshot in progress.
-    fn limit_writes(&mut self, replica: &mut Replica, memory: u64, leads: bool) {
+    fn limit_writes(&mut self, replica: &mut Replica, memory: u64, follows: bool) {
         // Waiting saves no snapshot that is bound to fail, and would delay votes, too. So the log can grow as
         // far as it could after the failure. But after deletions, waiting may let the next one fit.
         let least_memory = self.memory_at_start.unwrap_or(0).min(memory);
@@ -453,8 +453,9 @@ impl SnapshotSchedule {
 
         let growth = self.log_bytes - self.log_bytes_at_start;
         let waiting = match self.disk.waiting(self.block_bytes, growth, memory) {
-            // A follower cannot delay requests, so its log waits in their place.
-            Waiting::Requests if !leads => Waiting::LogWrites,
+            // A follower cannot delay requests, so its log waits in their place. Without a leader, no entries
+            // arrive, and the votes must not wait.
+            Waiting::Requests if follows => Waiting::LogWrites,
             waiting => waiting,
         };
         self.set_waiting(waiting, replica);
@@ -769,7 +770,7 @@ mod tests {
         let mut read = |bytes, schedule: &mut SnapshotSchedule| {
             let report = SnapshotReport::Read { to: NodeId(2), id, offset: 0, bytes };
             schedule.report(now, &mut replica, report);
-            schedule.next(&mut replica, true)
+            schedule.next(&mut replica, false)
         };
         assert!(read(Some([0].into()), &mut schedule).is_none());
         let next = read(None, &mut schedule);
@@ -778,6 +779,6 @@ mod tests {
         let other = SnapshotId { digest: 2, ..id };
         schedule.report(now, &mut replica, SnapshotReport::Taken(other, None));
         assert_eq!(replica.snapshot(), Some(other));
-        assert!(schedule.next(&mut replica, true).is_none());
+        assert!(schedule.next(&mut replica, false).is_none());
     }
 }

@@ -484,6 +484,35 @@ fn a_follower_votes_and_confirms_entries_during_a_snapshot_that_cannot_fit() {
 }
 
 #[test]
+fn a_follower_votes_although_its_log_waits_for_a_snapshot() {
+    let Some((nodes, mounts)) = on_disks("waiting-log", &[768; 3]) else { return };
+    let mut nodes = with_hanging_snapshots(nodes).with(&["--snapshot-bytes", "1g"]).started();
+    let (leader, followers) = nodes.roles();
+    let mut client = nodes.client(leader);
+    let mut write_all =
+        || (0..700).step_by(10).for_each(|first| assert_eq!(write(&mut client, first..first + 10), []));
+    write_all();
+
+    // A snapshot of 70 MB fits into this space, but not together with as many new entries.
+    let (crowded, other) = (followers[0], followers[1]);
+    wait_until("it has all entries", || nodes.info(crowded, "commit") == nodes.info(leader, "commit"));
+    let hang_file = nodes.folder.join(format!("hang{crowded}"));
+    fs::write(&hang_file, "").unwrap();
+    mounts[usize::from(crowded) - 1].leave(140_000_000);
+    wait_until("the snapshot hangs", || fs::metadata(&hang_file).unwrap().len() > 0);
+    write_all();
+    assert_ne!(nodes.info(crowded, "commit"), nodes.info(leader, "commit"));
+
+    nodes.kill(leader);
+    wait_until("there is a new leader", || nodes.log(other).contains("this node was elected leader"));
+
+    fs::remove_file(hang_file).unwrap();
+    wait_until("writes continue", || nodes.client(crowded).run(&["SET", "late", "v"]) == Reply::ok());
+    assert!(!nodes.log(crowded).contains("not enough disk space"), "{}", nodes.log(crowded));
+    drop(nodes);
+}
+
+#[test]
 fn a_follower_whose_snapshot_has_failed_catches_up_when_the_other_file_is_gone() {
     let Some((mut nodes, _mounts)) = on_disks("stopped-follower", &[256, 256, 48]) else { return };
     nodes.start_all();

@@ -438,20 +438,25 @@ impl Replica {
         output.read_replies.append(&mut self.large.read_replies);
     }
 
-    /// Whether requests wait for a job or for memory; see [`Replica::delayed_requests`].
+    /// Whether there may be [`Replica::delayed_requests`].
     pub fn has_delayed_requests(&self) -> bool {
-        self.large.request_count() > 0 || self.is_execution_stalled() || !self.resources.queue.is_empty()
+        self.large.request_count() > 0 || self.are_entries_delayed() || !self.resources.queue.is_empty()
     }
 
-    /// The requests that wait for a job or for memory. Their clients must not get a timeout.
+    /// The requests that wait for a job, for memory or for a snapshot. Their clients must not get a timeout.
     pub fn delayed_requests(&self) -> Vec<&ReplyTo> {
         let mut delayed: Vec<&ReplyTo> = self.large.reads.iter().map(|read| &read.reply_to).collect();
         delayed.extend(self.large.write.iter().map(|(reply_to, _)| reply_to));
         delayed.extend(self.resources.queue.recipients());
-        if self.is_execution_stalled() {
+        if self.are_entries_delayed() {
             delayed.extend(self.pending_writes.recipients());
             delayed.extend(self.pending_reads.iter().map(|read| &read.reply_to));
         }
         delayed
+    }
+
+    /// Whether the entries in the log have a reason to be executed late.
+    fn are_entries_delayed(&self) -> bool {
+        self.is_execution_stalled() || self.are_commits_delayed
     }
 }

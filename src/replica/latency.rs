@@ -13,6 +13,12 @@ pub fn set_busy_disks(replica: &mut Replica, voters: Vec<NodeId>) {
     quorate_raft::set_busy_disks(&mut replica.raft, voters);
 }
 
+/// Sets whether commits may have to wait until a voter has completed its snapshot. The requests that need
+/// them then count as [delayed](Replica::delayed_requests).
+pub fn set_commits_delayed(replica: &mut Replica, are_delayed: bool) {
+    replica.are_commits_delayed = are_delayed;
+}
+
 /// See [`quorate_raft::has_log_backlog`].
 pub fn has_log_backlog(replica: &Replica, node: NodeId) -> bool {
     quorate_raft::has_log_backlog(&replica.raft, node)

@@ -81,7 +81,7 @@ pub use events::{
 pub use execution::{EntryTime, execute_entry};
 pub use health::{Health, Incident, describe, skipped_by};
 pub use identity::membership_before_removal;
-pub use latency::{has_log_backlog, set_busy_disks};
+pub use latency::{has_log_backlog, set_busy_disks, set_commits_delayed};
 use quorate_base::limits::SNAPSHOT_BLOCK_BYTES;
 use quorate_base::lower_limits;
 use quorate_base::time::{Instant, Now, WallClock};
@@ -119,6 +119,8 @@ pub struct Replica {
     /// The output of the consensus core in this turn.
     effects: Effects,
     pending_writes: PendingWrites,
+    /// See [`set_commits_delayed`].
+    are_commits_delayed: bool,
     admin_requests: AdminRequests,
     /// The keys that log entries have changed in this turn; see [`Output::outdated`].
     outdated: Vec<(Index, Vec<OutdatedKey>)>,
@@ -219,6 +221,7 @@ impl Replica {
             store,
             effects: Effects::default(),
             pending_writes: PendingWrites::default(),
+            are_commits_delayed: false,
             admin_requests: AdminRequests::default(),
             outdated: Vec::new(),
             pending_reads: VecDeque::new(),

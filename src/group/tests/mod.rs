@@ -8,3 +8,4 @@ mod requests;
 mod restarts;
 mod shared_changes;
 mod small_budgets;
+mod small_disks;

@@ -3,7 +3,7 @@
 use quorate_base::time::Instant;
 use quorate_commands::Condition;
 use quorate_raft::NodeId;
-use quorate_replica::{has_log_backlog, set_busy_disks};
+use quorate_replica::{has_log_backlog, set_busy_disks, set_commits_delayed};
 use quorate_store::Rule;
 
 use super::{SnapshotStage, SnapshotTurns, Voter, Voters};
@@ -42,13 +42,17 @@ impl Group {
             true => voters.grant_turns(&self.snapshot_turns.granted),
             false => Vec::new(),
         };
-        self.snapshot_turns = SnapshotTurns { stage, granted, is_overloaded };
+        let holds_log = stage == SnapshotStage::Writing && self.snapshots.last_held_write().is_some();
+        self.snapshot_turns = SnapshotTurns { stage, granted, is_overloaded, holds_log };
         self.snapshots.has_collided |= stage == SnapshotStage::Writing && voters.collides(self.id(), &[]);
 
         // Other nodes can fail or leave without a further report, so the next turn looks again.
         self.records.has_snapshot_news = voters.all.iter().any(|it| it.stage != SnapshotStage::Idle);
 
         let writing: Vec<NodeId> = voters.in_stage(SnapshotStage::Writing).collect();
+        // If the other voters form a majority, no request waits long enough for this to matter.
+        let are_commits_delayed = self.leads() && writing.iter().any(|id| self.holds_log(now, *id));
+        set_commits_delayed(&mut self.replica, are_commits_delayed);
         set_busy_disks(&mut self.replica, writing);
 
         if is_overloaded && !was_overloaded && stage == SnapshotStage::Idle && self.has_voter(self.id()) {
@@ -58,6 +62,14 @@ impl Group {
             self.snapshots.has_turn = true;
             self.has_new_requests = true;
         }
+    }
+
+    /// Whether the log of this voter waits for its snapshot. The last report of a silent node may be outdated.
+    fn holds_log(&self, now: Instant, id: NodeId) -> bool {
+        if id == self.id() {
+            return self.snapshot_turns.holds_log;
+        }
+        self.records.snapshot_turns(id).is_some_and(|it| it.holds_log) && !self.has_stopped_replying(now, id)
     }
 
     fn voters_with_stages(&self, now: Instant, own_stage: SnapshotStage, peers: &Peers) -> Vec<Voter> {

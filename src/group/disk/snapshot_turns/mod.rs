@@ -35,6 +35,8 @@ pub struct SnapshotTurns {
     pub(crate) granted: Vec<NodeId>,
     /// Whether the leader has seen a backlog at a voter that writes a snapshot, since none was written.
     pub(crate) is_overloaded: bool,
+    /// Whether log writes wait until the snapshot has freed space, and that snapshot makes progress.
+    pub(crate) holds_log: bool,
 }
 
 /// A voter as this node sees it.

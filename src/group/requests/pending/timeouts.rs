@@ -6,8 +6,8 @@
 //!
 //! * This node, the leader or a voter executes long commands, or a large message of the leader arrives. The
 //!   clock for requests then stands still.
-//! * The leader delays this request for a large command or for eviction, or this process was paused. The
-//!   timeout then begins again.
+//! * The leader delays this request for a large command, for eviction or for a snapshot that frees disk
+//!   space, or this process was paused. The timeout then begins again.
 //! * The log of this node will contain the outcome, and the node is not cut off. A disk can hang for good, so
 //!   this counts for at most [`TIMEOUTS_FOR_LOG`] timeouts.
 
@@ -285,8 +285,8 @@ impl Group {
             }
         }
 
-        // Large commands and eviction delay only some requests. Each node gets one message that lists those
-        // which it has forwarded.
+        // Large commands, eviction and snapshots delay only some requests. Each node gets one message that
+        // lists those which it has forwarded.
         let mut forwarded: BTreeMap<NodeId, Vec<RequestNumber>> = BTreeMap::new();
         for reply_to in self.replica.delayed_requests() {
             match *reply_to {

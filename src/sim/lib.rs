@@ -62,5 +62,5 @@ pub use reports::trace::{RunSize, TraceBuffer};
 pub use runs::options::RunOptions;
 pub use runs::run::{run, run_and_diagnose, run_with_coverage};
 pub use runs::shrink::{FailingRun, RunFailure, shrink};
-pub use workload::generated::has_generated_requests;
+pub use workload::generated::{favored_commands, has_generated_requests};
 pub use workload::random_scripts::{RANDOM_FUNCTION, random_library, random_script};

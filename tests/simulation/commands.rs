@@ -3,15 +3,21 @@
 use std::collections::BTreeSet;
 
 use quorate_commands::{COMMANDS, Command, Flags, Keys};
-use quorate_sim::{Fault, RunOptions, has_generated_requests, run_with_coverage};
+use quorate_sim::{Fault, RunOptions, favored_commands, has_generated_requests, run_with_coverage};
 
 /// Many times the number of runs that are usually needed.
 const RUNS_MAX: usize = 500;
 
-/// With shards, some writes succeed in few runs. These seeds have had them all; if they lose one, the search
-/// only takes longer. The test prints after which seeds fewer are missing.
-const SEEDS_FOR_SHARDS: &[u64] =
-    &[1_452, 1_459, 1_466, 1_473, 1_494, 1_501, 1_508, 1_515, 1_592, 1_634, 1_662, 2_271, 2_369, 2_936];
+/// Among this many seeds, there is usually one for each family of commands.
+const CANDIDATES: usize = 200;
+
+/// Many writes hardly ever succeed outside the runs for their family, so other seeds are skipped. Some
+/// belong to no family, such as those of an operator. Any seed can have them.
+fn next_seed(seeds: &mut impl Iterator<Item = u64>, missing: &BTreeSet<&str>) -> u64 {
+    let favors_missing = |seed: &u64| favored_commands(*seed).any(|name| missing.contains(name));
+    let favoring = seeds.take(CANDIDATES).find(favors_missing);
+    favoring.or_else(|| seeds.next()).expect("the seeds do not end")
+}
 
 /// Runs seeds with generated requests until all selected writes have succeeded.
 fn check_writes(shards: Option<(u16, u16)>, is_selected: fn(&Command) -> bool) {
@@ -21,8 +27,9 @@ fn check_writes(shards: Option<(u16, u16)>, is_selected: fn(&Command) -> bool) {
     // The name that GEORADIUS has in the log if it writes.
     missing.insert("_georadiusstore");
 
-    let known = if shards.is_some() { SEEDS_FOR_SHARDS } else { &[] };
-    for seed in known.iter().copied().chain(0..).filter(|seed| has_generated_requests(*seed)).take(RUNS_MAX) {
+    let mut seeds = (0..).filter(|seed| has_generated_requests(*seed));
+    for _ in 0..RUNS_MAX {
+        let seed = next_seed(&mut seeds, &missing);
         println!("seed {seed}; missing: {missing:?}");
         let (faults, mut succeeded) = (Some(vec![Fault::Crash, Fault::Refuse]), BTreeSet::new());
         let options =

@@ -21,6 +21,11 @@ pub fn has_generated_requests(seed: u64) -> bool {
     seed % 7 == 3
 }
 
+/// The names of the commands that get most of the generated requests of this seed.
+pub fn favored_commands(seed: u64) -> impl Iterator<Item = &'static str> {
+    CommandMix::new(seed).family.into_iter().map(|command| command.name)
+}
+
 /// The commands that the clients of a run choose from.
 pub(crate) struct CommandMix {
     all: Vec<&'static Command>,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_base::time::{Instant, Now, Span};
 use quorate_commands::{Condition, Growth};
-use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, Raft, StorageRead, StoredData, Term};
+use quorate_raft::{Envelope, Index, LogWrite, Message, NodeId, Raft, Status, StorageRead, StoredData, Term};
 use quorate_replica::{
     ClockReading, Event, Output, Replica, Reply, ReplyTo, Request, RequestNumber, Response,
 };
@@ -208,6 +208,13 @@ impl Group {
     fn has_no_room_for_entries(&self, commit: Index) -> bool {
         self.snapshots.disk.is_log_stopped
             && (self.has_majority_with_space() || commit > self.replica.status().last.index)
+    }
+
+    /// Whether another node leads. A new leader does not count while its first entry awaits its commit here.
+    fn follows_established_leader(&self) -> bool {
+        let Status { term, leader, last, .. } = self.status();
+        let awaits_first_commit = last.term == term && self.replica.applied_position().term < term;
+        leader.is_some_and(|leader| leader != self.id) && !awaits_first_commit
     }
 
     fn is_other_disk_full(&self) -> bool {
@@ -476,7 +483,7 @@ impl Group {
         self.request_entries(now.monotonic);
         self.check_files(now.monotonic, storage);
 
-        let follows = self.status().leader.is_some_and(|leader| leader != self.id);
+        let follows = self.follows_established_leader();
         let mut next = self.snapshots.next(&mut self.replica, follows);
         // The disk counts as full if log writes fail, or if the schedule keeps the rest for a snapshot.
         self.is_disk_full = self.is_log_blocked || self.snapshots.disk.is_log_stopped;

@@ -344,7 +344,7 @@ impl SnapshotSchedule {
     /// write its next block, to complete it, or to delete an older one. Called in every turn.
     ///
     /// Also decides anew whether writes must wait, because the log would take the disk space that a snapshot
-    /// needs. `follows`: whether another node is known to lead.
+    /// needs. `follows`: whether another node leads, and the change of leader is complete.
     pub(crate) fn next(&mut self, replica: &mut Replica, follows: bool) -> Option<SnapshotRequest> {
         // Writes wait only if `limit_writes` says so again below.
         self.set_waiting(Waiting::Nothing, replica);
@@ -453,8 +453,8 @@ impl SnapshotSchedule {
 
         let growth = self.log_bytes - self.log_bytes_at_start;
         let waiting = match self.disk.waiting(self.block_bytes, growth, memory) {
-            // A follower cannot delay requests, so its log waits in their place. Without a leader, no entries
-            // arrive, and the votes must not wait.
+            // A follower cannot delay requests, so its log waits in their place. But the cluster does not
+            // even answer reads until the votes and the first entry of the new leader are stored.
             Waiting::Requests if follows => Waiting::LogWrites,
             waiting => waiting,
         };

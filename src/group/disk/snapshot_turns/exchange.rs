@@ -64,7 +64,7 @@ impl Group {
         }
     }
 
-    /// Whether the log of this voter waits for its snapshot. The last report of a silent node may be outdated.
+    /// Whether the log of this voter waits for its snapshot. The report of a silent node may be outdated.
     fn holds_log(&self, now: Instant, id: NodeId) -> bool {
         if id == self.id() {
             return self.snapshot_turns.holds_log;

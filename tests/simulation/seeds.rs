@@ -191,6 +191,8 @@ fn rare_orders_of_events_violate_no_invariant() {
     run_clean(135_002_012, None);
     // The only voter loses its snapshots and an entry that its learner has compacted.
     run_clean(135_002_260, None);
+    // A node becomes the second voter just after it was cut off for the rest of the run.
+    run_clean(2_180, None);
     let seeds = [
         377,   // The only voter is replaced after the last fault.
         3_538, // Documents move to a shard that holds its version.

@@ -99,9 +99,16 @@ impl World {
         self.check_lineage()?;
         self.empty_foreign_nodes()?;
         let has_changes = self.settings.changes_members() && self.settings.tested_bug.is_none();
-        let must_wait = has_changes && (self.lacks_majority(&[]) || !self.is_administrator_done())
-            || self.settings.has_auto_membership();
+        let is_open = || self.lacks_majority(&[]) || !self.is_administrator_done() || self.stages_lost_node();
+        let must_wait = has_changes && is_open() || self.settings.has_auto_membership();
         Ok(self.await_repairs(majority)? && (!must_wait || self.await_voters()?))
+    }
+
+    /// Whether a node that is not available is about to become a voter. Its last acknowledgement may suffice
+    /// for that, and the majority may then need it.
+    fn stages_lost_node(&self) -> bool {
+        let mut members = self.oracle.possible_memberships().flat_map(Membership::members);
+        members.any(|it| matches!(it.role, MemberRole::Staging { .. }) && !self.is_available(it.id.0.into()))
     }
 
     /// L15: waits until the members are the wanted ones. Returns `false` if they have no majority.

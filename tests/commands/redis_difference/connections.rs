@@ -97,7 +97,7 @@ fn compare_with(server: Server) {
 
 /// Starts a cluster of one node, and waits until it has the latest cluster version.
 fn start_node(test: &str) -> (Nodes, Connection) {
-    let nodes = Nodes::new(test, 1).started();
+    let nodes = Nodes::new(test, 1).with_long_timeouts().started();
     let mut node = Connection::new(&nodes.socket(1));
     let request = words(&["HSETEX", "h", "EX", "1000", "FIELDS", "1", "f", "v"]);
     wait_until("the node has the latest commands", || node.ask(&request) == Value::Integer(1));
